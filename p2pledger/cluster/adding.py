@@ -54,7 +54,7 @@ from p2pledger.primitives.names import account_named
 _POLL_S: Final = 0.1
 _REPORT_EVERY_S: Final = 3.0
 _MONEY_DIVISOR: Final = 100
-"""A new member gets a hundredth of the proposer's native money, to pay its fees."""
+"""A new member receives the proposer's native money divided by this number, to pay its fees."""
 
 
 @dataclass(slots=True)
@@ -71,7 +71,7 @@ class Addition:
     _step: str = "waiting for a restart, a snapshot or a restore"
 
     async def run(self, timeout_s: float) -> None:
-        """See ``Cluster.add``."""
+        """Admit and start the node, and seat it unless it is an observer. Raises TimedOut after ``timeout_s``."""
         nodes = self.nodes
         roles = _role_numbers(self.roles or ("venue",))
         with trio.move_on_after(timeout_s):
@@ -272,7 +272,7 @@ def _refused(what: str, refusal: Refused) -> P2PLedgerError:
 
 
 async def _last_seats(client: Client) -> tuple[int, tuple[Validator, ...]]:
-    """Return the first height and the seats of the last scheduled change; height 0 for the founders."""
+    """Return the first height and the validators of the last scheduled validator set; height 0 for the genesis set."""
     rows = (await table_rows(client, (Table.VALIDATORS,)))[1][Table.VALIDATORS]
     epoch = int.from_bytes(max(rows), "big")
     first_height = epoch * client.genesis.parameters.epoch_blocks + 1 if epoch else 0
@@ -303,7 +303,7 @@ async def _roles_of(client: Client, name: str) -> tuple[str, ...] | None:
 
 
 async def _fund(ledger: Ledger, source: bytes, target: bytes) -> None:
-    """Give a member without native money some, if the network has any."""
+    """Pay a new member a hundredth of the proposer's native money for fees, unless it already has some."""
 
     async def balance(account: bytes) -> int:
         before = (int.from_bytes(account) - 1).to_bytes(32)

@@ -1,4 +1,4 @@
-"""The proposal that a member makes so that an institution, or its new node key, is admitted."""
+"""Writes the proposal by which a member asks the network to admit an institution, or its new node key."""
 
 from __future__ import annotations
 
@@ -22,11 +22,12 @@ _REGISTERS_FILE: Final = "registers.toml"
 
 
 def write_admission(institution: Institution, *, is_new_key: bool = False, say: Say = silent) -> Path | None:
-    """Write the admission file for ``p2pledger network proposal make``. Return None if the genesis already admits the
-    institution, or admits anybody.
+    """Write an institution's admission proposal for ``p2pledger network proposal make``, and return its path.
 
-    ``is_new_key`` means that it is already admitted, and only its node key has changed. ``say`` gets a note for each
-    part of the card that the file omits or changes.
+    Return None if the genesis already admits the institution, or admits anybody.
+
+    ``is_new_key`` means that the institution is already admitted, and only its node key has changed. ``say`` gets a
+    note for each part of the card that the file omits or changes.
     """
     card, genesis = institution.card, load_genesis(institution.directory)
     is_public = genesis.profile == "public"

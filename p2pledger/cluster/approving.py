@@ -25,8 +25,9 @@ ProposalT = TypeVar("ProposalT", bound=_Proposal)
 
 
 def approve(proposal: ProposalT, file: Path, validator: str, directory: Path) -> ProposalT:
-    """Add a validator's approval to a proposal file, and return the proposal. Raises InvalidInput for an unknown node
-    or another network's proposal.
+    """Add a validator's approval to a proposal file, and return the proposal.
+
+    Raises InvalidInput for an unknown node, or for another network's proposal.
     """
     consortium = Consortium.load(directory)
     seats = stored_nodes(directory)

@@ -101,9 +101,9 @@ def back_up(institution: Institution, path: Path) -> int:
 
 
 def _is_beyond_repair(folder: Path, item: int | bytes) -> bool:
-    """Return whether the node has already failed to repair this damage, which must not block all backups.
+    """Return whether the node has already tried and failed to repair a damaged block or batch.
 
-    Report other damage to the node.
+    Such damage must not prevent every backup. Any other damage is reported to the node for repair.
     """
     for damage in Progress.load(folder).findings:
         if item.hex() in damage.why if isinstance(item, bytes) else damage.item == ("block", item):
@@ -148,7 +148,7 @@ def restore(
 ) -> tuple[Institution, int]:
     """Restore a backup into a new directory with a new node key. Return the institution and its final height.
 
-    BadConfiguration ``bad_backup``, or DamagedStore; the directory is empty then.
+    Raises BadConfiguration ``bad_backup`` or DamagedStore, and then leaves the directory empty.
     """
     with filling(directory):
         try:
@@ -198,10 +198,10 @@ def _unpack(path: Path, directory: Path) -> None:
 def rekey(
     institution: Institution, *, encrypt: bool = False, token: Pkcs11Token | None = None, key: Keypair | None = None
 ) -> Institution:
-    """Gives a stopped node a new key, and keeps its blocks. The old key and vote log move to ``retired-*/``.
+    """Give a stopped node a new key, and keep its blocks. The old key and vote log move to ``retired-*/``.
 
     The new key is encrypted, generated in a ``token``, or an unused external ``key``; by default it is protected like
-    the old one. If it is interrupted, the node cannot vote with the old key, and calling it again finishes the work.
+    the old one. If the call is interrupted, the node cannot vote with the old key, and a second call finishes the work.
     """
     folder, network_id = institution.folder, load_genesis(institution.directory).network_id
     old_key = institution.card.node_key

@@ -67,7 +67,10 @@ from p2pledger.primitives.chain.versions import Gate
 __all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
 
 _MAX_FAULTS: Final = 16
-"""The number of faulted tasks that uses up a block's budget. Their real cost is unknown."""
+"""A block runs at most this many tasks that fault.
+
+Their real cost is unknown, so each is charged an equal share of the block's budget.
+"""
 _EARLIER_WORK: Final = OPEN_TASKS | {
     DueKind.RECORD_DATE,
     DueKind.RECORD_HOLDERS,
@@ -78,13 +81,19 @@ _EARLIER_WORK: Final = OPEN_TASKS | {
     DueKind.OFFERING,
     DueKind.SALE,
 }
-"""The tasks that still run while a register awaits its reorganisation, which may need them. None starts a delivery."""
+"""The kinds of task that still run while an asset's register is closed and waits for its reorganisation.
+
+The reorganisation may depend on these tasks, and none of them starts a delivery.
+"""
 _RELEASING: Final = frozenset({DueKind.REORGANISE, DueKind.PAY_HOLDERS, DueKind.RECORD_DATE})
-"""The tasks after which held record dates may end."""
+"""The kinds of task whose completion may unblock a record date that was waiting to be processed."""
 
 
 def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
-    """Run the sweep and the tasks due at the block's time. With ``in_bulk``, the core runs the simple tasks."""
+    """Retire finished records, and run the tasks that are due at the block's time.
+
+    With ``in_bulk``, the compiled core runs the simple tasks.
+    """
     swept = run_sweep(branch, place, in_bulk=in_bulk)
     done = _run_tasks(branch, place, in_bulk)
     return replace(done, faults=swept.faults + done.faults, swept=swept) if swept.cost else done
@@ -163,18 +172,20 @@ def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resu
 
 
 def _is_converting(books: Books, place: BlockContext, item: DueItem) -> bool:
-    """Return whether the task continues a conversion that has begun.
+    """Return whether the task continues a reorganisation that has begun to convert holdings.
 
-    Such a conversion completes during a stop. Otherwise its closed register would refuse operations that a stop allows.
+    Such a task runs even during a market-wide stop. Otherwise the asset's register would stay closed, and refuse
+    operations that a stop allows.
     """
     is_task = item.kind is DueKind.REORGANISE and place.has(Gate.WAITING_ACTIONS_STAY_LOCAL)
     return is_task and conversion_of(books, item.reference) is not None
 
 
 def awaited_register(before: Books, books: Books, place: BlockContext, item: DueItem) -> bytes | None:
-    """Return the asset whose closed register a task must wait for, which voids its result; None if there is none.
+    """Return the asset whose closed register a task must wait for, or None if the task need not wait.
 
-    ``before`` is the state before the task. Before rules version 6 the asset is not noted, and the result is empty.
+    The writes of a task that must wait are discarded. ``before`` is the state before the task. Before rules version 6
+    the asset is not identified, and the result is empty bytes.
     """
     if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         return b"" if must_wait(books) else None
@@ -208,7 +219,7 @@ def _is_paused(branch: core.Branch, place: BlockContext) -> bool:
 class _Run:
     """Runs one block's tasks in Python.
 
-    ``core_declines`` means that the compiled core has already declined each of them.
+    ``core_declines`` means that the compiled core has already been offered each task, and has left it to Python.
     """
 
     def __init__(self, branch: core.Branch, place: BlockContext, core_declines: bool) -> None:
@@ -224,7 +235,7 @@ class _Run:
         self.told += books.told
 
     def open_block(self) -> None:
-        """Serve the timers of proposals and record dates, which do not wait in the queue."""
+        """Advance the proposals and end the record dates that are due. Their timers are not in the task queue."""
         books = Books(self._branch)
         try:
             progress.advance_proposals(books, self._place)
@@ -241,7 +252,10 @@ class _Run:
         self._end_dates_singly(books, joint)
 
     def end_released_dates(self, item: DueItem) -> int:
-        """End the record dates that have waited for a task, and pause if some remain. Return the cost."""
+        """End the record dates that were waiting for the task ``item``, and return the cost.
+
+        If overdue record dates remain, no further task runs in this block.
+        """
         if item.kind not in _RELEASING or not _is_paused(self._branch, self._place):
             return 0
         books, cost = Books(self._branch), 0
@@ -303,9 +317,9 @@ class _Run:
         return cost
 
     def _by_rule_alone(self, item: DueItem, books: TaskBooks) -> int:
-        """Repeat a task in Python alone, without the core's bulk runs.
+        """Undo a task, and run it again in Python alone.
 
-        Only its rule may decide that it fails or waits.
+        The compiled core did part of the first attempt, but only the Python rule may decide that a task fails or waits.
         """
         books.undo_runs()
         return self.task(item, in_bulk=False)
@@ -320,7 +334,10 @@ class _Run:
 
 
 def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
-    """Close the register of a parked record date. If closing it faults too, the register stays open."""
+    """Close the register of an asset whose record-date task has faulted and was parked.
+
+    If closing faults too, the register stays open.
+    """
     mark = books.mark()
     with suppress_rule_errors(lambda _: True):
         hold_parked(books, place, item.reference)
@@ -330,7 +347,10 @@ def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
 
 
 def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
-    """Return the parties of a faulted task, or none if the search faults too. Operators still see the task then."""
+    """Return the parties that a faulted task concerns, or an empty tuple if looking them up faults too.
+
+    Operators see the task in either case.
+    """
     try:
         return parties_of(CATALOGUE, books, item)
     except Exception as error:

@@ -42,11 +42,14 @@ ROW_NAMES: Final = {
 """The name of each kind of row in a shared table, such as ``retired_ids``."""
 
 _READING_RIGHTS: Final = (Table.CLAIMS, Table.PARTIES, Table.ACCOUNTS)
-"""The tables that close a network, and that hold the roles and keys of supervisors."""
+"""The tables that determine whether a network is closed, and which keys may read as supervisors."""
 _TRANSACTION_US: Final = 8
 _CONFIDENTIAL_LEG_US: Final = 1_500
 _POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
-"""The tasks that retry while money is missing, regardless of outages. They run with the next block."""
+"""The kinds of task that keep retrying while money is missing.
+
+They are not milestones: after an outage they simply run in the next block.
+"""
 _MAX_SCANNED: Final = 64
 
 

@@ -80,7 +80,7 @@ CATALOGUE: Final = Catalogue(
     CONFIDENTIAL,
     CHANNELS,
 )
-"""All features. Each imports only from those before it. Append new ones."""
+"""All features. A feature imports only from those listed before it, so add new ones at the end."""
 
 FEATURES: Final = CATALOGUE.features
 
@@ -101,7 +101,10 @@ ENCUMBRANCERS: Final = CATALOGUE.encumbrancers
 encumbrancer_of: Final = CATALOGUE.encumbrancer_of
 
 RETENTIONS: Final = CATALOGUE.retentions
-"""All kinds of rows that retire, in the order of the sweep. The order is part of the rules."""
+"""The retention rule of each kind of row that is removed from the state when finished.
+
+The sweep visits them in this order, which is part of the consensus rules.
+"""
 
 
 def check_invariants(state: Readable) -> list[str]:

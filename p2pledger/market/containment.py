@@ -60,9 +60,10 @@ _MAX_TRACEBACK: Final = 4_000
 
 
 def contain(error: Exception, place: BlockContext, item: str, reference: bytes, *, is_final: bool = True) -> Fault:
-    """Return the record of a fault that every node has. Raise the error if it must stop this node.
+    """Return a ``Fault`` record for an error that every node gets, or re-raise the error to stop this node.
 
-    ``is_final`` is false where another node's core may execute the item without the Python rule.
+    ``is_final`` is false if another node's compiled core might execute the item without this Python rule. The error is
+    then re-raised too.
     """
     if not place.has(Gate.FAULTS_ARE_CONTAINED):
         raise error
@@ -87,13 +88,13 @@ def is_compiled(branch: core.Branch) -> bool:
 
 
 def is_rule_fault(error: Exception) -> bool:
-    """Return whether the error follows from the state and the executed item alone."""
+    """Return whether an error is a deterministic bug in a rule: one that every node gets for this state and item."""
     return isinstance(error, _RULE_ERRORS) and not has_local_cause(error)
 
 
 @contextmanager
 def suppress_rule_errors(is_expected: Callable[[Exception], bool]) -> Iterator[None]:
-    """Suppress an expected refusal or fault. An error that other nodes may not have is always raised."""
+    """Suppress a refusal or rule bug that ``is_expected`` accepts. Errors specific to this node always propagate."""
     try:
         yield
     except Exception as error:
@@ -102,7 +103,7 @@ def suppress_rule_errors(is_expected: Callable[[Exception], bool]) -> Iterator[N
 
 
 def has_local_cause(error: Exception) -> bool:
-    """Return whether the error, or one that it masks, may not occur on another node."""
+    """Return whether an error, or one in its chain of causes, may be specific to this node, such as MemoryError."""
     return any(map(_is_local, _chain_of(error)))
 
 
@@ -118,7 +119,10 @@ def _is_local(error: BaseException) -> bool:
 
 
 def _chain_of(error: Exception) -> Iterator[BaseException]:
-    """Yield a caught error with its causes and contexts, suppressed or not, except one that a caller is handling."""
+    """Yield a caught error and all its causes and contexts, including suppressed ones.
+
+    An error that a calling function is currently handling is skipped, since it is unrelated.
+    """
     yield error
     if error.__cause__ is None and error.__context__ is None:
         return

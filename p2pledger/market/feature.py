@@ -34,7 +34,7 @@ _T = TypeVar("_T")
 
 
 class Handler(Protocol):
-    """Runs one scheduled task and returns its cost, in units of one settled leg. It must not refuse."""
+    """Runs one scheduled task and returns its cost, where 1 is the cost of settling a leg. It must not refuse."""
 
     def __call__(self, books: Books, place: BlockContext, reference: bytes, /) -> int: ...
 
@@ -46,7 +46,10 @@ class Withdraw(Protocol):
 
 
 class Reduce(Protocol):
-    """Frees at least an amount of an encumbrance's units and keeps the rest, or returns False and changes nothing."""
+    """Frees at least ``amount`` of an encumbrance's units, and keeps the rest encumbered.
+
+    If that is not possible, it changes nothing and returns False.
+    """
 
     def __call__(self, books: Books, place: BlockContext, reference: bytes, asset: bytes, amount: int, /) -> bool: ...
 
@@ -84,11 +87,12 @@ class Encumbrancer:
 
 @dataclass(frozen=True, slots=True)
 class View:
-    """A query over one version of the state. ``respond`` reads the ``arguments`` in order from its ``Fields``, and
-    returns a frozen dataclass.
+    """A named query over one version of the state.
+
+    ``respond`` reads the ``arguments`` in order from its ``Fields``, and returns a frozen dataclass.
 
     ``audience`` states who gets an answer in a closed network. ``respond`` enforces it through ``Reading.scope``.
-    ``facts`` gives a response as texts by name. With it, a scenario can look at a view of one identifier.
+    ``facts`` converts a response to named strings, which lets a scenario check a view that takes one identifier.
     """
 
     name: str
@@ -116,7 +120,7 @@ class Viewer(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class DecisionKind:
-    """Tasks that the explorer explains to an investor, with the terms of their subject and the commands to answer.
+    """A kind of decision that the web explorer asks of an investor, with its subject and the commands to answer.
 
     ``tasks``     their ``TaskLine.what``
     ``subject``   the field of the HTTP response that holds the subject
@@ -133,7 +137,7 @@ class DecisionKind:
 
 @dataclass(frozen=True, slots=True)
 class Explorer:
-    """A feature's additions to the explorer for issuers and their holders. ``static/extensions.js`` loads them.
+    """The pages that a feature adds to the web explorer. ``static/extensions.js`` loads them.
 
     ``script``  names its files there: ``pages/SCRIPT.js``, and ``words/SCRIPT/`` for its translations
     ``pages``   the pages that the script shows
@@ -172,8 +176,10 @@ def is_public(read: Reading, identifier: bytes, row: Any) -> bool:
 
 @dataclass(frozen=True, slots=True)
 class StatusEvents:
-    """Reports changes of a kind of row as events of the ``accounts`` concerned. Account statements name their lines
-    after these events. The row's table needs a ``DealingKind``."""
+    """Declares that status changes of a kind of row are reported as events to the ``accounts`` concerned.
+
+    Account statements name their lines after these events. The row's table needs a ``DealingKind``.
+    """
 
     row: type[Row]
     status: Callable[[Any], str]
@@ -198,8 +204,10 @@ class MovementCauses:
 
 @dataclass(frozen=True, slots=True)
 class Receivable:
-    """An entry of the exposure report, in smallest units. ``secured`` is collateral, and ``conditional`` is set aside
-    for a claim that may arise; the other columns are debts.
+    """An entry of the exposure report, in smallest units.
+
+    The column ``secured`` is collateral, and ``conditional`` is set aside for a claim that may arise. The other columns
+    are debts.
 
     ``creditor_name`` replaces the name of the creditor's party.
     """
@@ -236,9 +244,9 @@ class UnknownFlows:
 
 
 LONG_AGO_MS: Final = 1
-"""The finish time of a row that may retire at once."""
+"""A finish time so early that a row with it may be retired from the state at once."""
 ROW_COST: Final = 32
-"""The cost of a row that Python reads or retires, in the units of the sweep's budget."""
+"""The amount that the retention sweep's budget is charged for each row that Python reads or retires."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -261,23 +269,30 @@ class Retention:
 
 
 class Stage(Enum):
-    """When a reorganisation visits a feature's rows (``features/corporate_actions/reorganising.py``)."""
+    """The stages in which a reorganisation visits features' rows (``features/corporate_actions/reorganising.py``)."""
 
     CHECK = auto()
     """The first stage, which also runs for a voluntary reorganisation.
 
-    A refusal makes it lapse. Use it only for objects that no holder can create at will.
+    A refusal here makes the reorganisation lapse. Use this stage only for objects that no holder can create at will.
     """
     FUND = auto()
-    """From rules version 6 on: counts the claims that are not positions (``add_needs``). The reorganisation may still
-    lapse.
+    """The stage that adds up the funding needed for claims other than positions (``add_needs``).
+
+    It exists from rules version 6 on. The reorganisation may still lapse.
     """
     CANCEL = auto()
-    """Ends resting business and frees its units. Only under rules version 5 may the reorganisation still lapse."""
+    """The stage that cancels resting business, such as open orders, and frees its units.
+
+    Only under rules version 5 may the reorganisation still lapse.
+    """
     PREPARE = auto()
-    """The reorganisation is certain to take effect. Positions are still in the old units, and must not be changed."""
+    """The last stage before positions are converted. They are still in the old units, and must not be changed.
+
+    The reorganisation is now certain to take effect.
+    """
     RESTATE = auto()
-    """Positions are in the new units. Rewrites the rows that guards read."""
+    """The first stage after positions have been converted to the new units. It rewrites the rows that guards read."""
     FOLLOW = auto()
     """The last stage. It rewrites all other rows, and may move units."""
 
@@ -304,14 +319,17 @@ class Follower(Generic[RowT]):
 
 @dataclass(frozen=True, slots=True)
 class Busy:
-    """Delays a mandatory reorganisation of an asset while scheduled tasks finish their work on it. It must be cheap."""
+    """A feature's check that delays an asset's mandatory reorganisation while its tasks still work on the asset.
+
+    ``is_busy`` must be cheap to call.
+    """
 
     is_busy: Callable[[Books, bytes], bool]
 
 
 @dataclass(frozen=True, slots=True)
 class ElectionFollower:
-    """Lets claims on an account's own units follow its election.
+    """A feature's hook that adjusts claims on an account's units when the account elects a reorganisation's option.
 
     ``visit``   (books, place, change, account, units): called before these units are exchanged for the elected option.
                 It must not refuse. It may do a bounded part and return True to be called again
@@ -378,7 +396,7 @@ class Catalogue:
         self.asset_indexes = tuple(each for each in indexes if each.followed is not None)
 
     def must_sign(self, books: Books, operation: Operation) -> Iterator[bytes]:
-        """Yield the accounts that must sign any operation."""
+        """Yield the accounts that must sign an operation, according to the rule of its feature."""
         return self.rules[type(operation)].must_sign(books, operation)
 
     def encumbrancer_of(self, books: Books, spot: Spot) -> Encumbrancer | None:

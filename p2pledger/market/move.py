@@ -71,9 +71,11 @@ _CLOSED: Final = int(AssetFlag.CLOSED)
 SUPPLY_GUARDS: Final[tuple[SupplyGuard, ...]] = (IssueGuard(), MONEY_SUPPLY_GUARD, AuthorisedGuard())
 
 GUARD_GATES: Final[Mapping[type, Gate]] = {RestrictionGuard: Gate.RESTRICTED_SHARES}
-"""The classes of the guards that a later rules version added, each with its gate. They keep their places in ``GUARDS``,
-and earlier versions skip them. A guard that only changes its answer asks ``place.has`` itself. The bulk path knows no
-guards, so a new one needs a flag that keeps its rows out of it.
+"""Maps each guard that a later rules version added to its version gate.
+
+Such guards keep their positions in ``GUARDS``, and earlier versions skip them. A guard whose behaviour only changes
+between versions checks ``place.has`` itself. The core's bulk path calls no guards, so a new guard needs a flag that
+keeps its accounts or assets off that path.
 """
 
 
@@ -94,7 +96,10 @@ def force(books: Books, place: BlockContext, movement: Movement) -> None:
 
 
 def restate(books: Books, place: BlockContext, movement: Movement) -> None:
-    """Create or destroy units because the unit size changes. The rows of other guards are updated afterwards."""
+    """Create or destroy units because a reorganisation, such as a split, has changed the size of the unit.
+
+    Only the holder guard is notified. The reorganisation updates the other guards' rows afterwards.
+    """
     _move(books, place, movement, _COUNTING_GUARDS, False)
 
 
@@ -162,8 +167,9 @@ def ask_guards(books: Books, place: BlockContext, movement: Movement, account: b
 
 
 def require_movable(books: Books, place: BlockContext, movement: Movement, *, has_prior_right: bool = False) -> None:
-    """Check that a movement would be allowed, before an irreversible step relies on it. It writes nothing, and needs no
-    balance.
+    """Refuse unless a movement would be allowed. Call this before an irreversible step relies on the movement.
+
+    The check writes nothing, and does not require the units to be there yet.
 
     Every guard is asked, as for a voluntary movement. If the receiver is not known yet, name the source as the target.
     The asset must not be frozen for all holders. Encumbered units that a regulatory order waits for serve only a claim
@@ -190,19 +196,19 @@ def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:
 
 
 def is_counted(books: Books, asset: bytes) -> bool:
-    """Return whether a guard must be notified when the units of an unflagged account are restated."""
+    """Return whether an asset's holders are counted, so that a guard must see each change of a holding in a split."""
     flags = require_asset(books, asset).flags
     return any(guard.asset_flags & flags for guard in _COUNTING_GUARDS)
 
 
 def debit_for_run(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int) -> None:
-    """Take the units that the core has credited to a run of holders (``holdings/bulk_tasks.py``)."""
+    """Debit a spot by the total that the compiled core has credited to holders in bulk (``holdings/bulk_tasks.py``)."""
     take_from(books, asset, account, spot, amount)
     note_change(books, asset, account, spot, -amount)
 
 
 def restate_for_run(books: Books, asset: bytes, change: int) -> None:
-    """Add to the supply the units that the core has created for a run of holders, or subtract those it destroyed."""
+    """Adjust an asset's supply by the units that the compiled core has created (or destroyed, if negative) in bulk."""
     row = require_asset(books, asset)
     if change > 0:
         flow = books.row(Flow, asset) or Flow()

@@ -42,7 +42,10 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import DAY_MS
 
 BUDGET: Final = 8_192
-"""The cost of one block's sweep, in units of one row that the core reads. The last row may exceed it."""
+"""The cost budget of one block's retention sweep, where a row that the compiled core reads costs 1.
+
+The last row may exceed it.
+"""
 _FAULT_COST: Final = BUDGET // 16
 _MIN_INTERVAL_MS: Final = 3_600_000
 _MAX_CALENDARS: Final = 256
@@ -60,7 +63,10 @@ def next_work_ms(state: Readable) -> int | None:
 
 
 def _plan(state: Readable, parameters: Parameters) -> Sweep | None:
-    """Return the sweep's row, or None if retention is off. After a change of the parameters all passes are due."""
+    """Return the sweep's schedule and progress, or None if retention is off.
+
+    After the retention parameters have changed, the result is a new schedule in which every kind of row is due.
+    """
     if not parameters.retention_days:
         return None
     fresh = Sweep(parameters.retention_days, parameters.duplicate_window_days, (0,) * len(RETENTIONS))
@@ -70,7 +76,7 @@ def _plan(state: Readable, parameters: Parameters) -> Sweep | None:
 
 
 def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> Swept:
-    """Continue the passes that are due at the block's time, until the budget is spent."""
+    """Retire finished records of the kinds that are due at the block's time, until the block's budget is spent."""
     plan = _plan(branch, place.spec.parameters)
     if plan is None or min(plan.due_ms) > place.time_ms:
         return NOT_SWEPT
@@ -95,7 +101,7 @@ def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True)
 def shifted_ms(calendar: CalendarRow, time_ms: int, days: int) -> int:
     """Return the same time of day ``days`` business days later, or earlier if ``days`` is negative.
 
-    A time on another day counts as the start of the next business day.
+    A time that is not on a business day counts as the start of the next business day.
     """
     today = calendar.day_of(time_ms)
     day = calendar.business_day_from(today)
@@ -124,7 +130,10 @@ class _Run:
         return calendar_of(self._branch, limit=_MAX_CALENDARS)
 
     def advance(self, plan: Sweep) -> Sweep:
-        """Start a round, or continue its first pass that is due until that ends or the budget is spent."""
+        """Sweep the first kind of row that is due, until its rows end or the budget is spent; return the new plan.
+
+        If no round of sweeps is in progress, this starts one.
+        """
         days, now_ms = plan.retention_days, self._place.time_ms
         if not plan.started_ms:
             before_ms = max(LONG_AGO_MS, shifted_ms(self._calendar, now_ms, -days))
@@ -145,7 +154,7 @@ class _Run:
         return replace(plan, due_ms=tuple(due_ms), earliest_ms=started_ms, after=b"")
 
     def _walk(self, kind: Retention, after: bytes, before_ms: int) -> bytes | None:
-        """Visit the rows after a key. Return the last key that is done, or None at the end of the rows."""
+        """Sweep the rows of a kind after a key. Return the last key done if the budget ran out, or None at the end."""
         table, prefix = kind.row.table, kind.row.prefix() if issubclass(kind.row, PartRow) else b""
         while self.spent < BUDGET:
             if kind.is_in_core and self._in_bulk:
@@ -171,7 +180,7 @@ class _Run:
         return after
 
     def _in_core(self, table: Table, after: bytes, before_ms: int) -> bytes:
-        """Let the core visit rows up to the first that it leaves to Python. Return the last key that is done."""
+        """Let the compiled core sweep rows until it reaches one that needs Python. Return the last key done."""
         budget = BUDGET - self.spent
         cost, after, earliest_ms, retired = self._branch.sweep(table, after, self._place.time_ms, before_ms, budget)
         self.spent += cost
@@ -180,7 +189,7 @@ class _Run:
         return after
 
     def _visit(self, kind: Retention, key: bytes, value: bytes, before_ms: int) -> tuple[Books | None, int]:
-        """Return the writes for one row, if there are any, and the cost."""
+        """Retire one row if its retention period has ended. Return the pending writes, or None, and the cost."""
         books, place, table = Books(self._branch), self._place, kind.row.table
         row, unit = decoded_row(kind.row, value), 1 if kind.is_in_core else ROW_COST
         finished_ms, seen = kind.finished_ms(books, key, row), b""
@@ -206,7 +215,7 @@ class _Run:
         return books, cost
 
     def _post(self, books: Books) -> None:
-        """Post a visit's writes, and collect a leaf for each deleted record.
+        """Apply the writes for one swept row, and collect a Merkle leaf for each deleted record.
 
         A row that this sweep wrote gets no leaf, because the index rebuilds the leaves from the parent block's state.
         """

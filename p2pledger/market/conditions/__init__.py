@@ -1,4 +1,4 @@
-"""Rows that guards and several features read. Nothing here moves a unit."""
+"""State rows and checks that several features share, and the guards on movements. Nothing here moves units."""
 
 from typing import TYPE_CHECKING
 

@@ -16,9 +16,9 @@ from p2pledger.primitives.chain.versions import Gate
 
 
 def count_accounts(books: Books, place: BlockContext, party: bytes) -> int:
-    """Return the number of a party's live accounts.
+    """Return the number of accounts that count against a party's limits.
 
-    Near a limit, first move its finished programs to their separate list.
+    If the party is near a limit, this first moves its finished programs to a separate list, which is not counted.
     """
     accounts = list(live_accounts_of(books, party))
     if len(accounts) < MAX_ACCOUNTS_TOGETHER or not place.has(Gate.ONLY_LIVE_PROGRAMS_COUNT):

@@ -1,7 +1,7 @@
 """Business calendars: business days, opening times and cut-offs.
 
-A day counts days since 1970-01-01, a Thursday; a time is block time in UTC milliseconds. A ``CalendarRow`` applies its
-UTC offset: a block at 23:30 UTC belongs to the next day of a market at +1:00.
+A day is a number of days since 1970-01-01, a Thursday; a time is block time in UTC milliseconds. A ``CalendarRow``
+applies its UTC offset: a block at 23:30 UTC belongs to the next day of a market at +1:00.
 
 A *business day* is a weekday or a working weekend day that is neither a holiday nor closed at short notice. The market
 is *open* from its opening minute through the whole first second of its cut-off minute; the next second is late. A
@@ -79,9 +79,10 @@ class ClosedDay(Formed):
 
 @dataclass(frozen=True, slots=True)
 class CalendarRow(TableRow):
-    """CALENDARS: the fields of ``set_calendar``, its creator, and its ``version``, which counts changes from 1.
+    """A business calendar (table CALENDARS): the fields of ``set_calendar``, and the account that created it.
 
-    ``closed_days`` are those of ``close_day``. All lists of days ascend.
+    ``version`` starts at 1 and rises with each change. ``closed_days`` are the days closed by ``close_day``. All lists
+    of days are in ascending order.
     """
 
     table: ClassVar[Table] = Table.CALENDARS
@@ -103,7 +104,7 @@ class CalendarRow(TableRow):
 
     @property
     def title(self) -> str:
-        """The calendar's name as refusals give it."""
+        """The calendar's name for use in refusal messages."""
         return f"calendar {self.name}" if self.name else "no calendar"
 
     # Days
@@ -130,7 +131,10 @@ class CalendarRow(TableRow):
         return day
 
     def business_days_after(self, day: int, count: int) -> int:
-        """Return the business day ``count`` business days after a day; for 0, as ``business_day_from``."""
+        """Return the business day that is ``count`` business days after ``day``.
+
+        If ``day`` is not a business day, counting starts from the next one.
+        """
         day = self.business_day_from(day)
         for _ in range(count):
             day = self.business_day_from(day + 1)
@@ -152,7 +156,7 @@ class CalendarRow(TableRow):
         return following, before
 
     def next_open(self, day: int, time_ms: int) -> str:
-        """Return a refusal's rule text, which names the first day from ``day`` on that is still open for business."""
+        """Return the text for a refusal that names the first business day, from ``day`` on, before its cut-off."""
         day = self.business_day_from(max(day, self.day_of(time_ms)))
         if time_ms > self.cut_off_ms(day):
             day = self.business_day_from(day + 1)

@@ -49,8 +49,10 @@ _NOTES: Final = {
 
 @dataclass(frozen=True, slots=True)
 class CompanyRow(PartRow):
-    """A company, by its issuer's account. It is *live* from its first entry that was not imported, and then imports no
-    more history.
+    """A company with a cap table, keyed by its issuer's account.
+
+    The company is *live* from its first journal entry that was not imported. After that, no more history can be
+    imported.
 
     ``serial`` is the highest number in a certificate's label, and ``digest`` the hash of the ``imported`` entries.
     """
@@ -73,8 +75,9 @@ class CompanyRow(PartRow):
 class ClassRow(PartRow):
     """A share class, keyed by asset: its terms, and the sums of its ``HolderRow`` rows.
 
-    ``max_grant`` and ``max_price`` bound those of its grants, so that a split can be checked without reading them.
-    ``cursor``: the last holding that the first certification has reached, while ``is_certifying``.
+    ``max_grant`` and ``max_price`` are upper bounds on the quantity and price of its option grants, so that a split can
+    be checked without reading the grants. While ``is_certifying``, a task issues certificates for the existing
+    holdings, and ``cursor`` is the last holding that it has done.
     """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
@@ -93,7 +96,10 @@ class ClassRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class HolderRow(PartRow):
-    """Keyed by asset and account: the live certificates as (label, quantity), oldest first, and the options."""
+    """One holder's position in a share class, keyed by asset and account.
+
+    It has the live certificates as (label, quantity), oldest first, and the number of options.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 72
@@ -109,7 +115,10 @@ class HolderRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class CertificateRow(PartRow):
-    """A share certificate, by ``label_id``. ``ended_ms`` is the block time of its end, and 0 while it is live."""
+    """A share certificate, keyed by ``label_id``.
+
+    ``ended_ms`` is the block time at which it was cancelled or replaced, and 0 while it is live.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 73
@@ -127,7 +136,7 @@ class CertificateRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class EntryRow(PartRow):
-    """Keyed by ``entry_key``: an encoded event, its date, and when the ledger recorded it."""
+    """An entry in a company's journal, keyed by ``entry_key``: the encoded event, its date and its block time."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 74
@@ -158,7 +167,7 @@ class Journal:
         self.books.put(CompanyRow, CompanyRow.key(self.company), row)
 
     def append(self, event: Event, *, is_imported: bool = False) -> None:
-        """Add an event that has been applied."""
+        """Append an event to the company's journal. The caller has already applied it to the rows."""
         row = self.row
         self.put(replace(row, entries=row.entries + 1, last_day=self.day, is_live=not is_imported))
         entry = EntryRow(self.day, self.time_ms, encode_event(event))
@@ -175,7 +184,7 @@ class Journal:
         return self.books.row(HolderRow, HolderRow.key(asset, account)) or HolderRow()
 
     def put_holder(self, asset: bytes, account: bytes, row: HolderRow) -> None:
-        """Write a holder's row, and keep the sums of the class."""
+        """Write a holder's row, and update the share class's totals of shares and options."""
         before, sums = self.holder(asset, account), self.share_class(asset)
         shares, options = sums.shares + row.shares - before.shares, sums.options + row.options - before.options
         require_room(max(shares, options), 0)
@@ -187,7 +196,7 @@ class Journal:
 
 @dataclass(frozen=True, slots=True)
 class GrantOfClass(PartRow):
-    """Keyed by asset and ``grant_id``: a grant with outstanding options."""
+    """An index of the option grants that have outstanding options, keyed by asset and ``grant_id``."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 77
@@ -196,8 +205,8 @@ class GrantOfClass(PartRow):
 def entry_key(company: bytes, number: int) -> bytes:
     """Return a journal entry's key.
 
-    The key ends with a marker byte, so that the number's trailing zeros survive in the name under which the index finds
-    a retired row.
+    The key ends with a non-zero byte. The history index drops trailing zeros from the key of a retired row, and would
+    otherwise cut the entry's number.
     """
     return EntryRow.key(company, number.to_bytes(8, "big"), b"\1")
 
@@ -231,7 +240,10 @@ def serial_of(label: str) -> int:
 
 
 def apply_certificates(journal: Journal, event: Certificates, *, is_unissued: bool = False) -> None:
-    """End and issue certificates, or refuse with ``bad_history``. ``is_unissued``: no units back them yet."""
+    """Cancel and issue the certificates that an event lists, or refuse with ``bad_history``.
+
+    ``is_unissued`` marks imported certificates whose shares have not been issued on the ledger yet.
+    """
     books, changed = journal.books, dict[tuple[bytes, bytes], dict[str, int]]()
 
     def held_by(terms: NewCertificate) -> dict[str, int]:
@@ -304,7 +316,7 @@ def certify(
 
 
 def make_room(journal: Journal, asset: bytes, account: bytes, more: int = 1) -> None:
-    """Consolidate the newest certificates of a holding until it has room for ``more``."""
+    """Merge a holding's newest certificates until ``more`` new ones fit under the limit per holding."""
     while len(held := journal.holder(asset, account).certificates) + more > MAX_CERTIFICATES:
         newer = dict(held[-MAX_CERTIFICATES // 2 :])
         merged = NewCertificate("", asset, account, sum(newer.values()))
@@ -340,7 +352,7 @@ def reconcile(journal: Journal, asset: bytes, account: bytes, units: int, note: 
 
 
 class CertificateGuard:
-    """Ends and issues certificates whenever title to shares passes. It only observes.
+    """Cancels and issues certificates whenever title to shares passes. It never refuses a movement.
 
     asks        when units of a share class are created, destroyed or change accounts
     refuses     nothing
@@ -370,9 +382,9 @@ class CertificateGuard:
 def require_authorised(
     books: Books, place: BlockContext, asset: bytes, more: int = 0, *, own_limit_only: bool = False
 ) -> None:
-    """Refuse with ``above_authorised`` unless a share's classes have room for its shares, its options and ``more``.
+    """Refuse with ``above_authorised`` if shares, options and ``more`` units exceed the authorised shares.
 
-    The share may be a class in several registers. Each limit then holds for all of them together.
+    The same share may be a class in several registers. Each register's limit then applies to the total of all of them.
     """
     registers = registers_of(books, place, asset)
     classes = {name: row for name in registers if (row := class_of(books, name)) is not None}

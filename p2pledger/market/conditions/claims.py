@@ -30,12 +30,12 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 COUNTRY: Final = "country"
-"""The topic whose value is a country."""
+"""The claim topic that states a party's country."""
 
 
 @dataclass(frozen=True, slots=True)
 class Claim(TableRow):
-    """CLAIMS: an issuer's claim about a subject on one topic, with its start and its expiry (0 for none)."""
+    """An issuer's claim about a subject on one topic (table CLAIMS). ``until_ms`` is 0 if it never expires."""
 
     table: ClassVar[Table] = Table.CLAIMS
 
@@ -46,7 +46,10 @@ class Claim(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Trusted(TableRow):
-    """TRUSTED: an issuer whose claims on a topic count, and who granted that trust. Other claims are ignored."""
+    """An issuer that is trusted for claims on a topic (table TRUSTED), and who granted that trust.
+
+    Claims by other issuers are ignored.
+    """
 
     table: ClassVar[Table] = Table.TRUSTED
 
@@ -55,7 +58,10 @@ class Trusted(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class HolderRules(TableRow):
-    """HOLDER_RULES: fields as in ``SetHolderRules``; ``version`` counts how often they were set."""
+    """The conditions for holding an asset (table HOLDER_RULES), with the fields of ``SetHolderRules``.
+
+    ``version`` counts how often they were set.
+    """
 
     table: ClassVar[Table] = Table.HOLDER_RULES
 

@@ -21,9 +21,9 @@ _INDEBTED: Final = int(AccountFlag.INDEBTED)
 BY_ASSET: Final = _ORDERED | _INDEBTED
 RULED_ACCOUNT: Final = BY_ASSET | int(AccountFlag.OMNIBUS | AccountFlag.TRUST_LIMITED)
 RULED_ASSET: Final = int(AssetFlag.HOLDERS | AssetFlag.PERMISSIONED | AssetFlag.CLAIMS)
-"""The asset flags with which the core can still move units."""
+"""The asset flags that do not prevent the compiled core from moving an asset's units in bulk."""
 WATCHED_ASSET: Final = int(AssetFlag.CLOSED | AssetFlag.RESTRICTED | AssetFlag.CERTIFICATED)
-"""The asset flags with which the core does not even enter an instruction."""
+"""The asset flags that make the compiled core leave even the entry of an instruction to the Python rules."""
 
 
 def account_flags(books: Books, *accounts: bytes) -> int:
@@ -35,7 +35,10 @@ def account_flags(books: Books, *accounts: bytes) -> int:
 
 
 def asset_flags(books: Books, asset: bytes) -> int:
-    """Return an asset's flags. Unlike ``Books.asset``, this does not make the caller wait for a reorganisation."""
+    """Return an asset's flags.
+
+    Unlike ``Books.asset``, this does not count as a read of the asset, so a closed register does not block the caller.
+    """
     stored = books.read(Table.ASSETS, asset)
     return 0 if stored is None else decoded_row(Asset, stored).flags
 
@@ -56,7 +59,10 @@ def _is_ordered(books: Books, asset: bytes, account: bytes) -> bool:
 
 
 def _is_indebted(books: Books, asset: bytes, account: bytes) -> bool:
-    """Return whether an account has debts in an asset. One that is not due yet has a queue but no sum."""
+    """Return whether an account has debts in an asset, due or not.
+
+    A debt that is not due yet has a ``Collection`` row but no ``Payable`` row.
+    """
     if books.row(Payable, Payable.key(account, asset)) is not None:
         return True
     return books.row(Collection, Collection.key(collection_id(account, asset))) is not None

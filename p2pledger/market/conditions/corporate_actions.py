@@ -80,7 +80,7 @@ class ActionStatus(IntEnum):
     RECORDING = 1
     """The action's record date has ended, and the holders are being recorded."""
     RECORDED = 2
-    """Each holder's entitlement is known. It waits for the payment date, or for the issuer's money."""
+    """Every holder's entitlement is known. The action waits for its payment date, or for the issuer's money."""
     PAYING = 3
     PAID = 4
     WITHDRAWN = 5
@@ -104,16 +104,16 @@ class ActionRow(PartRow):
     ex_ms: int
     status: ActionStatus = ActionStatus.ANNOUNCED
     recorded_to: bytes = b""
-    """The account up to which all holders are recorded; 32 bytes of 0xff once all are."""
+    """A cursor: the last account whose holding has been recorded; 32 bytes of 0xff once all have been."""
     holders: int = 0
     due: int = 0
     paid_in: int = 0
     paid: int = 0
     ended_ms: int = 0
     paid_to: bytes = b""
-    """The account up to which all holders are paid.
+    """A cursor: the last account that has been paid.
 
-    Inside an omnibus account, this and ``recorded_to`` also name the customer.
+    Within an omnibus account, this cursor and ``recorded_to`` also include the last customer.
     """
     is_drawn: Annotated[bool, since(4)] = False
     """Whether the ledger draws missing funding from the issuer's free money."""
@@ -132,7 +132,7 @@ class ActionRow(PartRow):
         return int.from_bytes(self.total, "big")
 
     def unpaid_part(self, income: int) -> int:
-        """Return the part of an income that the issuer did not pay when the action was paid."""
+        """Return the part of ``income`` that went unpaid because the issuer funded the action only in part."""
         return income - income * self.paid_in // self.total_due if self.total else 0
 
     def is_recorded_by(self, time_ms: int) -> bool:
@@ -155,7 +155,10 @@ class ActionOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecordDay(PartRow):
-    """The timer of a coming record date, by its end (8 bytes) and its corporate action. The key holds all its data."""
+    """The timer of a future record date, keyed by the time of its end (8 bytes) and its corporate action.
+
+    The row has no fields.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 3
@@ -163,8 +166,9 @@ class RecordDay(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenAction(PartRow):
-    """The index of open corporate actions by asset. An action stays open until it is withdrawn, or for 20 business days
-    after it was paid, so an asset has few.
+    """The index of open corporate actions by asset.
+
+    An action is open until it is withdrawn, or until 20 business days after its payment, so an asset has few.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -173,8 +177,10 @@ class OpenAction(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Entitled(PartRow):
-    """A holder of record, by corporate action and account: the units on which it is entitled, and the income received.
-    At first these are its units at the end of the record date; market claims transfer both figures.
+    """A holder's entitlement in a corporate action, keyed by action and account.
+
+    ``units`` starts as the holding at the end of the record date, and ``got`` is the income received. Market claims
+    transfer both figures between holders.
 
     If the key also has the first 16 bytes of a ``customer``, the row has that customer's share. ``for_customers`` is
     the total for all customers of an account. It is capped at 64 bits; ``wide_for_customers`` then gets the exact sum,
@@ -193,8 +199,7 @@ class Entitled(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ClaimDays(PartRow):
-    """Keyed by an asset with open corporate actions: the dates of trades that may give rise to market claims if they
-    settle now.
+    """The ranges of dates in which a trade in an asset may cause a market claim if it settles now, keyed by asset.
 
     These are the trades due before ``due_before``, made before ``made_before``, or made from ``made_from`` on. The core
     reads this row (``native/market/settlement.c``).
@@ -227,7 +232,10 @@ class MarketClaim(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ClosedActions(PartRow):
-    """Keyed by an asset: the part of its ``ClaimDays`` that stems from closed actions, and its closed redemption."""
+    """A summary of an asset's closed corporate actions, keyed by asset.
+
+    It has their contribution to the asset's ``ClaimDays``, and the identifier of its redemption, if that has closed.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 17
@@ -239,9 +247,9 @@ class ClosedActions(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Resumed(PartRow):
-    """The progress of the migration of actions from earlier rules versions: a single row, with the cursor ``after``.
+    """The progress of migrating corporate actions from earlier rules versions: one row, with the cursor ``after``.
 
-    Among those actions, underfunded ones lack the task that ends their grace period, and closed ones lack
+    The migration gives underfunded actions the task that ends their grace period, and adds closed actions to
     ``ClosedActions``.
     """
 
@@ -265,7 +273,7 @@ class VoteRecord(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class PendingVote(PartRow):
-    """The index of the votes that are called or open, under each instrument and the identifier."""
+    """The index of the holders' votes that have been called or are open, keyed by instrument and vote."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 117
@@ -286,7 +294,7 @@ def vote_records_of(books: Books, asset: bytes) -> list[bytes]:
 
 
 def recordings_of(books: Books, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
-    """Yield the actions, those for votes too, for which the holders of an asset are being recorded."""
+    """Yield (identifier, row) for each action, including those for votes, that is recording an asset's holders."""
     for identifier in open_actions_of(books, asset) + vote_records_of(books, asset):
         if (row := require_action(books, identifier, or_for_vote=True)).status is ActionStatus.RECORDING:
             yield identifier, row
@@ -301,7 +309,10 @@ def require_action(books: Books, identifier: bytes, *, or_for_vote: bool = False
 
 
 def needs_of_action(books: Books, identifier: bytes) -> Iterator[Need]:
-    """Yield the ``Need`` that keeps a corporate action from retiring, if an action with this identifier exists."""
+    """Yield the asset and record date of a corporate action as a ``Need``, so that the action is not retired.
+
+    Yield nothing if no action has this identifier.
+    """
     if (row := books.row(ActionRow, ActionRow.key(identifier))) is not None:
         yield Need(row.terms.asset, row.terms.record_day)
 
@@ -332,13 +343,13 @@ def _redemption_among(books: Books, identifiers: list[bytes]) -> ActionRow | Non
 
 
 def redemption_of(books: Books, asset: bytes) -> AnnounceAction | None:
-    """Return the terms of ``redeeming_action``."""
+    """Return the terms of the action that redeems or has redeemed a bond, or None."""
     action = redeeming_action(books, asset)
     return None if action is None else action.terms
 
 
 def payment_for(terms: AnnounceAction, units: int) -> int:
-    """Return ``payable``, limited to 64 bits: no more money than that exists."""
+    """Return the entitlement of ``units`` as ``payable`` does, but capped at the largest 64-bit amount."""
     return min(payable(terms, units), U64_MAX)
 
 
@@ -366,8 +377,9 @@ def part_for(terms: AnnounceAction, share: int) -> int:
 
 
 def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[bytes, bytes, int]]:
-    """Yield (account, b"", units) for each holding after ``mark``, each followed by (account, customer, share).
+    """Yield (account, customer, units) for an asset's holders after the cursor ``mark``, in key order.
 
+    Each holding is yielded with an empty customer, followed by its customers' shares if it is an omnibus account.
     ``mark`` is the account and customer of the last item seen; empty at the start.
     """
     has_shares = not books.is_empty(Table.BENEFICIARIES)
@@ -386,7 +398,7 @@ def holders_behind(books: Books, asset: bytes, mark: bytes) -> Iterator[tuple[by
 
 
 def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
-    """Return whether a record date has passed, and the ledger has not ended it yet."""
+    """Return whether a record date has passed that the ledger has not processed yet."""
     first = None if books.is_empty(RecordDay.table, RecordDay.prefix()) else next(books.rows(RecordDay), None)
     return first is not None and int.from_bytes(first[0][1:9], "big") <= place.time_ms
 
@@ -428,7 +440,10 @@ def set_claim_days(books: Books, asset: bytes) -> None:
 
 
 def note_closed(books: Books, terms: AnnounceAction) -> None:
-    """Add a paid action to its asset's ``ClosedActions``, for later settlements and remaining debts."""
+    """Add a paid action to its asset's ``ClosedActions``.
+
+    Trades that settle later, and debts that remain, still need its dates or its redemption.
+    """
     key = ClosedActions.key(terms.asset)
     row = books.row(ClosedActions, key) or ClosedActions()
     if terms.kind is ActionKind.REDEMPTION:
@@ -499,7 +514,7 @@ class RecordGuard:
 
 
 class MaturityGuard:
-    """Keeps a matured bond's units in the register where their redemption is funded, and admits no others.
+    """Keeps a matured bond's units in the register where their redemption is funded, and forbids new units.
 
     asks        when units of a matured bond are issued, or cross between registers
     refuses     inactive

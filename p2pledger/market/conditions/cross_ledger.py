@@ -44,7 +44,7 @@ class TradeStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class VoteRow(PartRow):
-    """Keyed by a trade: this ledger's vote, and nothing else."""
+    """This ledger's vote on a trade across ledgers, keyed by the trade. Foreign ledgers verify this row."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 0
@@ -54,7 +54,10 @@ class VoteRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Checkpoint(PartRow):
-    """A checkpoint for a foreign ledger: no trade with an earlier deadline awaits that ledger's vote, or ever will."""
+    """A time that this ledger publishes for a foreign ledger.
+
+    It states that no trade with an earlier deadline awaits the foreign ledger's vote, now or later.
+    """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 1
@@ -64,7 +67,7 @@ class Checkpoint(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class LedgerLink(PartRow):
-    """Keyed by a foreign ledger: the terms of its link, and the state of its light client. It is never deleted.
+    """The terms of the link to a foreign ledger, and the state of its light client. The row is never deleted.
 
     ``trusted_ms``     the start of the trust period: the last vote, or the time of the newest header
     ``set_epochs``     the first epoch of each stored ``ForeignSet``; the last one serves up to ``epoch``
@@ -91,7 +94,7 @@ class LedgerLink(PartRow):
     checkpoint_ms: int
 
     def state_at(self, time_ms: int) -> str:
-        """Return live, lapsed, frozen or closed."""
+        """Return the link's state at a time: ``live``, ``lapsed`` (trust period over), ``frozen`` or ``closed``."""
         if self.status is not LinkStatus.OPEN:
             return self.status.name.lower()
         return "live" if time_ms <= self.trusted_ms + self.trust_period_ms else "lapsed"
@@ -99,8 +102,9 @@ class LedgerLink(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ForeignSet(PartRow):
-    """A foreign ledger's validator set, keyed by ledger and first epoch (8 bytes), with the time at which its successor
-    was proved.
+    """A foreign ledger's validator set, keyed by ledger and first epoch (8 bytes).
+
+    ``replaced_ms`` is the time at which the next set was proved, or 0.
     """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
@@ -112,7 +116,7 @@ class ForeignSet(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ForeignHeaders(PartRow):
-    """Keyed by a foreign ledger: the (height, identifier) of its highest verified headers, in order."""
+    """A foreign ledger's highest verified headers as (height, identifier), in order of height, keyed by ledger."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 4
@@ -122,9 +126,10 @@ class ForeignHeaders(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Earmarked(Formed):
-    """Units of one asset that are set aside for a leg, and their reservations against the receiver's limits.
+    """Units of one asset that have been set aside since ``since_ms`` for a leg of a trade across ledgers.
 
-    They have been there since ``since_ms``. ``trusted`` is their use of the receiver's trust limit.
+    ``is_promised``: the units count toward the receiver's holder limits. ``trusted``: the amount of the receiver's
+    trust limit that they use.
     """
 
     leg: int
@@ -137,11 +142,11 @@ class Earmarked(Formed):
 
 @dataclass(frozen=True, slots=True)
 class CrossTradeRow(PartRow):
-    """Keyed by ``trade_key``: a trade that this ledger has earmarked. ``votes`` has one entry for each of the
-    ``parts``.
+    """A trade across ledgers for which this ledger has earmarked units, keyed by ``trade_key``.
 
-    ``party`` is charged for it under the links' caps. ``units`` are set aside or, once it is finished, were moved.
-    ``former`` has the units that reorganisations have replaced, each with the time of that, for their market claims.
+    ``votes`` has one entry for each of the ``parts``. The trade counts against the quota of ``party`` on each link.
+    ``units`` are the units set aside or, once the trade is finished, the units moved. ``former`` lists the units that
+    reorganisations have replaced, each with the time of replacement; market claims need them.
     """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
@@ -167,7 +172,7 @@ class CrossTradeRow(PartRow):
 
     @property
     def others(self) -> list[bytes]:
-        """The foreign ledgers."""
+        """The identifiers of the other ledgers that take part in the trade."""
         return [part.ledger for at, part in enumerate(self.parts) if at != self.own_part]
 
     @property
@@ -181,7 +186,7 @@ class CrossTradeRow(PartRow):
         return {account for leg in self.legs for account in (leg.deliverer, leg.receiver)}
 
     def position_of(self, ledger: bytes) -> int | None:
-        """Return the index of a foreign ledger among the parts."""
+        """Return the index in ``parts`` of a foreign ledger, or None if it takes no part in the trade."""
         return next((at for at, part in enumerate(self.parts) if part.ledger == ledger and at != self.own_part), None)
 
 
@@ -203,7 +208,7 @@ class OpenTradeOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Usage(PartRow):
-    """A counter under a quota, keyed by ``usage_key``. Zero has no row."""
+    """The amount of a link's quota that is in use, keyed by ``usage_key``. A count of zero has no row."""
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 8
@@ -213,9 +218,9 @@ class Usage(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Refusal(PartRow):
-    """Keyed by a trade: who refused it and when.
+    """The refusal of a trade across ledgers, keyed by the trade: who refused it and when.
 
-    ``party`` is charged for the refusal, and is empty if that came with a proof.
+    The refusal counts against the quota of ``party``, which is empty if the refusal came with a proof.
     """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
@@ -233,7 +238,10 @@ def trade_key(reference: bytes) -> bytes:
 
 
 def leg_reference(trade: bytes, leg: int) -> bytes:
-    """Return the reference of a leg's spot. Each leg has its own, so that a reorganisation converts it separately."""
+    """Return the reference of the encumbrance that holds a leg's units.
+
+    Each leg has its own, so that a reorganisation converts each separately.
+    """
     return trade[:31] + bytes((trade[31] ^ leg,))
 
 
@@ -280,7 +288,10 @@ def require_link(books: Books, ledger: bytes) -> LedgerLink:
 
 
 def record_vote(books: Books, row: CrossTradeRow, position: int, vote: TradeVote) -> CrossTradeRow:
-    """Return an undecided trade with one more foreign vote, and decided if that suffices. The caller stores it."""
+    """Return an open trade's row with a foreign ledger's vote added, for the caller to store.
+
+    If the vote decides the trade, the status becomes SETTLING or RETURNING.
+    """
     votes, status = (*row.votes[:position], vote, *row.votes[position + 1 :]), TradeStatus.EARMARKED
     if vote is TradeVote.REFUSED:
         status = TradeStatus.RETURNING
@@ -292,6 +303,9 @@ def record_vote(books: Books, row: CrossTradeRow, position: int, vote: TradeVote
 
 
 def needs_of_trade(books: Books, place: BlockContext, key: bytes, row: CrossTradeRow) -> Iterator[Need]:
-    """Yield the corporate actions on which an open trade may bring market claims. Record dates are local days."""
+    """Yield a ``Need`` for each asset of an open trade, to keep the actions on which it may cause market claims.
+
+    The need starts two days before the earmarking, because record dates are local days.
+    """
     for units in (*row.units, *(each for each, _ in row.former)) if row.is_open else ():
         yield Need(units.asset, max(0, row.earmarked_ms // DAY_MS - 2))

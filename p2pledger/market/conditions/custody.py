@@ -45,7 +45,7 @@ __all__ = [
 ]
 
 LOOK_THROUGH: Final = "only those entitled look through an account"
-"""The rule name that refusals of a look-through carry."""
+"""The rule name in the refusal that a party gets if it may not see the holders behind an account."""
 SUPERVISORS: Final = "regulators and auditors see every account"
 _MOST_TIERS: Final = 3
 """The limit on accounts in a custody chain, including the account itself."""
@@ -53,7 +53,7 @@ _MOST_TIERS: Final = 3
 
 @dataclass(frozen=True, slots=True)
 class Beneficiary(TableRow):
-    """BENEFICIARIES: the share of a party in an omnibus account; under ``NOBODY`` the sum of all shares.
+    """A party's share in an omnibus account (table BENEFICIARIES). The row of ``NOBODY`` has the sum of all shares.
 
     A row of zero is not kept.
     """

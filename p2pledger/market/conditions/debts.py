@@ -31,13 +31,15 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
 
 DOMAIN: Final = 132
-"""Separates the identifiers of debts from those of other objects: the code of an operation that creates none."""
+"""The domain separator for the identifiers of debts.
+
+It is the code of an operation that creates no objects, so these identifiers collide with no others.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Collection(PartRow):
-    """The queue of one debtor's obligations in one asset, under ``collection_id``. It exists while the queue has an
-    obligation.
+    """The queue of one debtor's obligations in one asset, keyed by ``collection_id``. An empty queue has no row.
 
     ``due_ms`` is the time of its task. ``rounds`` counts the passes over the queue since it was last woken, and
     ``after`` is the last key that an unfinished pass has read. ``income`` is the sum of its debts with the cause
@@ -64,7 +66,7 @@ class Collection(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Payable(PartRow):
-    """Keyed by a debtor and an asset: the sum of its due debts to other parties (big-endian).
+    """The sum (big-endian) of a debtor's due debts to other parties in one asset, keyed by debtor and asset.
 
     ``reserved`` is the number of its free units that these debts may claim, including those that a regulatory order
     holds.
@@ -93,15 +95,16 @@ def wake(books: Books, place: BlockContext, debtor: bytes, asset: bytes) -> None
 
 
 def collect_at(books: Books, reference: bytes, queue: Collection, time_ms: int) -> None:
-    """Store a queue, and move its task to this time."""
+    """Store a debtor's queue of obligations, and reschedule its collection for ``time_ms``."""
     unschedule(books, queue.due_ms, DueKind.COLLECT_DEBTS, reference)
     books.put(Collection, Collection.key(reference), replace(queue, due_ms=time_ms))
     schedule(books, time_ms, DueKind.COLLECT_DEBTS, reference)
 
 
 def reserved_for_debts(books: Books, place: BlockContext, account: bytes, asset: bytes) -> int:
-    """Return the disposable units that an account's debts reserve. An omnibus account has none, so customers' units
-    pass.
+    """Return the number of an account's disposable units that are reserved for its debts.
+
+    The result is 0 for an omnibus account, so that its debts do not block its customers' units.
     """
     row = books.row(Payable, Payable.key(account, asset))
     if row is None or not row.reserved or is_omnibus(books, account):
@@ -116,9 +119,9 @@ def unreserved(books: Books, place: BlockContext, account: bytes, asset: bytes) 
 
 
 def reserve(books: Books, account: bytes, asset: bytes, change: int | None = None, *, exempt: int = 0) -> None:
-    """Change a debtor's reserved units, up to its free units less ``exempt``.
+    """Add ``change`` to the units reserved for a debtor's debts, up to its free units less ``exempt``.
 
-    Without ``change``, reserve all of those.
+    Without ``change``, reserve that maximum.
     """
     key = Payable.key(account, asset)
     if (row := books.row(Payable, key)) is not None:
@@ -129,9 +132,9 @@ def reserve(books: Books, account: bytes, asset: bytes, change: int | None = Non
 
 
 def reserve_returned(books: Books, place: BlockContext, told: Iterable[object]) -> None:
-    """Reserve the units that an operation or task has returned to debtors and not used itself.
+    """Reserve for their debts the units that an operation or task has returned to debtors and has not used.
 
-    Call it when that ends.
+    Call this when the operation or task ends.
     """
     if place.has(Gate.RETURNED_FUNDING_PAYS_DEBTS):
         for item in told:
@@ -177,7 +180,7 @@ class DebtGuard:
 def _may_circle(books: Books, movement: Movement) -> bool:
     """Return whether a debt collection may have caused this movement.
 
-    If such a movement woke the next collection, one unit could circle a ring of debtors all day.
+    Such a movement must not trigger the receiver's collection, or one unit could go round a cycle of debtors endlessly.
     """
     if movement.cause is not Cause.OWNER or movement.operation or movement.source is None:
         return movement.cause is Cause.ORDER

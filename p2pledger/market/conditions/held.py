@@ -46,12 +46,15 @@ __all__ = ["Held", "holds_on"]
 
 MAX_SPOTS: Final = 256
 UNREAD_SPOT: Final = Spot(Bucket.LOCKED, NOBODY)
-"""A pseudo-spot for the locks and encumbrances beyond ``MAX_SPOTS``, except the paid-in and pledged units."""
+"""A placeholder for a holder's locks and encumbrances beyond the first ``MAX_SPOTS``, which are not read.
+
+It excludes paid-in and pledged units, which have their own sums.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class Held:
-    """The units in a spot that a regulatory order holds, with their outcome in the table of powers."""
+    """The units in one spot (free, or a lock or encumbrance) that a regulatory order holds, and its effect on them."""
 
     order: bytes
     spot: Spot
@@ -81,19 +84,19 @@ class _Hold:
 
 
 class _Spots:
-    """The spots of an asset's holdings.
+    """The free, locked and encumbered parts (spots) of an asset's holdings, read on demand.
 
-    They are read only when an order needs more than the free units, which is rare.
+    Locks and encumbrances are read only when an order needs more than the free units, which is rare.
     """
 
     def __init__(self, books: Books, asset: bytes, limit: int | None, asked: tuple[bytes, Spot] | None) -> None:
         self._books, self._asset, self._limit, self._asked = books, asset, limit, asked
         self._read: dict[bytes, dict[Bucket, list[tuple[Spot, int]]]] = {}
         self.unread: dict[bytes, dict[Spot, int]] = {}
-        """By account: the encumbered units beyond the limit, in spots with a reference of zeros."""
+        """For each account, the encumbered units beyond the read limit, grouped in placeholder spots."""
 
     def reached(self, account: bytes, bucket: Bucket, *, counts_unread: bool) -> list[tuple[Spot, int]]:
-        """Return the spots of a bucket by reference, with their amounts."""
+        """Return (spot, amount) for each of an account's spots in a bucket, sorted by reference."""
         if bucket is Bucket.FREE:
             free = self._books.holding(self._asset, account).free
             return [(FREE_SPOT, free)] if free else []
@@ -128,7 +131,7 @@ class _Spots:
 
 
 def _names_encumbrances(order: OrderRow) -> bool:
-    """Return whether an order holds encumbered units by named buckets."""
+    """Return whether an order is a freeze that explicitly names a bucket other than the free one."""
     return not order.takes and any(bucket is not Bucket.FREE for bucket in order.consumes)
 
 
@@ -148,7 +151,10 @@ def holds_on(books: Books, place: BlockContext, asset: bytes, account: bytes, on
 
 
 def _has_only_full_freezes(books: Books, place: BlockContext, asset: bytes, account: bytes) -> bool:
-    """Return whether each order holds all units of its buckets, so that the limit on spots changes no answer."""
+    """Return whether every order over a holding freezes all units of its buckets.
+
+    The result of ``holds_on`` is then the same however many spots are read.
+    """
     total, holds = (
         books.holding(asset, account).total,
         _holds(books, place, rows_over(books, asset, account), (account,)),
@@ -159,9 +165,10 @@ def _has_only_full_freezes(books: Books, place: BlockContext, asset: bytes, acco
 def parts_to_hold(
     books: Books, place: BlockContext, order: OrderRow, asset: bytes, accounts: list[bytes]
 ) -> dict[bytes, int]:
-    """Split a new order's quantity among accounts: bucket by bucket, first units that no order holds, then the others.
+    """Split a new order's quantity among accounts, and return each account's part.
 
-    Units that are already held count too, since the earlier order may be lifted.
+    Units that no other order holds are assigned first, bucket by bucket. Units that are already held follow, since the
+    earlier order may be lifted.
     """
     spots, held = _Spots(books, asset, _spot_limit(place), None), Counter[tuple[bytes, Spot]]()
     for account, item in _serve(books, place, asset, accounts, spots, None):
@@ -230,7 +237,7 @@ def _serve(
         return part
 
     def list_unread(hold: _Hold, each: bytes, bucket: Bucket, wanted: int, outcome: Outcome) -> None:
-        """List the units that an order may block in unread spots. They do not count towards its quantity."""
+        """Report the units that an order may block in spots beyond the read limit, without using up its quantity."""
         first = next((found for found in hold.order.buckets if found is not Bucket.FREE), None)
         for spot, amount in spots.unread.get(each, {}).items():
             part = min(wanted, amount - taken.get((each, spot), 0))

@@ -79,14 +79,15 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 MOST_COUNTED: Final = 20_000
-"""Before rules version 5: the most holdings that an asset may have when its holder rules begin or end."""
+"""The maximum number of holdings of an asset whose holder rules are set or removed, before rules version 5."""
 
 
 @dataclass(frozen=True, slots=True)
 class HolderSum(TableRow):
-    """HOLDER_SUMS: a holder's units, and those promised to it by locked instructions. A row of zeros is not kept.
+    """A holder's units of an asset, and the units promised to it by locked instructions (table HOLDER_SUMS).
 
-    Under ``NOBODY``: the number of holders with units, and the number with promised units only.
+    The row of ``NOBODY`` has the number of holders with units, and the number with promised units only. A row of zeros
+    is not kept.
     """
 
     table: ClassVar[Table] = Table.HOLDER_SUMS
@@ -101,7 +102,11 @@ class HolderSum(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Counting(PartRow):
-    """The progress of an asset's holder count: its sums cover holdings up to this cursor, or are being deleted."""
+    """The progress of counting an asset's holders.
+
+    The holder sums cover the holdings up to the cursor ``counted_to``. With ``is_clearing``, the sums are being
+    deleted.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 111
@@ -124,7 +129,7 @@ _NOTHING: Final = HolderSum()
 
 
 def is_counted(books: Books, asset: bytes) -> bool:
-    """Return whether the holders of an asset are counted."""
+    """Return whether an asset has holder rules, so that the ledger keeps a total for each of its holders."""
     row = books.asset(asset)
     return row is not None and bool(row.flags & AssetFlag.HOLDERS)
 
@@ -163,7 +168,7 @@ def change(books: Books, asset: bytes, holder: bytes, by: int, promised: int = 0
 
 
 def change_for(books: Books, asset: bytes, account: bytes, by: int, promised: int = 0, customer: bytes = b"") -> None:
-    """Like ``change``, for the holder of an account's units, or of a customer's share in it."""
+    """Add to the total and promised units of the party that holds an account, or of ``customer`` in that account."""
     row, house = books.account(account), holder_of(books, account)
     if row is not None and row.flags & AccountFlag.MERGING.value:
         _merge(books, asset, account)
@@ -181,7 +186,10 @@ def _merge(books: Books, asset: bytes, account: bytes) -> None:
 
 
 def merge_next(books: Books, account: bytes, limit: int | None) -> bool:
-    """Count an account's holdings of the next assets as its new owner's. Return whether assets remain."""
+    """Merge a newly registered account's holder sums into its owner's, for the next ``limit`` assets.
+
+    Return whether assets remain.
+    """
     after = (books.row(Merging, Merging.key(account)) or Merging()).merged_to
     assets = [asset for asset, _ in islice(books.rows(HolderRules, after=after or None), limit)]
     for asset in assets:
@@ -193,7 +201,10 @@ def merge_next(books: Books, account: bytes, limit: int | None) -> bool:
 
 
 def count_next(books: Books, asset: bytes, row: Counting, limit: int | None) -> bool:
-    """Count the next holdings of an asset, or delete its next sums. Return whether more remain."""
+    """Add an asset's next ``limit`` holdings to the holder sums, or delete that many sums if clearing.
+
+    Return whether more remain.
+    """
     if row.is_clearing:
         keys = [key for key, _ in islice(books.rows(HolderSum, asset), limit)]
         for key in keys:
@@ -239,10 +250,10 @@ def judge(
 ) -> None:
     """Refuse with ``ineligible`` or ``holder_limit``, naming the condition, unless a holder may acquire this amount.
 
-    ``giver`` is the delivering holder, which may cease to be a holder; None if the units are created or arrive from
-    another register. The asset's issuer may always acquire, and so may a holder that delivers to itself or is owed an
-    outturn. With ``is_unbacked``, an outturn has no old units behind it, and must still respect the limit on a holder's
-    share.
+    ``giver`` is the delivering holder, whose departure may make room under a limit; it is None if the units are created
+    or arrive from another register. The asset's issuer may always acquire, and so may a holder that delivers to itself
+    or is owed an outturn. With ``is_unbacked``, an outturn has no old units behind it, and must still respect the limit
+    on a holder's share.
     """
     rules = books.row(HolderRules, asset)
     if rules is None or giver == holder:
@@ -273,7 +284,7 @@ def judge(
 
 
 def judge_receipt(books: Books, place: BlockContext, movement: Movement) -> None:
-    """Apply ``judge`` to the receiver of a movement."""
+    """Refuse a movement whose receiver is ineligible for the asset, or would exceed a holder limit."""
     assert movement.target is not None, "what enters has a target"
     giver = None if movement.source is None else holder_of(books, movement.source)
     receipt = movement.asset, holder_of(books, movement.target), movement.amount, giver
@@ -282,15 +293,15 @@ def judge_receipt(books: Books, place: BlockContext, movement: Movement) -> None
 
 
 def require_entitled(books: Books, place: BlockContext, asset: bytes, deliverer: bytes, receiver: bytes) -> None:
-    """Refuse the outturns of an asset to an account that could not have received the asset itself."""
+    """Refuse with ``ineligible`` to deliver an asset's outturns to a party that may not hold the asset itself."""
     if (holder := holder_of(books, receiver)) != holder_of(books, deliverer):
         claims.judge(books, place, asset, holder)
 
 
 def is_newcomer(books: Books, asset: bytes, holder: bytes, others: int) -> bool:
-    """Return whether a holder would be new, under a limit on the number of holders.
+    """Return whether an asset limits its number of holders, and this holder would be a new one.
 
-    Refuse it if ``others`` already fill the limit.
+    Refuse with ``holder_limit`` if the existing holders and ``others`` further newcomers already reach the limit.
     """
     rules = books.row(HolderRules, asset)
     if rules is None or not rules.most_holders or sum_of(books, asset, holder) != _NOTHING:
@@ -308,7 +319,7 @@ def promise(books: Books, asset: bytes, account: bytes, amount: int) -> None:
 
 
 def withdraw(books: Books, asset: bytes, account: bytes, amount: int) -> None:
-    """Undo ``promise``, because the units will not be delivered."""
+    """Stop counting promised units toward the receiver's limits, because they will not be delivered."""
     if is_counted(books, asset):
         change_for(books, asset, account, 0, -amount)
 

@@ -56,7 +56,7 @@ _ACCREDITED_ISSUERS: Final = parameter_key(1 + [item.name for item in fields(Par
 
 @dataclass(frozen=True, slots=True)
 class InstrumentRow(TableRow):
-    """INSTRUMENTS: an asset's reference data, signed by its depository and its issuer. Fields as in ``Describe``."""
+    """An asset's reference data (table INSTRUMENTS), as its depository and its issuer signed it in ``Describe``."""
 
     table: ClassVar[Table] = Table.INSTRUMENTS
 
@@ -79,7 +79,7 @@ class InstrumentRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Accreditation(TableRow):
-    """ACCREDITATIONS: the expiry of an issuer's accreditation (0 for none), and who granted it."""
+    """An issuer's accreditation (table ACCREDITATIONS): who granted it, and when it expires (0 for never)."""
 
     table: ClassVar[Table] = Table.ACCREDITATIONS
 
@@ -122,7 +122,10 @@ def circulating(books: Books, asset: bytes) -> int:
 
 
 def outstanding(books: Books, asset: bytes) -> int:
-    """Return the smallest units issued less redeemed; for a native security, in all registers of its ISIN."""
+    """Return the units issued less the units redeemed, in smallest units.
+
+    For a security that is not a mirror, the sum covers all registers of its ISIN.
+    """
     row = require_asset(books, asset)
     if row.kind is AssetKind.MONEY or is_mirror(books, asset):
         return row.circulating
@@ -131,15 +134,15 @@ def outstanding(books: Books, asset: bytes) -> int:
 
 
 def split_factor(books: Books, asset: bytes, before_ms: int = U64_MAX) -> Fraction:
-    """Return how many units an original one has become in a register, by splits with record dates before a time."""
+    """Return the cumulative ratio of an asset's splits and stock dividends with record dates before a time."""
     changes = (each for record_ms, each in timed_changes(books, asset, 0) if record_ms < before_ms)
     return Fraction(prod(each.kept for each in changes if each.is_rescaling))
 
 
 def inherit_units(books: Books, asset: bytes) -> None:
-    """Copy a security's past splits and spin-offs to a new register, because that register counts today's units.
+    """Copy a security's history of splits and spin-offs to a new register, whose units are already post-split.
 
-    If the issuer's other registers disagree, the one with the most of them has today's units.
+    If the issuer's other registers have different histories, the longest one is copied.
     """
     issuer = require_asset(books, asset).issuer
     others = [name for name, row in books.rows(Asset, asset[:12]) if same_party(books, row.issuer, issuer)]
@@ -181,7 +184,7 @@ def used_issue_size(books: Books, place: BlockContext, asset: bytes) -> int:
 
 
 def require_issuable(books: Books, place: BlockContext, asset: bytes, more: int) -> None:
-    """Refuse ``more`` units of a security that is in several registers, if the terms in any of them forbid that."""
+    """Refuse to issue ``more`` units if another register's issue size or restrictions forbid that."""
     registers = registers_of(books, place, asset)
     if len(registers) == 1:
         return

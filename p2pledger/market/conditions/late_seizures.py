@@ -1,4 +1,4 @@
-"""A seizure in a closed register takes its units at once, and leaves earlier record dates to the former holder.
+"""Keeps a seizure in a closed register from changing the entitlements of earlier record dates.
 
 A record date that waits for a closed register is processed after the seizure, although it is dated before it. So the
 ledger notes what an order takes while a register is closed. The notes follow the units through the reorganisations that
@@ -33,7 +33,7 @@ from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, 
 from p2pledger.primitives.schema.forms import Formed
 
 MAX_NOTES: Final = 4_096
-"""The limit on a closed register's notes of seizures. At the limit it accepts no further seizure."""
+"""The maximum number of ``Seized`` notes of one closed register. Further seizures are not accepted."""
 CLOSED_RULE: Final = "the register is closed: freeze now, and seize when it reopens"
 
 
@@ -54,7 +54,7 @@ class Seized(Formed):
 
 @dataclass(frozen=True, slots=True)
 class LateSeizures(PartRow):
-    """Keyed by an asset, until its register has reopened: the notes in the order of their movements."""
+    """The seizures made while an asset's register was closed, oldest first. The row is deleted after it reopens."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 42
@@ -83,13 +83,13 @@ def is_spun_off_by(books: Books, terms: AnnounceReorganisation, time_ms: int) ->
 
 
 def forget_seizures(books: Books, asset: bytes) -> None:
-    """Delete the notes of a register that has reopened. No record date may be overdue."""
+    """Delete an asset's notes of seizures if its register has reopened. Call only when no record date is overdue."""
     if seizures_in(books, asset) and not closed_before(books, [asset], U64_MAX):
         books.put(LateSeizures, LateSeizures.key(asset), None)
 
 
 def is_record_date_held(books: Books, time_ms: int) -> bool:
-    """Return whether a closed register has yet to record holders for income or a vote that is dated up to a time."""
+    """Return whether a closed register is delaying the record date of an income or a vote, at or before a time."""
     closed = (key[1:17] for key, _ in books.rows(Closure))
     identifiers = (each for asset in closed for each in open_actions_of(books, asset) + vote_records_of(books, asset))
     actions = (require_action(books, each, or_for_vote=True) for each in identifiers)
@@ -97,10 +97,12 @@ def is_record_date_held(books: Books, time_ms: int) -> bool:
 
 
 def record_former_holders(books: Books, identifier: bytes, row: ActionRow) -> ActionRow:
-    """Record the former holders and the targets of the seizures made since a record date that is being processed now.
-    Return the action for the caller to store.
+    """Record the holders as they were before the seizures that followed a delayed record date.
 
-    No more units count for a former holder than the target still has, so the total stays the supply.
+    Return the updated action for the caller to store.
+
+    A former holder is credited with no more units than the seizure's target still has, so the recorded total equals the
+    supply.
     """
     asset, accounts, shares = row.terms.asset, Counter[bytes](), Counter[tuple[bytes, bytes]]()
     for each in reversed(seizures_in(books, asset)):

@@ -34,8 +34,10 @@ _VOLUNTARY: Final = tuple(
 
 @dataclass(frozen=True, slots=True)
 class LimitRow(TableRow):
-    """CREDIT: a limit. ``used`` is the usage by open trades, ``peak`` its maximum so far, and ``freed`` the total that
-    ended trades have released, capped at 2^64 - 1.
+    """A limit on an account in one asset (table CREDIT).
+
+    ``used`` is the amount that open trades use, and ``peak`` its maximum so far. ``freed`` is the total that ended
+    trades have released, capped at 2^64 - 1.
     """
 
     table: ClassVar[Table] = Table.CREDIT
@@ -65,7 +67,10 @@ def available_under(books: Books, key: bytes, row: LimitRow) -> int:
 
 
 def require_within(books: Books, key: bytes, row: LimitRow, amount: int) -> None:
-    """Refuse with ``over_limit`` unless the amount fits. The refusal gives no figure: the counterparty reads it too."""
+    """Refuse with ``over_limit`` if an amount exceeds the amount available under a limit.
+
+    The refusal states no figure, because the counterparty reads it too.
+    """
     if amount > available_under(books, key, row):
         raise Refused(Reason.OVER_LIMIT, f"{LimitKind(key[0]).title} in {asset_text(key[33:49])}")
 

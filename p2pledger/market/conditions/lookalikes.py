@@ -25,15 +25,15 @@ class NameKind(IntEnum):
     INSTRUMENT = 1
     PARTY = 2
     LEI = 3
-    """An LEI is not a chosen name, but likewise belongs to one party."""
+    """Legal entity identifiers. An LEI is not a chosen name, but it too belongs to one party only."""
 
 
 @dataclass(frozen=True, slots=True)
 class Lookalike(TableRow):
-    """LOOKALIKES: the first name registered with a confusable skeleton, and its owner: an instrument (12 bytes) or a
-    party (32 bytes).
+    """The first name registered among a group of names that look alike (table LOOKALIKES), and its owner.
 
-    ``uses`` counts the registers in which the instrument has that name.
+    The owner is an instrument (12 bytes) or a party (32 bytes). ``uses`` counts the registers in which the instrument
+    has that name.
     """
 
     table: ClassVar[Table] = Table.LOOKALIKES
@@ -45,7 +45,7 @@ class Lookalike(TableRow):
 
 
 def _key(books: Books, kind: NameKind, text: str, *, by_spelling: bool) -> bytes:
-    """Return the key of the name that looks like this one, or the key that this one would take."""
+    """Return the key of a registered name that looks like ``text``, or else the key under which to register it."""
     *spelled, key = name_keys(kind, text)
     if not spelled or not by_spelling:
         return key

@@ -32,11 +32,20 @@ __all__ = [
 ]
 
 MOST_MEMBERS: Final = 1_024
-"""The limit on a market's members, since one member's cover is shared among all others in one block."""
+"""The maximum number of a market's members.
+
+The limit exists because a defaulter's collateral is shared among all other members in a single block.
+"""
 MAX_MARKETS: Final = 256
-"""The limit on markets with netting terms, from rules version 5 on. The end of a record date reads them all."""
+"""The maximum number of markets with netting terms, from rules version 5 on.
+
+The limit exists because processing a record date reads them all.
+"""
 DEFAULT_KIND: Final = 10
-"""The kind of a default's row (``features/netting/defaults.py``), which settlement and the core test for."""
+"""The row kind of a member's default (``features/netting/defaults.py``).
+
+Settlement and the compiled core look up such rows too.
+"""
 _COVER: Final = b"netting cover".ljust(16, b"\0")
 _CYCLE: Final = b"netting cycle".ljust(16, b"\0")
 
@@ -75,7 +84,10 @@ class MarketRow(PartRow):
 
     @property
     def pay_in_spot(self) -> Spot:
-        """The spot that holds the net debits while a cycle closes. The cycles' task has the same reference."""
+        """The encumbrance that holds the members' net debits while a netting cycle closes.
+
+        The scheduled task that closes the cycles has the same reference.
+        """
         return Spot(Bucket.PAID_IN, self.id + _CYCLE)
 
 
@@ -92,7 +104,7 @@ class Member(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class WrittenOff(PartRow):
-    """Keyed by the identifier of a clearing obligation: the sum that its creditor has written off, which is a loss."""
+    """The amount of a clearing obligation that its creditor has written off as a loss, keyed by the obligation."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 13
@@ -160,7 +172,10 @@ def next_cycle_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -
 
 
 def first_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
-    """Return when an instruction for ``day`` that is matched now is first tried: at once if only cash is netted."""
+    """Return the time of the first settlement attempt for an instruction that is matched now and due on ``day``.
+
+    That is the next cycle or, if the market nets only cash, the first moment from the opening of ``day`` on.
+    """
     market = market_of(books, calendar.name)
     if market is not None and market.mode is NettingMode.CASH:
         return max(time_ms, calendar.opening_ms(day))

@@ -50,7 +50,7 @@ class MemberRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ReaderRow(PartRow):
-    """Keyed by node key: a node that gets all blocks."""
+    """A reader node, which a vote has allowed to receive all blocks, keyed by the node's key."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 1
@@ -70,8 +70,9 @@ class RecoveredRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class SuccessorRow(PartRow):
-    """Keyed by an expelled member: the party that has taken over its functions, and the registers that it originally
-    kept.
+    """The party that has taken over an expelled member's functions, keyed by that member.
+
+    ``registers`` lists the registers that the expelled member originally kept.
     """
 
     table: ClassVar[Table] = Table.GOVERNANCE
@@ -88,7 +89,7 @@ def acting_for(books: Books, account: bytes) -> bytes:
 
 
 def is_reader(books: Books, key: bytes) -> bool:
-    """Return whether a vote has admitted the node of this key."""
+    """Return whether a vote has admitted the node with this key as a reader."""
     return len(key) == 32 and books.row(ReaderRow, ReaderRow.key(key)) is not None
 
 

@@ -66,7 +66,9 @@ _SLOTS: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Money(TableRow):
-    """MONIES: an authorised money. Reserves, attestor and maximum age are empty or 0 for base money.
+    """The terms of an asset that is authorised as money (table MONIES).
+
+    The reserves, the attestor and the maximum age are empty or 0 for base money.
 
     ``only_authorised``: for base money, whether payments in its currency must use authorised money. ``waited``: the
     number of payments that have ever been queued, which numbers the queue. ``quarantined_ms``: the start of its
@@ -90,7 +92,9 @@ class Money(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Attestation(TableRow):
-    """ATTESTATIONS: the deposits behind a bank's money at ``as_of_ms``, as last attested, at ``height``.
+    """The latest attestation of the deposits that back a bank's money (table ATTESTATIONS).
+
+    ``value`` is the amount at ``as_of_ms``, and ``height`` is the block that recorded it.
 
     The row exists from the authorisation on, so that payments can be tracked; its height is 0 until the first
     attestation. ``paid_out`` has the later payments to other banks' customers, as ascending (time slot, amount) pairs.
@@ -124,7 +128,10 @@ def slot_of(time_ms: int, greatest_age_ms: int) -> int:
 
 
 def note_paid_out(books: Books, place: BlockContext, asset: bytes, amount: int) -> None:
-    """Record a payment to another bank's customer, and drop the slots that are older than any fresh attestation."""
+    """Record a payment to another bank's customer, which reduces the amount that the payer's bank may mint.
+
+    Payments older than an attestation's maximum age are dropped from the record.
+    """
     money, row = books.row(Money, asset), books.row(Attestation, asset)
     assert money is not None, "a payment in money that nobody has authorised"
     assert row is not None, "authorised bank money without a row of attestation"
@@ -146,12 +153,12 @@ def require_money(books: Books, asset: bytes, kind: MoneyKind | None = None) -> 
 
 
 def holds_locked_trades(books: Books, asset: bytes) -> bool:
-    """Return whether the asset is a money whose quarantine holds locked trades."""
+    """Return whether the asset is a quarantined money in which even locked trades may not settle."""
     return bool(require_asset(books, asset).flags & AssetFlag.QUARANTINED) and require_money(books, asset).holds_locked
 
 
 def require_not_held(books: Books, asset: bytes) -> None:
-    """Refuse with ``quarantined`` if the asset is a money whose quarantine holds locked trades."""
+    """Refuse with ``quarantined`` if the asset is a quarantined money in which even locked trades may not settle."""
     if holds_locked_trades(books, asset):
         raise Refused(Reason.QUARANTINED, f"quarantine of {asset_text(asset)}")
 

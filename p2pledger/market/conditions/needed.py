@@ -20,9 +20,9 @@ EVERY_SUBJECT: Final = b""
 
 @dataclass(frozen=True, slots=True)
 class Need(Formed):
-    """The first day from which a subject's records are needed.
+    """The first day from which open business still needs a subject's records.
 
-    The subject is an asset, a publisher, or a name's digest.
+    The subject is an asset, a publisher, or the hash of a published value's name.
     """
 
     subject: bytes
@@ -31,9 +31,10 @@ class Need(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Needed(PartRow):
-    """The result of the last survey: all records from ``day`` on are needed, and the older ones in ``earlier``.
+    """The old records that open business still needs, as found by the last retention survey.
 
-    New business must not need a day before ``limit_day``, which a survey raises when it starts.
+    All records from ``day`` on are needed. ``earlier`` lists the subjects that need older ones. New business must not
+    need a day before ``limit_day``, which a survey raises when it starts.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -46,7 +47,10 @@ class Needed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class FirstKept(PartRow):
-    """Keyed by a series of daily records: its first kept day. Earlier days have retired, and cannot be stated again."""
+    """The first day that is still stored of a series of daily records, keyed by the series.
+
+    Earlier days have been retired, and cannot be entered again.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 72
@@ -55,7 +59,7 @@ class FirstKept(PartRow):
 
 
 def needed(books: Books) -> Needed:
-    """Return the result of the last survey. Before the first one, everything is needed."""
+    """Return the result of the last retention survey. Before the first survey, all records count as needed."""
     return books.row(Needed, Needed.key()) or Needed()
 
 
@@ -71,6 +75,6 @@ def first_kept_day(books: Books, series: bytes) -> int:
 
 
 def keep_from(books: Books, series: bytes, day: int) -> None:
-    """Record that a series' days before ``day`` retire."""
+    """Set the first stored day of a series, so that earlier days are retired. The day never moves back."""
     if day > first_kept_day(books, series):
         books.put(FirstKept, FirstKept.key(series), FirstKept(day))

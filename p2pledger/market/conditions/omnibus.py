@@ -41,14 +41,15 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 HOUSE_RULE: Final = "an omnibus account disposes of the house's part"
-"""The rule name that this guard's refusals carry."""
+"""The rule name in the refusal that a custodian gets if it tries to dispose of its customers' units."""
 
 
 @dataclass(frozen=True, slots=True)
 class Seizing(PartRow):
-    """An unfinished seizure, by ``seizing_id``: an order takes ``loss`` from shares that summed to ``total``.
+    """An unfinished seizure of customers' shares in an omnibus account, keyed by ``seizing_id``.
 
-    The customers up to the cursor ``after`` are done. Their shares summed to ``seen``, and they have lost ``taken``.
+    The order takes ``loss`` units pro rata from shares that summed to ``total``. The customers up to the cursor
+    ``after`` are done. Their shares summed to ``seen``, and they have lost ``taken``.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -69,7 +70,10 @@ def seizing_id(account: bytes, asset: bytes) -> bytes:
 
 
 def _defer_if_seizing(books: Books, account: bytes, asset: bytes) -> bool:
-    """Return whether a seizure of shares is unfinished. Defer the transaction then, unless it began the seizure."""
+    """Return whether a seizure of customers' shares in a holding is unfinished.
+
+    If so, mark the transaction as deferred, unless it began the seizure itself.
+    """
     key = Seizing.key(seizing_id(account, asset))
     if books.row(Seizing, key) is None:
         return False
@@ -93,7 +97,7 @@ def _set_share(books: Books, account: bytes, asset: bytes, party: bytes, amount:
 
 
 def _change_share(books: Books, account: bytes, asset: bytes, party: bytes, by: int) -> None:
-    """Changes the share of a party, and the sum of all."""
+    """Add ``by`` to a party's share in an omnibus account, and to the sum of all shares."""
     write_down_before(books, asset, account, allocated(books, account, asset, party), party)
     for who in (party, NOBODY):
         _set_share(books, account, asset, who, allocated(books, account, asset, who) + by)
@@ -110,7 +114,7 @@ def reallocate(books: Books, account: bytes, asset: bytes, source: bytes, target
 
 
 def credit_customer(books: Books, account: bytes, money: bytes, customer: bytes, amount: int) -> None:
-    """Allocate money that has just arrived for a customer to its share, as far as no regulatory order has taken it."""
+    """Add money that has just arrived in an omnibus account to a customer's share, less any part already seized."""
     amount = min(amount, books.holding(money, account).free - allocated(books, account, money))
     if amount > 0 and is_omnibus(books, account):
         _defer_if_seizing(books, account, money)  # The new share must not bear an earlier loss.
@@ -169,8 +173,10 @@ class OmnibusGuard:
 def require_unordered(
     books: Books, place: BlockContext, account: bytes, asset: bytes, source: bytes, amount: int
 ) -> None:
-    """Refuse with ``order_stops`` if a regulatory order covers the source, or leaves too few unheld units in the
-    account.
+    """Refuse with ``order_stops`` to reallocate a share if a regulatory order prevents that.
+
+    An order does so if it covers the customer ``source``, or if it leaves fewer than ``amount`` free units unheld in
+    the account.
     """
     require_no_seizure(books, account, asset)
     if source:

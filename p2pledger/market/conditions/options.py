@@ -22,7 +22,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 _MAX_FORECAST: Final = 1_000
-"""The limit on grants that the forecast of a merger's payouts reads."""
+"""The maximum number of option grants that are read to forecast a merger's payouts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,7 +64,7 @@ class GrantRow(PartRow):
 
     @property
     def expiry_ms(self) -> int:
-        """The first moment after its last day; 0 if it never expires."""
+        """The first moment after the last day of exercise; 0 if the grant never expires."""
         return self.last_day and (self.last_day + 1) * DAY_MS
 
     def path(self) -> list[Step]:
@@ -72,7 +72,7 @@ class GrantRow(PartRow):
         return list(vesting.path_of(terms.conditions, terms.quantity, terms.start_day, dict(self.events)))
 
     def instalments(self) -> list[Instalment]:
-        """Return the schedule in today's shares, before accelerations and cancellations."""
+        """Return the vesting schedule, adjusted for splits but not for accelerations and cancellations."""
         terms, found, granted, vested = self.terms, [], 0, 0
         if not terms.conditions:
             return [Instalment(self.day, self.quantity)]
@@ -102,7 +102,7 @@ def grant_of(books: Books, identifier: bytes) -> GrantRow | None:
 
 
 def assumed_in(books: Books, change: Change, company: bytes) -> Term | None:
-    """Return the outturn into which options convert."""
+    """Return the merger's outturn into which a company's options convert, or None if there is none."""
     for part in change.parts:
         if (row := class_of(books, part.asset)) and row.company in (company, change.terms.by):
             return part
@@ -129,7 +129,10 @@ def payout(books: Books, change: Change, row: GrantRow) -> list[Credit]:
 
 
 def forecast_payouts(books: Books, change: Change) -> Counter[bytes]:
-    """Return the sum of ``payout``. Options beyond the limit count as vested and free, so that it always suffices."""
+    """Return an upper bound, by asset, on a merger's payouts to option holders.
+
+    Grants beyond the first ``_MAX_FORECAST`` are not read: their options count as vested, with an exercise price of 0.
+    """
     found, sums = Counter[bytes](), class_of(books, change.asset)
     if change.kept or sums is None:
         return found

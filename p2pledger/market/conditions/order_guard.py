@@ -85,7 +85,7 @@ class OrderGuard:
 
 
 def require_not_frozen_for_all(books: Books, place: BlockContext, asset: bytes) -> None:
-    """Refuse an asset that no holder can use."""
+    """Refuse with ``order_stops`` if a regulatory order in force freezes an asset for all holders."""
     for key, _ in books.rows(OrderOver, NOBODY + asset):
         if (order := books.row(OrderRow, key[48:])) is not None and order.stands_at(place.time_ms):
             raise Refused(Reason.ORDER_STOPS, rule=name_of(key[48:]))
@@ -94,7 +94,7 @@ def require_not_frozen_for_all(books: Books, place: BlockContext, asset: bytes) 
 def require_no_waiting_order(books: Books, place: BlockContext, asset: bytes, account: bytes, spot: Spot) -> None:
     """Refuse to use encumbered units that a regulatory order holds or waits for.
 
-    A prior right must not bypass the order.
+    Otherwise the party with a right to the encumbered units could bypass the order.
     """
     for held in holds_on(books, place, asset, account, spot):
         raise Refused(Reason.ORDER_STOPS, rule=name_of(held.order))

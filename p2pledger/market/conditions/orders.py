@@ -71,13 +71,16 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 EVERYTHING: Final = U64_MAX
-"""An unlimited quantity or base."""
+"""The value that stands for "unlimited" in an order's quantity or base."""
 
 EVERY_ASSET: Final = bytes(16)
 """The asset in the key of an order that covers all assets."""
 
 MAX_ACCOUNTS_TOGETHER: Final = 256
-"""The limit on a party's accounts over which an order holds one quantity. A movement in any of them reads them all."""
+"""The maximum number of a party's accounts across which a regulatory order can hold a single quantity.
+
+The limit exists because a movement in any of these accounts reads them all.
+"""
 
 
 class OrderStatus(IntEnum):
@@ -91,7 +94,7 @@ class OrderStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Effect:
-    """The immediate effect of an order on one bucket of one holding: an outcome of the table of powers."""
+    """The immediate effect of a regulatory order on the units in one bucket of one holding."""
 
     account: bytes
     asset: bytes
@@ -112,7 +115,7 @@ class AppealRow:
 
 @dataclass(frozen=True, slots=True)
 class OrderRow(TableRow):
-    """ORDERS: a regulatory order as it was issued, and its status.
+    """A regulatory order as it was issued, and its status (table ORDERS).
 
     ``party``, ``account``, ``asset``, ``target`` and ``lifts`` are empty if none is named. ``over`` lists its rows of
     ORDERS_OVER as (subject, asset). ``effects`` records the units that it took or attached when it was issued. The
@@ -168,8 +171,9 @@ class OrderRow(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class Attachment:
-    """Encumbered units that a regulatory order waits for: ``amount`` of the ``reserved`` units in a spot when it was
-    issued.
+    """Encumbered units that a regulatory order will seize when they return to their owner.
+
+    The order claims ``amount`` of the ``reserved`` units that were in the spot when the order was issued.
     """
 
     spot: Spot
@@ -179,7 +183,7 @@ class Attachment:
 
 @dataclass(frozen=True, slots=True)
 class OrderOver:
-    """ORDERS_OVER: an order's remaining effect on a subject and an asset. An empty row is not kept.
+    """A regulatory order's remaining effect on a subject and an asset (table ORDERS_OVER). An empty row is deleted.
 
     ``holds``, ``base``, ``takes`` and ``attached`` treat the subject as one account. ``all_hold`` and ``all_take``
     treat it as a party with all its accounts, or as everybody if the subject is all zeros.
@@ -226,10 +230,10 @@ class OrderOver:
 
 @dataclass(frozen=True, slots=True)
 class NativeFreeze(PartRow):
-    """Marks a party or account under a freeze of all its assets, until that ends. Only pos and dpos have these rows.
+    """Marks a party or account while all its assets are frozen. Only pos and dpos networks have these rows.
 
-    They save ``pay`` and ``stake`` from reading ORDERS_OVER, whose rows may number thousands, or be keyed by other
-    accounts.
+    The operations ``pay`` and ``stake`` check this row instead of ORDERS_OVER, whose rows may number thousands, or be
+    keyed by other accounts.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -274,7 +278,10 @@ def accounts_under(books: Books, party: bytes) -> list[bytes]:
 
 
 def rows_over(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[bytes, bytes, bytes, OrderOver]]:
-    """Yield (order, subject, key's asset, row) of the orders over a holding's account, its party or everybody."""
+    """Yield the rows of the regulatory orders that cover an account's holding, its party or everybody.
+
+    Each item is (order identifier, subject, asset or ``EVERY_ASSET``, row).
+    """
     party = party_of(books, account)
     for subject in dict.fromkeys((account, NOBODY if party is None else party, NOBODY)):
         for named in (asset, EVERY_ASSET):
@@ -317,7 +324,10 @@ def attached_to(books: Books, asset: bytes, account: bytes) -> dict[Spot, int]:
 def takes_of(
     books: Books, place: BlockContext, asset: bytes, account: bytes
 ) -> list[tuple[bytes, bytes, bytes, OrderRow, OrderOver]]:
-    """Return (identifier, subject, key's asset, order, row) for each order that seizes incoming units, oldest first."""
+    """Return the regulatory orders that seize the units arriving in a holding, oldest first.
+
+    Each item is (order identifier, subject, asset or ``EVERY_ASSET``, order, row).
+    """
     found = []
     for identifier, subject, named, row in rows_over(books, asset, account):
         if (row.all_take and not is_segregated(books, place, account)) or (row.takes and subject == account):
@@ -414,8 +424,9 @@ def refresh_account(books: Books, account: bytes) -> None:
 
 
 def require_room_for_account(books: Books, place: BlockContext, party: bytes, count: int) -> None:
-    """Refuse to give a party more than ``MAX_ACCOUNTS_TOGETHER`` accounts while a regulatory order holds one quantity
-    across them.
+    """Refuse with ``order_stops`` to give a party more than ``MAX_ACCOUNTS_TOGETHER`` accounts.
+
+    This applies only while a regulatory order holds a single quantity across the party's accounts.
     """
     if count >= MAX_ACCOUNTS_TOGETHER and place.has(Gate.BOUNDED_ORDERS):
         for key, row in books.rows(OrderOver, party):
@@ -424,7 +435,7 @@ def require_room_for_account(books: Books, place: BlockContext, party: bytes, co
 
 
 def require_no_party_seizure(books: Books, place: BlockContext, party: bytes) -> None:
-    """Refuse while an order takes the later credits of all of a party's accounts."""
+    """Refuse with ``order_stops`` while a regulatory order seizes future receipts in all of a party's accounts."""
     for key, row in books.rows(OrderOver, party):
         order = books.row(OrderRow, key[48:]) if row.all_take else None
         if order is not None and order.stands_at(place.time_ms):
@@ -434,9 +445,9 @@ def require_no_party_seizure(books: Books, place: BlockContext, party: bytes) ->
 def taking(
     books: Books, place: BlockContext, identifier: bytes, order: OrderRow, asset: bytes, account: bytes, amount: int
 ) -> Iterator[Movement]:
-    """Yield the movement of free units to the order's target.
+    """Yield the movement that passes ``amount`` of an account's free units to a regulatory order's target.
 
-    Units that would raise its holding to 2^64 or more are not moved.
+    The amount is reduced if it would raise the target's holding to 2^64 or more.
     """
     amount = min(amount, U64_MAX - books.holding(asset, order.target).total)
     if amount:

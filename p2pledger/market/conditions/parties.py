@@ -38,15 +38,24 @@ __all__ = [
 ]
 
 MOST_ACCOUNTS: Final = 4_096
-"""The limit on a party's accounts. An order over a party reaches this many, so no party can evade it with more."""
+"""The maximum number of a party's accounts.
+
+A regulatory order over a party can cover this many, so no party can evade an order by opening more.
+"""
 SUPERVISORY_ROLES: Final = (Role.REGULATOR, Role.AUDITOR, Role.OPERATOR)
-"""The roles that can be revoked at once. Open trades and customers' accounts depend on the other roles."""
+"""The roles that can be revoked with immediate effect.
+
+The other roles cannot, because open trades and customers' accounts depend on them.
+"""
 _VOTED_POWERS: Final = parameter_key(1 + [item.name for item in fields(Parameters)].index("voted_powers"))
 
 
 @dataclass(frozen=True, slots=True)
 class Owner(TableRow):
-    """OWNERS: an account's owner and custodian. ``upper`` is ``NOBODY`` at the top of the custody chain."""
+    """An account's owner and custodian (table OWNERS).
+
+    ``upper`` is the account one tier up in the custody chain, or ``NOBODY`` at the top.
+    """
 
     table: ClassVar[Table] = Table.OWNERS
 
@@ -59,7 +68,7 @@ class Owner(TableRow):
 
 @dataclass(frozen=True, slots=True)
 class PartyAccount(TableRow):
-    """PARTY_ACCOUNTS: the index of accounts by party. The key holds all its data."""
+    """The index of accounts by party (table PARTY_ACCOUNTS). The row has no fields."""
 
     table: ClassVar[Table] = Table.PARTY_ACCOUNTS
 
@@ -78,7 +87,7 @@ def holder_of(books: Books, account: bytes) -> bytes:
 
 
 def same_party(books: Books, one: bytes, two: bytes) -> bool:
-    """Return whether two accounts are one, or belong to one party."""
+    """Return whether two accounts are the same account, or belong to the same party."""
     return one == two or holder_of(books, one) == holder_of(books, two)
 
 
@@ -110,7 +119,11 @@ def powers_need_votes(books: Books) -> bool:
 
 
 def roles_in_force(books: Books, party: Party) -> tuple[str, ...]:
-    """Return a party's roles. Under ``voted_powers`` a sponsor's supervisory roles wait for a vote to confirm them."""
+    """Return a party's roles.
+
+    If the parameter ``voted_powers`` is on, supervisory roles that a sponsor granted count only once a vote has
+    confirmed them.
+    """
     if party.sponsor == NOBODY:
         return party.roles
     others = tuple([role for role in party.roles if role not in SUPERVISORY_ROLES])
@@ -123,7 +136,7 @@ def finished_prefix(party: bytes) -> bytes:
 
 
 def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
-    """Yield ``live_accounts_of``, and then the party's other finished programs, up to ``MOST_ACCOUNTS`` in all."""
+    """Yield a party's live accounts and then its finished programs, up to ``MOST_ACCOUNTS`` in all."""
     room = MOST_ACCOUNTS
     for account in live_accounts_of(books, party):
         room -= 1
@@ -132,12 +145,12 @@ def accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
 
 
 def finished_programs_of(books: Books, party: bytes, limit: int) -> Iterator[bytes]:
-    """Yield the first of the finished programs that ``live_accounts_of`` leaves out."""
+    """Yield up to ``limit`` of a party's finished programs that no longer count against its limits."""
     return (key[32:] for key, _ in islice(books.rows(PartyAccount, finished_prefix(party)), limit))
 
 
 def live_accounts_of(books: Books, party: bytes) -> Iterator[bytes]:
-    """Yield the accounts that count against a party's limits: first itself, then those registered, in order."""
+    """Yield the accounts that count against a party's limits: its own account first, then the others in key order."""
     if party_of(books, party) == party:
         yield party
     for key, _ in books.rows(PartyAccount, party):

@@ -70,7 +70,10 @@ MOST_PERMISSIONS: Final = 256
 """The limit on a network's permissions, since every market operation reads them all."""
 
 PLAIN: Final = frozenset(kind.code for kind in (tx.Transfer, tx.Lock, tx.Issue, tx.Redeem))
-"""The basic operations whose permissions a guard checks. Other codes below 32 need no permission."""
+"""The codes of the basic operations whose permissions ``PermissionGuard`` checks.
+
+The other basic operations (codes below 32) need no permission.
+"""
 
 ASSET_PAGE: Final = 64
 _FIRST_MARKET_CODE: Final = 32
@@ -80,7 +83,7 @@ _ROLE_NAMES: Final = tuple(number.name.lower() for number in sorted(RoleNumber))
 
 @dataclass(frozen=True, slots=True)
 class Permission(TableRow):
-    """PERMISSIONS: fields as in ``SetPermission``."""
+    """A permission (table PERMISSIONS), with the fields of ``SetPermission``."""
 
     table: ClassVar[Table] = Table.PERMISSIONS
 
@@ -124,7 +127,10 @@ _decode_permission = lru_cache(maxsize=4 * MOST_PERMISSIONS)(Permission.decode)
 
 @dataclass(frozen=True, slots=True)
 class Flagging(PartRow):
-    """A single row: the flag PERMISSIONED may be out of date on the assets after this one. Both cores read its key.
+    """The progress of the task that updates each asset's flag PERMISSIONED. There is at most one such row.
+
+    The flag may be out of date on the assets after the cursor ``after``. Both the compiled core and its Python
+    reference read the row's key.
 
     ``is_stale``: the scopes have changed during this pass over the assets, so another pass follows.
     """
@@ -141,8 +147,9 @@ _FLAGGING: Final = Flagging.key()
 
 @dataclass(frozen=True, slots=True)
 class Weighed:
-    """A permission whose scope covers the operation, and the reason why it does not apply to the actor; empty if it
-    applies.
+    """A permission that was evaluated for an operation.
+
+    ``why_not`` says why it does not apply to the actor, and is empty if it applies.
     """
 
     name: str
@@ -227,7 +234,7 @@ def explain(
     amount: int = 0,
     with_weighed: bool = True,
 ) -> Decision:
-    """Return the ``Decision`` on which ``require`` acts, without refusing."""
+    """Evaluate the rulebook and the permissions for an actor's operation, and return the decision without refusing."""
     if operation not in OPERATIONS:
         return Decision(False, f"operation {operation}", "there is no such operation", "", None, ())
     if register is None and asset is not None:
@@ -269,7 +276,7 @@ def explain(
 def _in_scope(
     rows: tuple[tuple[bytes, bytes], ...], operation: int, instrument_class: str, register: bytes
 ) -> tuple[tuple[str, Permission], ...]:
-    """Return the permissions that cover an operation, with their names. A block asks for the same ones many times."""
+    """Return (name, permission) for the permissions that cover an operation. The result is cached."""
     named = ((key.rstrip(b"\0").decode(), decoded_row(_Stored, row).permission) for key, row in rows)
     return tuple(each for each in named if each[1].covers(operation, instrument_class, register))
 
@@ -332,7 +339,7 @@ class PermissionGuard:
 
 
 def _plain_scopes(books: Books) -> set[tuple[str, bytes]]:
-    """Return the instrument class and register of each permission on a plain operation. The flags follow from them."""
+    """Return the (instrument class, register) scope of each permission on a basic operation."""
     rows = (row for _, row in permissions_of(books))
     return {(row.instrument_class, row.register) for row in rows if not PLAIN.isdisjoint(row.operations)}
 
@@ -358,7 +365,10 @@ def _flag_assets(
 
 
 def put_permission(books: Books, place: BlockContext, operation: SetPermission, *, is_trial: bool = False) -> None:
-    """Create or replace a permission for an authorised sender, ``NOBODY`` for governance. A trial flags no assets."""
+    """Create or replace a permission. The caller has authorised the sender, which is ``NOBODY`` for governance.
+
+    With ``is_trial``, the assets' flags are not updated.
+    """
     key = permission_key(operation.name)
     if operation.party and books.row(Party, operation.party) is None:
         raise Refused(Reason.UNKNOWN_PARTY)

@@ -32,9 +32,9 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolKeys
 
 ZERO: Final = bytes(32)
-"""The scalar 0, and the identity point."""
+"""The 32-byte encoding of both the scalar 0 and the identity point."""
 _RECORDED: Final = frozenset(each.code for each in (EnterPool, WithdrawNote, PayPoolIncome, PayObligation))
-"""The operations whose own rules record why units enter a pool's account."""
+"""The operations that may move units into a pool's account, because their rules record why the units arrive."""
 
 
 class PoolStatus(IntEnum):
@@ -49,9 +49,9 @@ class PoolStatus(IntEnum):
 class Pool(PartRow):
     """An asset's confidential pool. The commitments of its ``notes`` sum to ``units`` G + ``offset`` H - ``seized``.
 
-    ``key_holder`` is the depository that registered the keeper's key. After the action ``redemption`` has paid the
-    pool, its units no longer exist, and are claims to ``proceeds`` in ``money``. A closed pool keeps its row, like its
-    account: an issuer may still owe it income.
+    ``key_holder`` is the depository that registered the keeper's key. After the corporate action ``redemption`` has
+    paid the pool, its units no longer exist, and its notes are claims to ``proceeds`` in ``money``. A closed pool keeps
+    its row, like its account: an issuer may still owe it income.
     """
 
     table: ClassVar[Table] = Table.NOTES
@@ -91,9 +91,10 @@ class Income(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class PoolFreeze(PartRow):
-    """Extends a freeze that does not catch later credits to its subject's notes, by subject and freeze, until it ends.
+    """Extends a freeze to its subject's confidential notes until the freeze ends, keyed by subject and freeze.
 
-    Such a freeze is spread over the public holdings, but covers the subject's notes too. ``asset`` is empty for all.
+    Only a freeze that does not catch later credits needs this row, because its other rows cover only the public
+    holdings. ``asset`` is empty if the freeze covers all assets.
     """
 
     table: ClassVar[Table] = Table.NOTES
@@ -138,21 +139,28 @@ def redeem_pool(books: Books, asset: bytes, action: bytes, money: bytes, amount:
 
 
 def cover_notes(books: Books, order: bytes, subject: bytes, asset: bytes) -> bool:
-    """Extend a freeze to its subject's notes. Return whether there is a pool in its scope."""
+    """Extend a freeze to its subject's confidential notes, and return whether any pool is in its scope."""
     if has_pool := any(books.rows(Pool, Pool.prefix(asset))):
         books.put(PoolFreeze, PoolFreeze.key(subject, order), PoolFreeze(asset))
     return has_pool
 
 
 def require_unpooled(books: Books, asset: bytes, what: str) -> None:
-    """Refuse a feature that must know every holder of a pooled asset. An instrument covers all its registers."""
+    """Refuse with ``asset_is_pooled`` if an asset has a confidential pool that is not closed.
+
+    ``what`` names a feature that needs to know every holder. If ``asset`` is only an instrument, all its registers are
+    checked.
+    """
     for key, pool in books.rows(Pool, Pool.prefix(asset)):
         if pool.status is not PoolStatus.CLOSED:
             raise Refused(Reason.ASSET_IS_POOLED, f"no {what} while {asset_text(key[1:17])} has a pool")
 
 
 def require_no_pool_income(books: Books, what: str) -> None:
-    """Refuse a feature that must know every holder of a money while any pool exists: even a closed one gets income."""
+    """Refuse with ``asset_is_pooled`` if any confidential pool exists, even a closed one.
+
+    ``what`` names a feature that needs to know every holder of a money. Any pool may receive that money as income.
+    """
     for key, _ in books.rows(Pool):
         raise Refused(Reason.ASSET_IS_POOLED, f"no {what}: {asset_text(key[1:17])} has a pool")
 
@@ -166,7 +174,7 @@ def require_no_pool_account(books: Books, *accounts: bytes) -> None:
 def add_income(
     books: Books, place: BlockContext, asset: bytes, action: bytes, money: bytes, amount: int, record_ms: int
 ) -> None:
-    """Note money in a pool's account that its keeper has to distribute."""
+    """Record income that has arrived in a confidential pool's account, for the pool's keeper to distribute."""
     if amount:
         key = Income.key(asset, action)
         row = books.row(Income, key) or Income(money, record_ms, place.time_ms, 0, 0)
@@ -179,7 +187,7 @@ def add_collected(books: Books, place: BlockContext, asset: bytes, money: bytes,
 
 
 class PoolGuard:
-    """Keeps units out of a pool's account unless they back notes or are its income. Nobody could take them out again.
+    """Lets units enter a pool's account only to back notes or as income. Other units would be stuck there.
 
     asks        when units enter a pool's account
     refuses     pool_account

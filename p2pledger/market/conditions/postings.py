@@ -29,10 +29,12 @@ class PostingKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class PostingRow(PartRow):
-    """An open posting, under its identifier. Everybody may answer one without ``addressees``.
+    """An open posting on the over-the-counter board, keyed by its identifier.
+
+    If it has no ``addressees``, everybody may answer it.
 
     ``filled`` is the quantity traded under it so far. Only quotes have ``lot``, ``origin`` (the indication or request
-    with which the negotiation began) and ``dealer`` (who answered that).
+    with which the negotiation began) and ``dealer`` (the party that answered the origin).
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -60,7 +62,7 @@ class PostingRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Listed(PartRow):
-    """Keyed by a security and an identifier: a posting that everybody may answer."""
+    """The index of the postings that everybody may answer, keyed by security and posting."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 191
@@ -68,7 +70,7 @@ class Listed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class PostingOf(PartRow):
-    """Keyed by an account and an identifier: a posting by that account, or to it."""
+    """The index of the postings that an account made or is an addressee of, keyed by account and posting."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 192
@@ -76,7 +78,7 @@ class PostingOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Negotiation(PartRow):
-    """Keyed by an indication or request and a dealer: the one open quote between them, from either side."""
+    """The single open quote or counter-offer in a negotiation, keyed by the original posting and the dealer."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 193
@@ -96,7 +98,7 @@ def listed_posting(books: Books, identifier: bytes) -> PostingRow:
 
 
 def rows_of(identifier: bytes, row: PostingRow) -> Iterator[tuple[bytes, PartRow]]:
-    """Yield the key and row of a posting, and of each of its look-ups."""
+    """Yield (key, row) for a posting and for each of its index rows."""
     yield PostingRow.key(identifier), row
     for account in (row.by, *row.addressees):
         yield PostingOf.key(account, identifier), PostingOf()
@@ -107,7 +109,7 @@ def rows_of(identifier: bytes, row: PostingRow) -> Iterator[tuple[bytes, PartRow
 
 
 def add_posting(books: Books, identifier: bytes, row: PostingRow) -> None:
-    """Write a posting. A quote expires with its standing offer, and any other by a task of its own."""
+    """Store a posting and schedule its expiry. A quote needs no task: it expires with its standing offer."""
     for key, each in rows_of(identifier, row):
         books.put(type(each), key, each)
     if not row.is_firm:
@@ -124,7 +126,7 @@ def delete_posting(books: Books, identifier: bytes) -> None:
 
 
 def fill_quote(books: Books, identifier: bytes, lots: int) -> None:
-    """Count a trade against a quote, and against its indication or request. Each ends when it is filled."""
+    """Add traded lots to a quote and to the posting that it answers, and delete each one that is fully filled."""
     quote = listed_posting(books, identifier)
     for each in (identifier, quote.origin):
         if (row := posting_of(books, each)) is not None:

@@ -40,7 +40,7 @@ __all__ = ["TABLE", "Outcome", "missing_cells", "render"]
 
 
 class Outcome(IntEnum):
-    """The effect of a regulatory order on a unit. The list is closed, and the numbers are stored in rows."""
+    """The effect of a regulatory order on a unit. The numbers are stored in rows, and no other outcome exists."""
 
     EFFECTIVE_NOW = 0
     EFFECTIVE_WHEN_ENCUMBRANCE_ENDS = 1

@@ -25,7 +25,10 @@ _OWN_OPERATIONS: Final = frozenset(kind.code for kind in PROGRAM_OPERATIONS)
 
 @dataclass(frozen=True, slots=True)
 class ProgramRow(PartRow):
-    """The data that a program's run needs. The row stays, like the account. Only a finished program has an heir."""
+    """The data needed to run a program. Like the program's account, the row is never deleted.
+
+    ``heir`` is the account that may take the remaining units. It is set only when the program has finished.
+    """
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 0
@@ -48,7 +51,7 @@ def is_finished_program(books: Books, account: bytes) -> bool:
 
 
 def require_no_program(books: Books, account: bytes) -> None:
-    """Refuse with ``program_account``, or with ``pool_account``: neither account has keys."""
+    """Refuse a program's account (``program_account``) or a pool's (``pool_account``), since no key controls them."""
     require_no_pool_account(books, account)
     if is_program(books, account):
         raise Refused(Reason.PROGRAM_ACCOUNT)

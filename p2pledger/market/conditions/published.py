@@ -40,7 +40,10 @@ _LAST_DAY: Final = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class PublishedValue(PartRow):
-    """A published value, by publisher, SHA-256 of its name, and day. Days count backwards: the newest is first."""
+    """A published price or rate, keyed by publisher, SHA-256 of its name, and day.
+
+    The day is inverted in the key, so that the newest value sorts first.
+    """
 
     table: ClassVar[Table] = Table.CONTRACTS
     kind: ClassVar[int] = 4
@@ -73,7 +76,10 @@ def newest_value(books: Books, series: bytes, day: int) -> PublishedValue | None
 
 
 def first_voiding(books: Books, assets: list[bytes], day: int) -> tuple[int, int] | None:
-    """Return the time and the record date of the first reorganisation that has voided these assets' prices of a day."""
+    """Return (time, record date) of the first reorganisation that made these assets' prices of ``day`` void.
+
+    Return None if the prices are still usable.
+    """
     changes = (each for asset in assets for each in timed_changes(books, asset, day * DAY_MS))
     found = ((at_ms, each.terms.record_day) for at_ms, each in changes if each.terms.record_day >= day and _voids(each))
     return min(found, default=None)
@@ -93,7 +99,7 @@ def _backwards(day: int) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Published(Observed):
-    """A contract's source of prices and rates on the ledger: the first of its publishers that has a value."""
+    """A contract's source of prices and rates: the ledger's published values, trying ``publishers`` in order."""
 
     books: Books | None = None
     publishers: tuple[bytes, ...] = ()
@@ -121,18 +127,21 @@ class Published(Observed):
         return int(self._quote(assets, day, term, self.basis_ms))
 
     def price(self, asset: bytes, day: int, *, is_historic: bool = False) -> Fraction:
-        """Return ``value`` for an asset's units as they are now, or as they were on the day."""
+        """Return an asset's newest price up to a day, per current unit or (``is_historic``) per unit of that day."""
         return self._quote([asset], day, "collateral", int(is_historic))
 
     def newest(self, name: str, day: int) -> PublishedValue | None:
-        """Return the newest published row up to a day, before ``restated`` adjusts it."""
+        """Return the newest published row up to a day, not adjusted for reorganisations; None if none is recent."""
         try:
             return self._newest(name, day, "a program")
         except InvalidInput:
             return None
 
     def restated(self, name: str, day: int) -> Fraction | None:
-        """Return the newest value up to a day, for today's units; None if there is none, or it is void."""
+        """Return the newest value up to a day, with prices adjusted to the current units.
+
+        Return None if no value is recent, or if a reorganisation has made the price void.
+        """
         try:
             if assets := assets_named(name):
                 return self._quote(assets, day, "a program", 0)
@@ -146,8 +155,9 @@ class Published(Observed):
         return self.books
 
     def _basket(self, asset: bytes, day: int) -> dict[bytes, Fraction]:
-        """Return the whole units, by asset, into which one whole unit as of ``basis_ms`` has been
-        converted by a day.
+        """Return the assets and amounts that reorganisations have made of one unit between ``basis_ms`` and a day.
+
+        All amounts are in whole units, not smallest units.
         """
         basket = defaultdict(Fraction, {asset: Fraction(1)})
         for change in lineage(self._books, asset, self.basis_ms):
@@ -175,7 +185,7 @@ class Published(Observed):
     def _quote(self, assets: list[bytes], day: int, term: str, basis_ms: int) -> Fraction:
         """Return the newest price of an asset or pair.
 
-        It is for today's units, or with a ``basis_ms`` for the units of that day.
+        The price is per current unit or, if ``basis_ms`` is not 0, per unit as it was on ``day``.
         """
         books, code = self._books, "/".join(map(asset_text, assets))
         row = self._newest(code, day, term)

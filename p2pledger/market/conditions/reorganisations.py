@@ -48,9 +48,9 @@ from p2pledger.primitives.text.prices import PRICE_SCALE
 
 @dataclass(frozen=True, slots=True)
 class Closure(PartRow):
-    """Keyed by an asset with the flag CLOSED: the action that has closed its register.
+    """Records which corporate action has closed an asset's register, keyed by the asset.
 
-    The asset's record dates up to ``record_ms`` have ended, and later ones wait.
+    The asset's record dates up to ``record_ms`` have been processed, and later ones wait.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -61,18 +61,21 @@ class Closure(PartRow):
     is_held: Annotated[bool, since(6)] = False
     """Whether the register is closed because the action's record date is waiting.
 
-    Otherwise its reorganisation is next to run.
+    If false, the action is a reorganisation that is about to run.
     """
     grace_end_ms: Annotated[int, since(6)] = 0
-    """The end of the reorganisation's grace period, or of its record date if it has none; 0 until that is decided."""
+    """The end of the reorganisation's grace period or, if it has none, of its record date.
+
+    The value is 0 until the ledger has determined whether a grace period applies.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Conversion(Formed):
     """A reorganisation that is running. ``asset`` is empty once its register has reopened.
 
-    ``scope`` separates its working rows from those of other conversions. It is its asset, or empty if it began before
-    rules version 6. ``waits_for`` is another converting asset, for which its task is postponed.
+    ``scope`` separates its working rows from those of other conversions. The scope is the asset, or empty if the
+    conversion began before rules version 6. ``waits_for`` is another converting asset, for which its task is postponed.
     """
 
     action: bytes
@@ -83,7 +86,10 @@ class Conversion(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Converting(PartRow):
-    """A single row: the running reorganisations. Before rules version 6 there is one, in the first two fields."""
+    """The list of the running reorganisations, in a single row.
+
+    Before rules version 6 only one runs at a time, and ``action`` and ``asset`` identify it.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 21
@@ -95,7 +101,7 @@ class Converting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Involved(PartRow):
-    """Keyed by a security and an unfinished action: a reorganisation of it, or an action that pays in it."""
+    """The index of unfinished actions that reorganise a security or pay in it, keyed by security and action."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 22
@@ -103,9 +109,9 @@ class Involved(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Reorganised(PartRow):
-    """Keyed by an asset and the end of a record date (8 bytes): a mandatory reorganisation that has taken effect.
+    """A mandatory reorganisation that has taken effect, keyed by asset and the end of its record date (8 bytes).
 
-    It is standing data, by which older prices, trades and debts are converted. ``circulating`` is the supply before it.
+    The row is kept, to convert older prices, trades and debts. ``circulating`` is the supply before the reorganisation.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -117,10 +123,10 @@ class Reorganised(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class EarlierChange(PartRow):
-    """Links a ``Reorganised`` row to the previous one. The key is an asset and a row's time, or ``U64_MAX`` for the
-    newest.
+    """A link from one ``Reorganised`` row of an asset to the previous one.
 
-    Proofs cover single rows and not scans, so an audit trail follows this chain.
+    The key is the asset and the later row's time; the time ``U64_MAX`` links to the newest row. An audit trail follows
+    these links, because a proof can cover single rows but not a scan.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -131,7 +137,7 @@ class EarlierChange(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Followed(PartRow):
-    """Marks a row that is already in new units, until the reorganisation ends.
+    """Marks a row that a running reorganisation has already converted, until the reorganisation ends.
 
     The key is the hash of that row's table and key.
     """
@@ -142,7 +148,7 @@ class Followed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class FollowedIn(PartRow):
-    """Like ``Followed``, for a conversion that has a scope. The key is the scope and the same hash."""
+    """Marks a row that one of several concurrent reorganisations has converted, keyed by scope and the row's hash."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 41
@@ -153,7 +159,11 @@ def followed_kind(scope: bytes) -> type[PartRow]:
 
 
 class Term(NamedTuple):
-    """An outturn in smallest units: the new units for each old one, and the money for a new unit's fraction."""
+    """One outturn of a reorganisation, in smallest units.
+
+    ``ratio`` is the number of new units for each old one. ``fraction_price`` is the money per new unit at which
+    fractions are paid in cash.
+    """
 
     asset: bytes
     ratio: Fraction
@@ -162,7 +172,7 @@ class Term(NamedTuple):
 
 
 class Credit(NamedTuple):
-    """An amount that a position receives.
+    """An amount of an asset that a position receives in a reorganisation.
 
     For cash in lieu, ``fraction`` is the part of a smallest new unit that it pays for.
     """
@@ -177,7 +187,10 @@ class Credit(NamedTuple):
 def _in_smallest_units(
     kind: ReorganisationKind, price: int, outturns: tuple[Outturn, ...], decimals: tuple[int, ...]
 ) -> tuple[tuple[Term, ...], Fraction]:
-    """Convert outturns and a price. ``decimals`` are those of the old asset, of the money, and of each outturn."""
+    """Convert a reorganisation's outturns and price from whole units to smallest units.
+
+    ``decimals`` lists the decimals of the old asset, of the money, and of each outturn.
+    """
     old, money, *scales = (10**each for each in decimals)
     parts = tuple(
         Term(
@@ -205,7 +218,7 @@ class Change:
         decimals = tuple([require_asset(books, asset).decimals for asset in named])
         self.parts, self.price = _in_smallest_units(terms.kind, terms.price, chosen, decimals)
         self.called = Fraction(1)
-        """The share of each position for which the outturns are given."""
+        """The fraction of each position that receives outturns. It is below 1 only in a partial call."""
         self.kept = Fraction(terms.kind is ReorganisationKind.SPIN_OFF)
         if terms.kind is ReorganisationKind.PARTIAL_CALL:
             self.called = Fraction(min(terms.units, circulating), circulating or 1)
@@ -217,7 +230,7 @@ class Change:
 
     @property
     def is_rescaling(self) -> bool:
-        """Whether only the size of the unit changes, so that quantities are multiplied by ``kept``, prices divided."""
+        """Whether this is a split or stock dividend, which multiplies quantities by ``kept`` and divides prices."""
         return self.terms.kind in (ReorganisationKind.SPLIT, ReorganisationKind.STOCK_DIVIDEND)
 
     @property
@@ -231,7 +244,7 @@ class Change:
 
     @property
     def endangers_options(self) -> bool:
-        """Whether options may lose value: shares get an outturn, or money for fractions, and options get neither."""
+        """Whether employee options may lose value, because only shares get the outturns or the cash for fractions."""
         is_reverse_split = self.is_rescaling and self.kept < 1
         return not self.kept or is_reverse_split or self.terms.kind is ReorganisationKind.SPIN_OFF
 
@@ -268,19 +281,19 @@ class Change:
         return {asset: ratio for asset, ratio in ratios.items() if ratio}
 
     def units(self, units: int) -> int:
-        """Return the part of ``outturn`` that is the asset itself."""
+        """Return how many units of the same asset a position of ``units`` has after the reorganisation."""
         return self.credits(units)[0].amount
 
     def in_spot(self, books: Books, account: bytes, spot: Spot) -> dict[bytes, int]:
-        """Return a spot's amounts of the asset and of ``others``, including amounts that it held before.
+        """Return the amounts of the asset and of its outturns that are in a spot, including earlier balances.
 
-        Use this for encumbered units: a partial call draws up to one unit more or less than ``outturn`` says.
+        Use this for encumbered units: a partial call may take one unit more or less than ``outturn`` computes.
         """
         amounts = {asset: amount_in(books, asset, account, spot) for asset in (self.asset, *self.others)}
         return {asset: amount for asset, amount in amounts.items() if amount}
 
     def skip(self, books: Books, kind: type[Row], key: bytes) -> None:
-        """Mark a row as already in new units, so that no follower visits it."""
+        """Mark a row as already in the new units, so that the reorganisation does not convert it again."""
         notes, note = self._note(books, kind, key)
         books.put(notes, note, notes())
 
@@ -319,12 +332,12 @@ def _history(books: Books, asset: bytes, time_ms: int) -> Iterator[tuple[int, by
 
 
 def timed_changes(books: Books, asset: bytes, time_ms: int) -> list[tuple[int, Change]]:
-    """Return ``changes_since``, each with the end of its record date."""
+    """Return (end of record date, change) for an asset's mandatory reorganisations after a time, oldest first."""
     return [(at_ms, Change(books, row.terms, row.circulating)) for at_ms, _, row in _history(books, asset, time_ms)]
 
 
 def lineage(books: Books, asset: bytes, time_ms: int) -> Iterator[Change]:
-    """Yield ``changes_since``, and the later ones of all their outturns, oldest first."""
+    """Yield an asset's reorganisations after a time, and the later ones of the resulting assets, oldest first."""
     seen_to = {asset: time_ms}
     while firsts := [each for name, at_ms in seen_to.items() for each in islice(_history(books, name, at_ms), 1)]:
         at_ms, name, row = min(firsts, key=lambda each: each[:2])
@@ -335,7 +348,10 @@ def lineage(books: Books, asset: bytes, time_ms: int) -> Iterator[Change]:
 
 
 def old_units_until_ms(books: Books, asset: bytes, time_ms: int) -> int:
-    """Return the time up to which an asset's record dates have ended. Later ones wait while its register is closed."""
+    """Return the time up to which an asset's record dates have been processed.
+
+    That is ``time_ms``, unless the register is closed: then it is the time of the closure.
+    """
     if not require_asset(books, asset).flags & AssetFlag.CLOSED:
         return time_ms
     closure = books.row(Closure, Closure.key(asset))
@@ -352,9 +368,10 @@ def outturn_since(
     round_calls: Callable[[Fraction], int] | None = None,
     convert: Callable[[Change, int], dict[bytes, int]] = Change.outturn,
 ) -> Counter[bytes]:
-    """Return the amounts, by asset, that a claim to ``units`` at a past time has become.
+    """Return the amounts, by asset, into which reorganisations since ``time_ms`` have turned a claim to ``units``.
 
-    ``round_calls`` rounds its share of each partial call; by default ``convert`` gives each step's outturns.
+    ``round_calls`` rounds the claim's share of each partial call. Without it, ``convert`` computes the outturns of each
+    reorganisation.
     """
     amounts, waiting = Counter[bytes](), {(time_ms, asset): units}
     while waiting:
@@ -388,7 +405,10 @@ def _put_conversions(books: Books, place: BlockContext, running: Sequence[Conver
 
 
 def put_conversion(books: Books, place: BlockContext, action: bytes, row: Conversion | None) -> None:
-    """Add, change or delete a conversion. Others stop waiting for an asset that no longer converts."""
+    """Store the conversion of an action, or delete it if ``row`` is None.
+
+    Conversions that waited for an asset stop waiting once that asset is no longer being converted.
+    """
     running = [each for each in conversions(books) if each.action != action] + ([row] if row else [])
     assets = {each.asset for each in running}
     _put_conversions(books, place, [x if x.waits_for in assets else replace(x, waits_for=b"") for x in running])
@@ -399,19 +419,19 @@ def conversion_of(books: Books, action: bytes) -> Conversion | None:
 
 
 def scope_of(books: Books, asset: bytes) -> bytes:
-    """Return the scope of a converting asset's working rows."""
+    """Return the key prefix that separates the temporary rows of an asset's conversion from those of others."""
     return next((each.scope for each in conversions(books) if each.asset == asset), b"")
 
 
 def converting_assets(books: Books) -> list[bytes]:
-    """Return the assets whose positions may be partly old and partly new."""
+    """Return the assets that are being converted, so that only some of their positions are in the new units."""
     return [each.asset for each in conversions(books) if each.asset]
 
 
 def converting_among(books: Books, assets: Iterable[bytes], action: bytes = b"") -> bytes:
-    """Return the first of these assets that is converting; empty if there is none.
+    """Return the first of these assets that is being converted; empty if there is none.
 
-    For a running reorganisation, ``action``, its own asset does not count, nor one whose conversion waits for it.
+    If ``action`` names a running reorganisation, skip its own asset and the assets whose conversions wait for it.
     """
     running = {each.asset: each for each in conversions(books) if each.asset}
     for asset in assets:
@@ -451,6 +471,6 @@ def require_none_closed(books: Books, place: BlockContext) -> None:
 
 
 def must_wait(books: Books) -> bool:
-    """Return whether a scheduled task has read a converting asset, so that its result is void."""
+    """Return whether a scheduled task has read an asset that is being converted, and so must be undone and wait."""
     closed = () if books.is_reorganising else books.assets_read(AssetFlag.CLOSED)
     return bool(closed) and bool(converting_among(books, closed))

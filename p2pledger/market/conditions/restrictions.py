@@ -58,7 +58,7 @@ _UNENCUMBERED: Final = (Bucket.FREE, Bucket.LOCKED)
 
 @dataclass(frozen=True, slots=True)
 class RestrictionRow(PartRow):
-    """A restricted share's terms in force. Its ``founders`` are holders, and sales may have added to them.
+    """The transfer restrictions in force on a share. Sales may have added holders to the ``founders`` in its terms.
 
     ``version`` counts the changes to the terms, so that approvers sign against those they have seen. ``delivered`` is
     the used part of ``terms.issuable``. ``takeover`` is the merger of the last agreed drag-along, if any, whose money
@@ -78,7 +78,7 @@ class RestrictionRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RestrictedShare(PartRow):
-    """The list of restricted shares, with each one's issuer and the start of its restrictions. It is cheap to read."""
+    """The index of restricted shares, with the issuer and the start of the restrictions. The rows are small to scan."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 41
@@ -102,7 +102,7 @@ def delete_restriction(books: Books, asset: bytes) -> None:
 
 
 def require_restriction(books: Books, asset: bytes) -> RestrictionRow:
-    """Return the terms of a share, or refuse with ``unknown_asset`` or ``not_restricted``."""
+    """Return a share's transfer restrictions, or refuse with ``unknown_asset`` or ``not_restricted``."""
     require_asset(books, asset)
     if (row := restriction_of(books, asset)) is None:
         raise Refused(Reason.NOT_RESTRICTED)
@@ -115,12 +115,12 @@ def is_restricted(books: Books, asset: bytes) -> bool:
 
 
 def restricted(asset: bytes, what: str) -> Refused:
-    """Return the refusal of a path that a restricted share cannot take."""
+    """Return a ``transfer_restricted`` refusal for a restricted share, with ``what`` as the explanation."""
     return Refused(Reason.TRANSFER_RESTRICTED, f"{asset_text(asset)} is restricted: {what}")
 
 
 def require_unrestricted(books: Books, asset: bytes, path: str) -> None:
-    """Refuse a kind of transfer that no holder of a restricted share may use."""
+    """Refuse with ``transfer_restricted`` if the asset is a restricted share. ``path`` names the kind of transfer."""
     if is_restricted(books, asset):
         raise restricted(asset, f"no {path}")
 
@@ -154,7 +154,7 @@ def require_no_takeover(books: Books, row: RestrictionRow) -> None:
 
 
 def require_floor(row: RestrictionRow, price: Fraction | int) -> None:
-    """Refuse a price per share, in the money of the terms, that is below the floor for forcing holders out."""
+    """Refuse with ``below_floor`` a price per share below the minimum at which holders may be forced out."""
     if price < row.terms.floor_price:
         raise Refused(
             Reason.BELOW_FLOOR, f"floor price {price_text(row.terms.floor_price)} {asset_text(row.terms.money)}"

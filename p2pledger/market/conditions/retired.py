@@ -24,7 +24,7 @@ LAST_DAY: Final = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class RetiredIds(Page):
-    """Retired identifiers: the first 16 bytes of each, which suffice for a hash, with its day."""
+    """A page of the identifiers of retired records: the first 16 bytes of each hash, with the day it counts from."""
 
     kind: ClassVar[int] = 60
     key_width: ClassVar[int] = 16
@@ -35,7 +35,7 @@ class RetiredIds(Page):
 
 @dataclass(frozen=True, slots=True)
 class Horizon(PartRow):
-    """The first day of the duplicate window. The row exists once retention has been on."""
+    """The first day of the window in which duplicate identifiers are refused. It exists once retention was enabled."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 61
@@ -47,7 +47,10 @@ _HORIZON: Final = Horizon.key()
 
 
 def day_key(time_ms: int, days_before: int = 0) -> bytes:
-    """Return 4 bytes for the UTC day of a time, or an earlier one. Rows keyed by it expire as a range of keys."""
+    """Return the UTC day of a time, less ``days_before``, as 4 big-endian bytes.
+
+    Rows with this key prefix sort by day, so that expired ones can be deleted as a range.
+    """
     return max(0, min(time_ms // DAY_MS, LAST_DAY) - days_before).to_bytes(4, "big")
 
 
@@ -77,9 +80,9 @@ def require_not_retired(books: Books, identifier: bytes) -> None:
 
 
 def use_identifier(books: Books, place: BlockContext, identifier: bytes) -> None:
-    """Remember the identifier of something that has no row, or refuse its repeat with ``identifier_used``.
+    """Register the identifier of an operation that stores no row, or refuse a repeat with ``identifier_used``.
 
-    Without retention there is no horizon, and the identifier stays.
+    If retention is off, the identifier is remembered for ever.
     """
     day = RetiredIds.find(books, identifier[: RetiredIds.key_width])
     if day is not None and int.from_bytes(day, "big") >= horizon_day(books):
@@ -94,5 +97,8 @@ def require_in_window(books: Books, day: int) -> None:
 
 
 def missing(books: Books, identifier: bytes, unknown: Reason) -> Refused:
-    """Return the refusal of an operation on a record that is not in the state: ``retired``, or ``unknown``."""
+    """Return the refusal for an operation on a record that is not in the state.
+
+    The reason is ``retired`` if the record was retired within the duplicate window, and otherwise ``unknown``.
+    """
     return Refused(Reason.RETIRED if is_retired(books, identifier) else unknown)

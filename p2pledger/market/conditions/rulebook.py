@@ -30,7 +30,10 @@ __all__ = ["ARTICLES", "BOOK", "Article", "ArticleRow", "article_of", "as_voted"
 
 @dataclass(frozen=True, slots=True)
 class Article:
-    """The ``ArticleTerms`` that some operations declare, with the names of those operations."""
+    """A rulebook article: a group of operations, and the roles or the register's keeper that may perform them.
+
+    A ``fixed`` article cannot be changed by a vote or narrowed by a permission.
+    """
 
     name: str
     operations: tuple[str, ...]
@@ -43,15 +46,15 @@ class Article:
         return not self.roles and not self.keeper
 
     def exists_in(self, rules_version: int) -> bool:
-        """Return whether this rules version has any of its operations."""
+        """Return whether any of the article's operations exists in a rules version."""
         kinds = [kind for kind in OPERATIONS.values() if kind.exists_in(rules_version)]
         return any(operation_name(kind) in self.operations for kind in kinds)
 
 
 _LISTED_LAST: Final = frozenset({18, 22, 57, 58, 59, 67, 68, 69, 98, 99, 100, 101, 124, 168})
-"""The operation codes that an article lists last, as the released view ``rulebook`` does.
+"""The codes of the operations that come last in their article's list; all others are in code order.
 
-The others are in code order.
+This keeps the order that the released view ``rulebook`` has.
 """
 
 
@@ -67,12 +70,12 @@ ARTICLES: Final = tuple(_articles())
 BOOK: Final[Mapping[str, Article]] = MappingProxyType(
     {operation: article for article in ARTICLES for operation in article.operations}
 )
-"""Name of an operation -> its article."""
+"""Maps each operation's name to its rulebook article."""
 
 
 @dataclass(frozen=True, slots=True)
 class ArticleRow(PartRow):
-    """Keyed by the name of an article: the roles to which a vote has granted it."""
+    """The roles to which a vote has granted a rulebook article, keyed by the article's name."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 3
@@ -81,7 +84,10 @@ class ArticleRow(PartRow):
 
 
 def as_voted(books: Books, article: Article) -> Article:
-    """Return the article with the roles that votes have set. The core evaluates no article that names roles."""
+    """Return the article with the roles that a vote has set, if any.
+
+    The compiled core needs no such look-up, because it never evaluates an article that names roles.
+    """
     row = books.row(ArticleRow, ArticleRow.key(article.name.encode())) if article.roles else None
     return article if row is None else replace(article, roles=tuple(map(Role, row.roles)))
 

@@ -36,7 +36,10 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 __all__ = ["Valuation", "is_haircut"]
 
 _LAPSE_PRICE_DAYS: Final = 7
-"""The maximum age in days of a lapsing right's price. Trading in rights ends some days before their deadline."""
+"""The maximum age, in days, of the price at which a lapsing subscription right is valued.
+
+An older price must be accepted, because trading in rights ends some days before their deadline.
+"""
 
 
 def is_haircut(rate: int) -> bool:
@@ -47,7 +50,10 @@ def is_haircut(rate: int) -> bool:
 def with_outturns(
     books: Books, change: Change, money: bytes, eligible: Iterable[Eligible], received: tuple[Eligible, ...]
 ) -> tuple[Eligible, ...]:
-    """Return ``received`` with the outturns of an accepted asset. Securities inherit its haircut; money has none."""
+    """Return the collateral list ``received``, extended by the outturns of a reorganised collateral asset.
+
+    An outturn that is a security inherits the old asset's haircut. Money gets none.
+    """
     haircuts = {money: NO_RATE} | {each.asset: each.haircut for each in (*received, *eligible)}
     added = [
         Eligible(asset, NO_RATE if require_asset(books, asset).kind is AssetKind.MONEY else haircuts[change.asset])
@@ -59,19 +65,22 @@ def with_outturns(
 
 @dataclass(frozen=True, slots=True)
 class Valuation:
-    """Prices in one money on one day. Every method raises InvalidInput ``not_observed`` if none is recent enough."""
+    """Values assets in one money at the published prices of one day.
+
+    Every method raises InvalidInput ``not_observed`` if it needs a price and none is recent enough.
+    """
 
     books: Books
     told: Observed
     money: bytes
     day: int
     received: Collection[Eligible] = ()
-    """The outturns of eligible assets.
+    """The assets that were received as outturns of eligible collateral.
 
-    No publisher has agreed to quote them, so money in the same currency counts at par.
+    No publisher has agreed to quote them, so those in the same currency as ``money`` count at par.
     """
     is_historic: bool = False
-    """Whether the units are those of ``day``, and not today's."""
+    """Whether prices are per unit as it was on ``day``, before any later reorganisation."""
 
     def price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction:
         """Return the price of an asset's smallest unit in the money's smallest units, less a
@@ -90,7 +99,7 @@ class Valuation:
         return published * Fraction(above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
 
     def _redeemed_at(self, asset: bytes) -> Fraction | None:
-        """Return the price of a bond in redemption, which has no quote: the redemption money per unit."""
+        """Return the redemption money per unit of a bond that is being redeemed in ``money``; otherwise None."""
         if require_asset(self.books, asset).flags & AssetFlag.MATURED:
             for identifier in open_actions_of(self.books, asset):
                 row = require_action(self.books, identifier)
@@ -114,11 +123,12 @@ class Valuation:
 def owed_for(
     books: Books, place: BlockContext, change: Change, units: int, creditor: bytes, publishers: tuple[bytes, ...] = ()
 ) -> dict[bytes, int]:
-    """Return the amounts that replace a debt of ``units`` which were at the debtor's disposal.
+    """Return the amounts, by asset, that replace a debt of ``units`` in a reorganisation.
 
-    The debtor could sell or exercise rights before they lapse, and its creditor could not. So it owes their value, for
-    which the parties may have agreed on ``publishers``. If the exercise is free it owes the first option, provided that
-    the creditor could have elected that. Without a price it owes the rights until one is published (``lapse_of``).
+    Usually these are the outturns. Lapsing rights differ: the debtor could have sold or exercised them, and its
+    creditor could not, so the debtor owes their value. The parties may have agreed on ``publishers`` of that value. If
+    exercising costs nothing, the debtor owes the outturns of the first option, provided that the creditor could have
+    elected it. Without a price, the debtor owes the rights until one is published (``lapse_of``).
     """
     terms = change.terms
     if terms.kind is not ReorganisationKind.EXERCISE or terms.default or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
@@ -150,7 +160,7 @@ def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...
 
 
 def lapse_of(books: Books, place: BlockContext, asset: bytes) -> Change | None:
-    """Return the exercise in which an asset has lapsed, if debts of it can still wait for their value."""
+    """Return the paid exercise in which a right has lapsed, so that debts of it can be valued; otherwise None."""
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not require_asset(books, asset).flags & AssetFlag.MATURED:
         return None
     return next((change for change in changes_since(books, asset) if change.terms.price), None)

@@ -17,7 +17,7 @@ __all__ = ["Venue", "is_on", "require_on", "venue_key", "venues_of"]
 
 @dataclass(frozen=True, slots=True)
 class Venue(TableRow):
-    """VENUES: whether a venue is enabled for an asset, and since when. Without a row it is disabled."""
+    """Whether a venue may trade an asset, and since when (table VENUES). A venue without a row is disabled."""
 
     table: ClassVar[Table] = Table.VENUES
 

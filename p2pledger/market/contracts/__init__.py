@@ -3,5 +3,6 @@
 This package uses no ledger, clock or file. ``running`` implements the logic common to all contract types. Each family
 of types has one file, with its schedule, its initial state, and one function for each event.
 
-The ledger stores the ``what`` of this package's errors in receipts and rows, so rewording one changes the rules.
+The ledger stores the message (``what``) of this package's errors in receipts and rows, so rewording one changes the
+consensus rules.
 """

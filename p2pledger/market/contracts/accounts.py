@@ -28,12 +28,15 @@ __all__ = ["CLM", "UMP"]
 
 
 def movement(contract: Contract, state: State, due: Due) -> int:
-    """PR: a withdrawal, or a deposit if the amount is negative."""
+    """Apply a PR event to an account: repay ``due.value`` of its principal, or add to it if that is negative."""
     return redeem(state, due.value)
 
 
 def call(contract: Contract, state: State, due: Due) -> int:
-    """XD: the lender calls the loan. Interest stops; with a notice period, the accrued interest is paid at its end."""
+    """Apply an XD event: the lender calls the loan, and interest stops accruing.
+
+    If there is a notice period, the accrued interest is paid at its end.
+    """
     notice = contract.terms.xDayNotice
     if notice is not None and (notice.days or notice.months):
         state.exercise_amount, state.accrued = state.accrued, 0
@@ -41,14 +44,14 @@ def call(contract: Contract, state: State, due: Due) -> int:
 
 
 def interest(contract: Contract, state: State, due: Due) -> int:
-    """IP: pay all interest that was not capitalised."""
+    """Apply an IP event: pay all interest that was not capitalised."""
     paid = state.accrued + state.exercise_amount
     state.accrued = state.exercise_amount = 0
     return paid
 
 
 def settlement(contract: Contract, state: State, due: Due) -> int:
-    """STD: repay the principal after a call."""
+    """Apply an STD event: repay the principal of a loan that the lender has called."""
     return maturity(contract, state, due)
 
 

@@ -130,26 +130,35 @@ _DEPENDENCIES: Final = (
     (("optionStrike2",), ("optionType=CP",)),
     (("exerciseAmount",), ("exerciseDate",)),
 )  # fmt: skip
-"""Terms, and the terms or choices (``name=CHOICE``) of which they need at least one to have an effect."""
+"""Pairs of (terms, prerequisites): the terms have no effect unless at least one prerequisite is given.
+
+A prerequisite is a term's name, or ``name=CHOICE``.
+"""
 _TOLERATED: Final = frozenset({"priceAtPurchaseDate", *_BASE_CYCLE})
-"""The terms that the standard's reference contracts give without the term that they depend on."""
+"""The terms that a projection accepts without their prerequisites.
+
+The reference contracts of the ACTUS standard use them that way.
+"""
 _OVERRIDES: Final = (
     ("arrayCycleAnchorDateOfInterestPayment", _INTEREST_CYCLE),
     ("nextDividendPaymentAmount", ("marketObjectCodeOfDividends",)),
     ("notionalPrincipal", ("guaranteedExposure",)),
 )
-"""A term, and the terms that it would replace."""
+"""Pairs of a term and the terms that it overrides, which have no effect if it is given."""
 _NOT_OF_LEGS: Final = {
     "SWAPS": ("settlementCurrency", "purchaseDate", *LATE_PAYMENT),
     "CAPFL": ("settlementCurrency", "purchaseDate", *LATE_PAYMENT, *_LIMITS),
 }
-"""The terms that belong to the whole contract, and so not to its legs."""
+"""By contract type, the terms that may be given only for the whole contract, not for one of its legs."""
 _NO_TIME: Final = (Cycle(0, 0), Cycle(0, 0, long_stub=True))
 _NO_TERMS: Final = Terms()
 
 
 class IdleTerm(NamedTuple):
-    """A term without effect. A projection accepts a tolerated one, and ``lint`` notes it; the ledger refuses both."""
+    """A contract term that is given but would have no effect, and the reason.
+
+    If ``is_tolerated``, a projection accepts the term and ``lint`` only warns. The ledger refuses it either way.
+    """
 
     name: str
     why: str
@@ -157,7 +166,7 @@ class IdleTerm(NamedTuple):
 
 
 def without_neutral(terms: Terms, *, is_leg: bool = False) -> Terms:
-    """Return the terms without the neutral values that would be refused, in the legs too."""
+    """Return the terms, and those of the legs, without inapplicable terms whose value is neutral, such as 0."""
     type_ = terms.contractType
     if type_ in _NOT_OF_LEGS:
         legs = [each.terms and without_neutral(each.terms, is_leg=True) for each in terms.contractStructure]

@@ -113,7 +113,7 @@ _BEFORE_MATURITY: Final = (
     "arrayCycleAnchorDateOfPrincipalRedemption",
     "arrayCycleAnchorDateOfRateReset",
 )
-"""Dates that would never be reached after maturity, besides those of ``_ORDER``."""
+"""The date terms that must not be later than the maturity date, in addition to those in ``_ORDER``."""
 _NOT_NEGATIVE: Final = ("delinquencyRate", "periodCap")
 _MAX_FIXING_DAYS: Final = 31
 _HELD: Final = ("initialExchangeDate", "maturityDate", "purchaseDate", "terminationDate")
@@ -130,7 +130,7 @@ class Fault:
 
 
 def effective_terms(terms: Terms, rules_version: int = NEWEST_RULES) -> Terms:
-    """Return the terms as a rules version reads them."""
+    """Return the terms that a rules version applies: from version 6 on, without inapplicable neutral values."""
     return without_neutral(terms) if Gate.NEUTRAL_CONTRACT_TERMS.applies(rules_version) else terms
 
 
@@ -140,7 +140,7 @@ def faults_of(terms: Terms, rules_version: int = NEWEST_RULES) -> Iterator[Fault
 
 
 def faults_of_effective(terms: Terms, rules_version: int) -> Iterator[Fault]:
-    """As ``faults_of``, for the result of ``effective_terms``."""
+    """Yield the faults in terms that have already passed through ``effective_terms``, without inner contracts."""
     type_, given = terms.contractType, terms.given
     if "contractType" not in given:
         yield Fault("contractType", "is missing", "Give a contract type, such as PAM, ANN or SWPPV")

@@ -48,7 +48,10 @@ _LONGEST: Final = 1_200
 
 @dataclass(frozen=True, slots=True)
 class Clock:
-    """A day-count convention. ``tick`` maps a moment to the tick of the day up to which interest has accrued."""
+    """A day-count convention, expressed as whole ticks with ``per_year`` ticks in a year.
+
+    ``tick`` converts a time to the tick of the day up to which interest has accrued.
+    """
 
     tick: Tick
     per_year: int

@@ -19,46 +19,46 @@ AT_ONCE = Cycle(0, 0)
 
 
 def _for_quantity(contract: Contract, amount: int) -> int:
-    """Return an amount per unit for the whole position. Prices of options and futures are quoted per unit."""
+    """Multiply a price per unit of an option or future by the position's quantity."""
     return times(amount, contract.terms.quantity) if contract.has(Gate.CONTRACT_TERMS_APPLY) else amount
 
 
 def purchase(contract: Contract, state: State, due: Due) -> int:
-    """PRD: the position is bought."""
+    """Apply a PRD event: pay the purchase price of the position."""
     return -_for_quantity(contract, contract.terms.priceAtPurchaseDate)
 
 
 def termination(contract: Contract, state: State, due: Due) -> int:
-    """TD: the position is terminated. It may have value for either side, so the price is signed for its holder."""
+    """Apply a TD event: pay the termination price, which is signed from the holder's side, since either may owe it."""
     return contract.sign * _for_quantity(contract, contract.terms.priceAtTerminationDate)
 
 
 def first_amount(contract: Contract, state: State, due: Due) -> int:
-    """MD of FXOUT: pay the amount in the first currency."""
+    """Apply the MD event of a currency forward (FXOUT) that pays the amount in the first currency."""
     return contract.terms.notionalPrincipal
 
 
 def second_amount(contract: Contract, state: State, due: Due) -> int:
-    """MD of FXOUT: pay the amount in the second currency."""
+    """Apply the MD event of a currency forward (FXOUT) that pays the amount in the second currency."""
     return -contract.terms.notionalPrincipal2
 
 
 def difference(contract: Contract, state: State, due: Due) -> int:
-    """STD of FXOUT: settle in cash the difference between the values of the two amounts."""
+    """Apply the STD event of a cash-settled currency forward: pay the difference in value of its two amounts."""
     terms = contract.terms
     rate = contract.observed.value(f"{terms.currency2}/{terms.currency}", due.agreed, "currency2")
     return terms.notionalPrincipal - times(terms.notionalPrincipal2, rate)
 
 
 def expiry(contract: Contract, state: State, due: Due) -> int:
-    """MD: the contract expires, and is exercised if it is in the money."""
+    """Apply an MD event: the option or future expires, and is marked as exercised if it is in the money."""
     if _worth(contract, due.agreed) > 0:
         state.exercised = due.time
     return 0
 
 
 def exercise(contract: Contract, state: State, due: Due) -> int:
-    """XD: the amount is fixed."""
+    """Apply an XD event: fix the payoff of the option or future from the underlying's price."""
     state.exercise_amount = _for_quantity(contract, _worth(contract, due.agreed))
     if state.exercise_amount:
         state.exercised = due.time
@@ -78,7 +78,7 @@ def _worth(contract: Contract, moment: int) -> int:
 
 
 def settlement(contract: Contract, state: State, due: Due) -> int:
-    """STD: the amount is paid."""
+    """Apply an STD event: pay the payoff that was fixed at exercise."""
     amount, state.exercise_amount = state.exercise_amount, 0
     return amount
 

@@ -46,20 +46,23 @@ def _value(contract: Contract, collateral: Reference, moment: int) -> int:
 
 
 def acquisition(contract: Contract, state: State, due: Due) -> int:
-    """PRD: the cover is bought, and takes effect."""
+    """Apply a PRD event: pay the price of the guarantee or collateral, which takes effect."""
     state.notional = cover(contract, state, due.agreed)
     return purchase(contract, state, due)
 
 
 def fee(contract: Contract, state: State, due: Due) -> int:
-    """FP: pay a fixed fee, or the fee that has accrued on the covered amount."""
+    """Apply an FP event: pay a fixed fee, or the fee that has accrued on the covered amount."""
     state.notional = cover(contract, state, due.agreed)
     accrued, state.fees = state.fees, 0
     return accrued if contract.fee_rate else contract.terms.feeRate or 0
 
 
 def exercise(contract: Contract, state: State, due: Due) -> int:
-    """XD: a covered contract has failed. Fix the amount to pay, and the part of a fixed fee since its last payment."""
+    """Apply an XD event after a covered contract has defaulted: fix the amount that the cover must pay.
+
+    A fixed fee is owed pro rata for the time since its last payment.
+    """
     state.notional = cover(contract, state, due.agreed)
     state.exercised, state.exercise_amount = due.time, contract.sign * state.notional
     if due.value:
@@ -69,14 +72,14 @@ def exercise(contract: Contract, state: State, due: Due) -> int:
 
 
 def settlement(contract: Contract, state: State, due: Due) -> int:
-    """STD: the amount is paid."""
+    """Apply an STD event: pay the covered amount that was fixed at the credit event, and any unpaid fees."""
     amount = contract.sign * state.exercise_amount + state.fees
     state.notional = state.fees = 0
     return amount
 
 
 def expiry(contract: Contract, state: State, due: Due) -> int:
-    """MD: the cover expires without a credit event."""
+    """Apply an MD event: the cover expires without a credit event."""
     state.notional = 0
     return 0
 

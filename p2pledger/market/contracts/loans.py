@@ -28,14 +28,14 @@ __all__ = ["ANN", "LAM", "LAX", "NAM", "PAM", "initial_exchange", "maturity", "r
 
 
 _BITS: Final = 96
-"""The binary places of a discount factor, so that rounding is a shift."""
+"""The number of fractional bits of a discount factor. Binary fixed point makes rounding a cheap shift."""
 
 
 # Events, in the order of the standard. Interest has accrued up to each when it begins.
 
 
 def initial_exchange(contract: Contract, state: State, due: Due) -> int:
-    """IED: the principal is paid out, with a premium or less a discount."""
+    """Apply an IED event: pay out the principal, plus a premium or less a discount."""
     terms = contract.terms
     lend(contract, state)
     anchor = terms.cycleAnchorDateOfInterestPayment
@@ -63,23 +63,26 @@ def lend(contract: Contract, state: State) -> None:
 
 
 def fee(contract: Contract, state: State, due: Due) -> int:
-    """FP: pay a fixed fee, or the accrued fee."""
+    """Apply an FP event: pay a fixed fee, or the accrued fee."""
     accrued, state.fees = state.fees, 0
     return accrued if contract.fee_rate else contract.terms.feeRate or 0
 
 
 def redemption(contract: Contract, state: State, due: Due) -> int:
-    """PR of LAM: repay a part of the principal."""
+    """Apply a PR event of a linear amortiser (LAM): repay one instalment of the principal."""
     return redeem(state, state.redemption)
 
 
 def annuity(contract: Contract, state: State, due: Due) -> int:
-    """PR of NAM and ANN: repay the fixed instalment less the accrued interest. If that is negative, the loan grows."""
+    """Apply a PR event of NAM or ANN: repay principal equal to the fixed instalment less the accrued interest.
+
+    If the interest exceeds the instalment, the principal grows.
+    """
     return redeem(state, state.redemption - state.accrued)
 
 
 def listed_redemption(contract: Contract, state: State, due: Due) -> int:
-    """PR of LAX: repay the amount that the terms list for this date."""
+    """Apply a PR event of LAX: repay the amount that the terms list for this date."""
     return redeem(state, due.value)
 
 
@@ -96,37 +99,40 @@ def redeem(state: State, amount: int) -> int:
 
 
 def prepayment(contract: Contract, state: State, due: Due) -> int:
-    """PP: the borrower repays early."""
+    """Apply a PP event: the borrower repays ``due.value`` of the principal early."""
     return redeem(state, due.value)
 
 
 def increase(contract: Contract, state: State, due: Due) -> int:
-    """PI: the lender pays out more principal."""
+    """Apply a PI event: the lender pays out ``due.value`` of additional principal."""
     state.notional += due.value
     return -times(due.value, state.notional_factor)
 
 
 def interest(contract: Contract, state: State, due: Due) -> int:
-    """IP: interest is paid."""
+    """Apply an IP event: pay the accrued interest."""
     accrued, state.accrued = state.accrued, 0
     return accrued if state.interest_factor == ONE else times(accrued, state.interest_factor)
 
 
 def capitalisation(contract: Contract, state: State, due: Due) -> int:
-    """IPCI: interest is added to the principal instead."""
+    """Apply an IPCI event: add the accrued interest to the principal instead of paying it."""
     state.notional += state.accrued
     state.accrued = 0
     return 0
 
 
 def fixed_rate(contract: Contract, state: State, due: Due) -> int:
-    """RRF: reset the rate to a value that is known in advance."""
+    """Apply an RRF event: reset the interest rate to a value that the terms give."""
     state.rate = due.value
     return 0
 
 
 def rate_reset(contract: Contract, state: State, due: Due) -> int:
-    """RR: reset the rate to an observed one plus a spread (``due.value``), within its period and lifetime limits."""
+    """Apply an RR event: reset the interest rate to the observed rate plus a spread (``due.value``).
+
+    The period and lifetime caps and floors limit the result.
+    """
     terms = contract.terms
     change = times(_reference_rate(contract, due), terms.rateMultiplier) + due.value - state.rate
     if terms.periodFloor is not None:
@@ -154,25 +160,28 @@ def _reference_rate(contract: Contract, due: Due) -> int:
 
 
 def amount_fixing(contract: Contract, state: State, due: Due) -> int:
-    """PRF: fix an annuity's instalment so that the loan is paid off at its end."""
+    """Apply a PRF event: recompute an annuity's instalment so that the loan is paid off at its end."""
     state.redemption = _annuity_amount(contract, state, due.agreed)
     return 0
 
 
 def purchase(contract: Contract, state: State, due: Due) -> int:
-    """PRD: the position is bought. The standard adds accrued interest with the sign of the role: a debt costs less."""
+    """Apply a PRD event: pay the purchase price of the position, adjusted for accrued interest.
+
+    As in the ACTUS standard, the interest raises the price for a lender and lowers it for a borrower.
+    """
     return -(contract.terms.priceAtPurchaseDate + contract.sign * state.accrued)
 
 
 def termination(contract: Contract, state: State, due: Due) -> int:
-    """TD: the position is sold. Accrued interest is added as in ``purchase``."""
+    """Apply a TD event: sell the position at the termination price, with accrued interest as in ``purchase``."""
     price = contract.terms.priceAtTerminationDate + contract.sign * state.accrued
     state.notional = state.base = state.accrued = state.fees = 0
     return price - times(state.accrued2, state.notional_factor)
 
 
 def scaling(contract: Contract, state: State, due: Due) -> int:
-    """SC: principal, interest or both follow an index."""
+    """Apply an SC event: update the index factor that scales the principal, the interest or both."""
     terms = contract.terms
     index = contract.observed.value(terms.marketObjectCodeOfScalingIndex, due.agreed, "marketObjectCodeOfScalingIndex")
     factor = index * ONE // terms.scalingIndexAtContractDealDate
@@ -184,13 +193,13 @@ def scaling(contract: Contract, state: State, due: Due) -> int:
 
 
 def base_fixing(contract: Contract, state: State, due: Due) -> int:
-    """IPCB: fix the interest calculation base at the present principal, until the next fixing."""
+    """Apply an IPCB event: set the interest calculation base to the current principal, until the next such event."""
     state.base = state.notional
     return 0
 
 
 def maturity(contract: Contract, state: State, due: Due) -> int:
-    """MD: repay the remaining principal, interest and fees."""
+    """Apply an MD event: repay the remaining principal, interest and fees."""
     left = times(state.notional, state.notional_factor) + times(state.accrued, state.interest_factor) + state.fees
     state.notional = state.base = state.accrued = state.fees = 0
     return left
@@ -235,7 +244,7 @@ def moments(
 
 
 def _rolled(contract: Contract, anchor: int | None, cycle: Cycle) -> tuple[int, int]:
-    """Return the first moment of a cycle, and the day of the month that it keeps (31: the last)."""
+    """Return the first date of a cycle, and the day of the month on which it recurs (31 for the last day)."""
     terms = contract.terms
     origin = terms.initialExchangeDate if anchor is None else anchor
     if terms.endOfMonthConvention == "EOM" and is_end_of_month(origin):
@@ -248,7 +257,10 @@ def _rolled(contract: Contract, anchor: int | None, cycle: Cycle) -> tuple[int, 
 
 
 def listed(contract: Contract, anchors: tuple[int, ...], cycles: tuple[Cycle, ...], end: int) -> list[tuple[int, ...]]:
-    """Return the dates from each anchor up to the next. One cycle serves all anchors; with none, each is one date."""
+    """Return, for each anchor date of an array schedule, its dates up to the next anchor or ``end``.
+
+    A single cycle applies to all anchors. Without any cycle, each anchor is one date.
+    """
     found = []
     for place, (anchor, until) in enumerate(pairwise((*anchors, end))):
         cycle = cycles[place % len(cycles)] if cycles else None
@@ -358,7 +370,7 @@ def _planned(contract: Contract) -> Iterator[Planned]:
 
 
 def _base_fixings(contract: Contract) -> Iterator[Planned]:
-    """Yield the dates on which a lagging interest calculation base catches up with the principal."""
+    """Yield the IPCB events, which reset a lagged interest calculation base to the current principal."""
     terms = contract.terms
     is_applied = terms.contractType == "LAM" or contract.has(Gate.CONTRACT_TERMS_APPLY)
     if terms.interestCalculationBase == "NTL" and is_applied:
@@ -464,8 +476,9 @@ def _first_redemption(contract: Contract) -> int:
 
 
 def _is_fixed_at_exchange(contract: Contract) -> bool:
-    """Return whether an annuity is paid in advance, so that nothing is outstanding on the day
-    before its first payment.
+    """Return whether an annuity's instalment must be computed at the initial exchange.
+
+    That is so if the first payment falls on that day. Normally it is computed the day before the first payment.
     """
     return (
         contract.terms.nextPrincipalRedemptionPayment is None
@@ -483,7 +496,8 @@ def _ann_beginning(contract: Contract, state: State) -> None:
 def _annuity_amount(contract: Contract, state: State, now: int) -> int:
     """Return the equal instalment that pays off a loan.
 
-    It is the amount owed at the first payment, divided by the value at that time of all payments of 1.
+    It is the amount owed at the first payment, divided by the annuity factor: the present value, at that time, of
+    paying 1 on each date.
     """
     end = contract.terms.amortizationDate or end_of(contract)
     ahead = [contract.tick(each) for each in (*redemptions(contract, end), end) if each > now]

@@ -54,7 +54,10 @@ def _first_days() -> tuple[int, ...]:
 MONTHS: Final = _first_days()
 """The first day of each month, in days since 1970-01-01."""
 _END: Final = MONTHS[-12]
-"""The first day that no contract may name, so that every valid day has its whole year in the table."""
+"""The first day after the supported dates, in days since 1970-01-01.
+
+It lies a year before the end of ``MONTHS``, so that the table has the whole year of every valid day.
+"""
 
 
 def month_of(day: int) -> int:
@@ -69,7 +72,7 @@ def is_end_of_month(moment: int) -> bool:
 
 
 def day_of(moment: int) -> int:
-    """Return the day up to which interest is counted at a moment."""
+    """Return the day up to which interest has accrued at a moment. The time 23:59:59 counts as the next day."""
     return (moment + 1) // DAY
 
 
@@ -145,7 +148,7 @@ def later(moment: int, cycle: Cycle, count: int = 1, *, to_end_of_month: bool = 
 
 
 def repeated(moment: int, cycle: Cycle, *, to_end_of_month: bool = False, roll_day: int = 0) -> Iterator[int]:
-    """Yield a moment and its repetitions by a cycle. They equal the results of ``later``, but are much faster."""
+    """Yield a moment and each later date of its cycle. This gives the same dates as ``later``, but much faster."""
     if cycle.days:
         yield from range(moment, _END * DAY, cycle.days * DAY)
         return

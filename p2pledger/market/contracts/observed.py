@@ -53,9 +53,10 @@ class Observed:
         return published[place - 1][1]
 
     def fixing(self, code: str, fixed: int, reset: int, term: str) -> int:
-        """Return the rate that is fixed at one moment for a later reset.
+        """Return the rate observed at the fixing time ``fixed``, for the rate reset at ``reset``.
 
-        The standard's files date a fixing by its reset. Such a value counts if there is none for the fixing date.
+        ACTUS test files date a rate by its reset. A value on the reset date is therefore used if the fixing date has
+        none.
         """
         days = {moment // DAY for moment, _ in self.values.get(code, ())}
         return self.value(code, reset if reset // DAY in days and fixed // DAY not in days else fixed, term)

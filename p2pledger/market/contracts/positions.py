@@ -17,12 +17,12 @@ __all__ = ["COM", "CSH", "STK"]
 
 
 def purchase(contract: Contract, state: State, due: Due) -> int:
-    """PRD: the position is bought, at a price per unit."""
+    """Apply a PRD event: pay the purchase price per unit times the quantity."""
     return -times(contract.terms.priceAtPurchaseDate, contract.terms.quantity)
 
 
 def dividend(contract: Contract, state: State, due: Due) -> int:
-    """DV: an amount for each share, announced or agreed."""
+    """Apply a DV event: receive the dividend per share, agreed or observed, times the quantity."""
     terms = contract.terms
     amount = terms.nextDividendPaymentAmount
     if amount is None:
@@ -32,7 +32,7 @@ def dividend(contract: Contract, state: State, due: Due) -> int:
 
 
 def termination(contract: Contract, state: State, due: Due) -> int:
-    """TD: the position is sold."""
+    """Apply a TD event: sell the position at the termination price per unit times the quantity."""
     return times(contract.terms.priceAtTerminationDate, contract.terms.quantity)
 
 

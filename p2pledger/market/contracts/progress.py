@@ -1,4 +1,4 @@
-"""Which events of a contract have happened, recorded so that no calendar change can alter the answer.
+"""Records which events of a contract have happened, in a way that no later calendar change can alter.
 
 A calendar change moves events, so a position in the agenda cannot say which are done. The moment that the terms name
 for an event never moves. An event is therefore done if its agreed moment is not after ``State.time``, unless it is
@@ -20,7 +20,7 @@ from p2pledger.market.contracts.types import contract_of
 from p2pledger.primitives.codec import decode, encode
 
 _Key: TypeAlias = tuple[int, str, int]
-"""The agreed moment, the event type, and 1 for the second leg of a swap."""
+"""Identifies an event: its agreed time, its type, and 1 if it belongs to a swap's second leg, else 0."""
 
 
 def _keys(due: Due) -> Iterator[_Key]:
@@ -35,13 +35,16 @@ def _is_past(due: Due, state: State) -> bool:
 
 
 def progress_of(contract: Contract, state: State) -> bytes:
-    """Return the encoded exceptions of a state. The contract comes from ``resume``."""
+    """Return the encoded list of the events that a holiday has moved across the state's time.
+
+    For all other events, the agreed time shows whether they have happened. ``contract`` must come from ``resume``.
+    """
     moved = [due for due in contract.agenda if (due.agreed <= state.time) != _is_past(due, state)]
     return encode(tuple(sorted({key for due in moved for key in _keys(due)})))
 
 
 def resume(build: Callable[[Select | None], Contract], state: State, progress: bytes) -> Contract:
-    """Return the contract with exactly its pending events after the state, in their order under today's calendar.
+    """Rebuild a contract so that exactly its pending events follow ``state``, ordered by the current calendar.
 
     ``build`` calls ``contract_of`` with its argument as ``select``. If ``progress`` is empty, none was recorded yet,
     and the state's position in today's agenda decides.
@@ -73,7 +76,7 @@ def resume(build: Callable[[Select | None], Contract], state: State, progress: b
 def remaining(
     terms: Terms, observed: Observed, is_open: BusinessDays | None, rules_version: int, state: State, progress: bytes
 ) -> list[Event]:
-    """Return the pending events of a contract on the ledger. InvalidInput if a value is unknown."""
+    """Return the pending events of a contract on the ledger. Raise InvalidInput if a price or rate is unknown."""
     return pending(terms, observed, is_open, rules_version, state, progress).project(state)
 
 

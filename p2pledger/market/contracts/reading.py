@@ -26,7 +26,7 @@ _PARTS: Final = {name.lower(): name for name in ("to", "dataObserved", "eventsOb
 
 @dataclass(frozen=True, slots=True)
 class Filed:
-    """One contract of a file."""
+    """A contract as read from a file: its name, terms, observed values and projection end."""
 
     name: str
     terms: Terms
@@ -82,7 +82,10 @@ def read_contract(name: str, given: Any, where: str) -> Filed:
 
 
 def _with_standard_calendars(given: Any) -> Any:
-    """Replace the dictionary's long name of MF. ``Terms.read`` cannot: a ledger's calendar may have that name."""
+    """Replace the calendar name ``MondayToFriday`` by its code ``MF`` throughout the terms from a file.
+
+    ``Terms.read`` must not do this, because a calendar on a ledger may have that name.
+    """
     if isinstance(given, Mapping):
         return {
             name: "MF" if (name.lower(), value) == ("calendar", "MondayToFriday") else _with_standard_calendars(value)
@@ -92,7 +95,7 @@ def _with_standard_calendars(given: Any) -> Any:
 
 
 def _why_ignored(event: Unplanned, terms: Terms) -> str:
-    """Return why a contract would ignore an observed event or its value; nothing if it applies both."""
+    """Return why a contract would ignore an observed event or its value; empty if it would apply both."""
     if event.type not in (taken := sorted({"AD", *_event_types(terms)})):
         return f"these terms accept only {', '.join(taken)}"
     if event.type == "XD" and event.value:

@@ -38,7 +38,7 @@ SPACE: Final = 1_000
 _MOST_EVENTS: Final = 25_000
 """The limit on events in one agenda: two a day for thirty years."""
 _BOUNDED: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "SWPPV")
-"""The types whose events stay between their initial exchange and their maturity."""
+"""The contract types whose events a holiday never moves before the initial exchange or after maturity."""
 _SIGNS: Final = {"RPA": 1, "RPL": -1, "RFL": 1, "PFL": -1, "RF": 1, "PF": -1, "BUY": 1, "SEL": -1}
 
 
@@ -51,7 +51,7 @@ class State:
     rank: int = -1
     """The last event's rank among the events of that moment."""
     tick: int = 0
-    """The tick up to which interest has accrued."""
+    """The day-count tick up to which interest has accrued."""
     notional: int = 0
     rate: int = 0
     base: int = 0
@@ -59,11 +59,11 @@ class State:
     accrued: int = 0
     """Interest that is not paid yet."""
     rest: int = 0
-    """The remainder of the accrued interest below its last digit, times ``Contract.per_year``."""
+    """The remainder of the last division by ``Contract.per_year`` in accruing interest, carried over to the next."""
     accrued2: int = 0
-    """The accrued interest of a second leg.
+    """In a swap, the accrued interest of the second leg.
 
-    In a loan, the principal that the lender failed to pay out, which is not repaid.
+    In a loan, the field holds any principal that the lender failed to pay out, which the borrower need not repay.
     """
     fees: int = 0
     """Fees that are not paid yet."""
@@ -138,9 +138,9 @@ class Due(NamedTuple):
     """The ACTUS event type; empty for an internal event that only changes the state and is not reported."""
     do: Do
     tick: int
-    """The tick up to which interest accrues before the event."""
+    """The day-count tick up to which interest accrues before the event."""
     agreed: int
-    """The moment that the terms name. Holidays and periods of notice may put ``time`` elsewhere."""
+    """The event's time as agreed in the terms. ``time`` differs if a holiday or a notice period has moved it."""
     value: Any
     """The data from the terms that only this event needs, such as its amount."""
     currency: str
@@ -150,11 +150,14 @@ Do: TypeAlias = Callable[["Contract", State, Due], int]
 """Applies an event: changes the state, and returns the payment to the lending side."""
 
 Select: TypeAlias = Callable[[list[Due]], list[Due]]
-"""Rearranges an agenda that has all events of the terms, also those up to the status date (``progress.py``)."""
+"""A hook that reorders a contract's scheduled events when the contract is resumed (``progress.py``).
+
+It receives all events, including those up to the status date.
+"""
 
 
 class Planned(NamedTuple):
-    """The moments at which one kind of event is scheduled. A moment of None was not agreed, and is skipped."""
+    """The times at which one kind of event is scheduled. A time of None comes from an absent term, and is skipped."""
 
     do: Do
     moments: Iterable[int | None]
@@ -178,7 +181,7 @@ def accrue(contract: Contract, state: State, tick: int) -> None:
 
 
 def analysis(contract: Contract, state: State, due: Due) -> int:
-    """AD: an analysis event, which reports the state and pays nothing."""
+    """Apply an AD (analysis) event, which reports the state and pays nothing."""
     return 0
 
 
@@ -247,7 +250,7 @@ class Contract:
         anchor = anchor or terms.initialExchangeDate or terms.statusDate
         clock = clock_of(terms.dayCountConvention, terms.maturityDate, anchor, cycle, end_of_month=is_eom)
         self.tick = clock.tick
-        """The tick of the day count at a moment."""
+        """A function that converts a time to its tick under the contract's day-count convention."""
         self.per_year = ONE * clock.per_year
         """The divisor that turns amount times rate times ticks into interest."""
         if self.is_open is None and (terms.businessDayConvention != "NOS" or is_fixed_ahead):
@@ -264,14 +267,14 @@ class Contract:
         self._bought = 0 if terms.purchaseDate is None else self._first("PRD", 0)
 
     def has(self, gate: Gate) -> bool:
-        """Return whether a gate applies under this contract's rules version."""
+        """Return whether a version gate (a change of the rules) applies under this contract's rules version."""
         return gate.applies(self.rules_version)
 
     @property
     def keeps_order(self) -> bool:
-        """Whether events that a holiday moves keep their agreed order.
+        """Whether events that a holiday moves keep the order of their agreed dates.
 
-        On the ledger this also applies to older contracts.
+        This is so under newer rules versions, and for every contract that the ledger resumes from a stored state.
         """
         return self.is_resumed or self.has(Gate.EVENTS_HAPPEN_ONCE)
 
@@ -438,9 +441,9 @@ class Contract:
 
 
 def _in_agreed_order(agenda: list[Due]) -> list[Due]:
-    """Return a sorted agenda with the events of each time in the order of their agreed moments, and only then by type.
+    """Reorder the simultaneous events of a sorted agenda by their agreed times, and only then by type.
 
-    No event passes a purchase or a termination: the payments of that day belong to the seller.
+    No event is moved across a purchase or a termination, because the payments of that day belong to the seller.
     """
     ordered: list[Due] = []
     for _, group in groupby(agenda, lambda due: (due.time, due.type in ("PRD", "TD"))):

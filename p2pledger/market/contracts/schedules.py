@@ -11,7 +11,7 @@ from p2pledger.market.contracts.moments import DAY, Cycle, day_of_month, is_end_
 __all__ = ["CALENDARS", "BusinessDays", "cyclic", "opened"]
 
 BusinessDays: TypeAlias = Callable[[int], bool]
-"""Whether a market is open on a day, counted from 1970-01-01."""
+"""A function that returns whether a market is open on a day, given as days since 1970-01-01."""
 
 
 def _monday_to_friday(day: int) -> bool:
@@ -55,7 +55,8 @@ def roll_date(anchor: int, cycle: Cycle, start: int | None, maturity: int | None
     """Return the date whose day of the month a cycle keeps: normally its anchor.
 
     An anchor at the end of a short month may stand for a later day. A bond that first pays on 28 February and matures
-    on 30 August pays on the 30th. So the start or the maturity counts if a cycle from it meets anchor and maturity.
+    on 30 August pays on the 30th. The start or the maturity is therefore returned if a cycle from that date falls on
+    both the anchor and the maturity.
     """
     if cycle.months and maturity is not None and is_end_of_month(anchor):
         for date in (start, maturity):
@@ -78,7 +79,11 @@ def business_days_before(moment: int, count: int, is_open: BusinessDays) -> int:
 
 
 def opened(moment: int, convention: str, is_open: BusinessDays | None) -> int:
-    """Move a moment to the following business day (``SCF``) or the preceding one (``SCP``). ``M`` keeps the month."""
+    """Apply an ACTUS business-day convention: move a moment off a holiday to a business day.
+
+    Codes ending in ``F`` select the following day, and those in ``P`` the preceding one. With ``M`` (modified), the
+    direction reverses if the month would change.
+    """
     if convention == "NOS" or is_open is None or is_open(moment // DAY):
         return moment
     step = DAY if convention.endswith("F") else -DAY

@@ -20,7 +20,7 @@ _PLACES: Final = 2
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One term. ``part`` names its inner contract, and is empty for the contract itself."""
+    """One line of a term sheet. ``part`` names the inner contract that has the term, and is empty for the outer one."""
 
     part: Said
     term: str
@@ -54,7 +54,7 @@ _OWN: Final = Said("", "")
 
 
 def sheet_of(terms: Terms, part: Said = _OWN) -> Iterator[Line]:
-    """Return the term sheet, ordered by parties, subject, dates and amounts. Inner contracts come last."""
+    """Yield the lines of a term sheet, ordered by parties, subject, dates and amounts. Inner contracts come last."""
     for name, value in terms.given.items():
         if name != "contractStructure":
             kind = KINDS[name]

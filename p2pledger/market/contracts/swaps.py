@@ -31,36 +31,36 @@ def _accrue_both(contract: Contract, state: State, tick: int) -> None:
 
 
 def agreement(contract: Contract, state: State, due: Due) -> int:
-    """IED: both legs begin. No principal is exchanged."""
+    """Apply a swap's IED event: both legs start to accrue interest. No principal is exchanged."""
     state.notional, state.rate = contract.terms.notionalPrincipal, contract.terms.nominalInterestRate2
     return 0
 
 
 def fixed_interest(contract: Contract, state: State, due: Due) -> int:
-    """IPFX: the fixed leg pays."""
+    """Apply an IPFX event: pay the interest accrued on the fixed leg."""
     paid, state.accrued = state.accrued, 0
     return paid
 
 
 def floating_interest(contract: Contract, state: State, due: Due) -> int:
-    """IPFL: the floating leg pays."""
+    """Apply an IPFL event: pay the interest accrued on the floating leg."""
     paid, state.accrued2 = state.accrued2, 0
     return -paid
 
 
 def net_interest(contract: Contract, state: State, due: Due) -> int:
-    """IP: only the difference is paid."""
+    """Apply an IP event: pay the difference between the interest on the fixed leg and on the floating leg."""
     return fixed_interest(contract, state, due) + floating_interest(contract, state, due)
 
 
 def end(contract: Contract, state: State, due: Due) -> int:
-    """MD: the swap ends, without a payment."""
+    """Apply an MD event: the swap ends without a payment."""
     state.notional = 0
     return 0
 
 
 def sale(contract: Contract, state: State, due: Due) -> int:
-    """TD: the position is terminated."""
+    """Apply a TD event: terminate the swap at the agreed price, and drop its accrued interest."""
     state.notional = state.accrued = state.accrued2 = 0
     return termination(contract, state, due)
 
@@ -149,7 +149,7 @@ def _show(state: State, event: Event, sign: int = 1) -> int:
 
 
 def dissolution(contract: Contract, state: State, due: Due) -> int:
-    """TD: the swap is terminated, with the interest that has accrued on both legs."""
+    """Apply a TD event: terminate the swap at the agreed price plus the net interest accrued on its legs."""
     state.accrued = _accrued(contract, state, due)
     payoff = termination(contract, state, due) + state.accrued
     state.notional = state.rate = state.accrued = 0
@@ -157,7 +157,7 @@ def dissolution(contract: Contract, state: State, due: Due) -> int:
 
 
 def takeover(contract: Contract, state: State, due: Due) -> int:
-    """PRD: the swap is bought, with the interest that has accrued on both legs."""
+    """Apply a PRD event: buy the swap at the agreed price plus the net interest accrued on its legs."""
     state.accrued = _accrued(contract, state, due)
     payoff = purchase(contract, state, due) - state.accrued
     if contract.has(Gate.CONTRACT_TERMS_APPLY):  # The event belongs to neither leg, and so shows no figures of one.
@@ -218,7 +218,7 @@ SWAPS = Family({takeover: "PRD", dissolution: "TD"}, _swaps, _legs_beginning, _l
 
 
 def excess(contract: Contract, state: State, due: Due) -> int:
-    """IP: pay the interest on the part of the rate beyond its cap or floor."""
+    """Apply an IP event: pay the interest on the part of the rate that is above the cap or below the floor."""
     free, limited = (_leg(contract, state, number, each) for number, each in enumerate(due.value))
     return abs(free.payoff - limited.payoff)
 

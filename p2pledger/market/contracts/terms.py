@@ -39,8 +39,9 @@ _MOST_LETTERS: Final = 200
 _MOST_REFERENCES: Final = 32
 _SPACES: Final = " \t\r\n\u00a0\u3000"
 _UNSEEN: Final = re.compile("[\x00-\x1f\x7f-\x9f\u200e\u200f\u2028-\u202e\u2066-\u2069]")
-"""Matches terminal control characters and text direction marks. They are listed explicitly, because Python's Unicode
-tables change between versions and all nodes must agree.
+"""Matches terminal control characters and text direction marks.
+
+They are listed explicitly, because Python's Unicode tables change between versions and all nodes must agree.
 """
 
 
@@ -79,7 +80,7 @@ def _repeating(given: str) -> Cycle:
 
 
 def _one_of(*choices: str, **spellings: str) -> Kind:
-    """Return the kind of a term with these choices. ``spellings`` maps alternative spellings in files to them."""
+    """Return the ``Kind`` of an enumerated term. ``spellings`` maps alternative spellings to the ``choices``."""
 
     def read(given: str) -> str:
         text = given.strip().upper()
@@ -137,7 +138,7 @@ LABELS: Final = (
     "contractID", "creatorID", "counterpartyID", "marketObjectCode", "contractDealDate", "unit", "marketValueObserved",
     "seniority", "clearingHouse",
 )  # fmt: skip
-"""The terms that only describe, in every contract type."""
+"""The terms that are purely descriptive in every contract type, and so affect no payment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -152,7 +153,7 @@ class Reference:
 
 @dataclass(frozen=True, slots=True, kw_only=True)
 class Terms:
-    """All terms. None, an empty text and an empty list mean that nothing was agreed."""
+    """The terms of an ACTUS contract. None, an empty string or an empty tuple means that a term was not agreed."""
 
     contractType: Annotated[str, _one_of(*_TYPES)] = _NEEDED
     contractID: Text = ""
@@ -299,7 +300,7 @@ class Terms:
 
     @property
     def written(self) -> tuple[Any, ...]:
-        """The given terms as pairs of a name and its canonical text, or a tuple of such."""
+        """The agreed terms as sorted (name, canonical text) pairs. A term that is a list has a tuple of texts."""
         return tuple((name, _written(name, value)) for name, value in sorted(self.given.items()))
 
     @classmethod
@@ -365,7 +366,10 @@ _UNSUPPORTED: Final[Mapping[str, tuple[Kind, tuple[str, ...]]]] = {
         (_AMOUNT, ("0",)),
     ),
 }
-"""Terms that are not implemented, with the values or other terms that they may equal without an effect."""
+"""The ACTUS terms that are not implemented, each with its kind and its harmless values.
+
+Such a term is accepted only if it equals one of these values, or the value of another term that is listed there.
+"""
 _NAMES: Final = {name.lower(): name for name in (*KINDS, *_UNSUPPORTED, "contractStructure")} | {
     "fixingdays": "fixingPeriod",
     "settlementdays": "settlementPeriod",

@@ -42,7 +42,7 @@ FAMILIES: Final[dict[str, Family]] = {
 _COUPONS: Final = ("IP", "IPCI", "IPFX", "IPFL")
 _WITH_COUPONS: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "SWPPV")
 _LINTED_DAYS: Final = 31
-"""How far beyond its status date ``lint`` plans a contract, if the caller names no end."""
+"""The number of days after the status date for which ``lint`` schedules events, if the caller gives no end."""
 
 
 def contract_of(
@@ -81,11 +81,11 @@ def _days_of(part: Terms, whole: Terms, is_open: BusinessDays | None, rules_vers
 
 
 def lost_events(whole: Contract) -> Iterator[Fault]:
-    """Yield the events that the status date drops. ``whole`` is made with ``select=list``, and so has all events.
+    """Yield a fault for each event that would be lost because of the contract's status date.
 
-    The state on the status date follows the agreed dates, and the agenda follows the payment days. If the status date
-    falls between an event's agreed date and its payment day, the event is in neither. The terms do not say whether it
-    was paid, so the ledger refuses them.
+    The initial state follows the agreed dates, and the agenda follows the payment days. If the status date falls
+    between an event's agreed date and its payment day, the event is in neither. The terms do not say whether it was
+    paid, so the ledger refuses them. ``whole`` must be built with ``select=list``, so that it has all events.
     """
     terms, status, first = whole.terms, whole.terms.statusDate, whole.terms.initialExchangeDate or 0
     # Without accruedInterest, interest accrues from the last agreed coupon date, even if that coupon is still to come.

@@ -1,4 +1,4 @@
-"""Which operations a closed register accepts. ``conditions/reorganisations.py`` has the table."""
+"""Decides which operations are accepted while an asset's register is closed (``conditions/reorganisations.py``)."""
 
 from __future__ import annotations
 

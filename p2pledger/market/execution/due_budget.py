@@ -25,9 +25,10 @@ _HOLDERS_A_UNIT: Final = 10
 
 @dataclass(slots=True)
 class DueBudget:
-    """The remainder of ``due_per_block`` for large operations. As with scheduled tasks, the last one may exceed it.
+    """The part of a block's budget for scheduled tasks (``due_per_block``) that is left for large operations.
 
-    The core leaves all of them to the rules in Python, so both count alike.
+    As with scheduled tasks, the last operation may exceed it. The compiled core leaves all large operations to Python,
+    so the count is the same with either core.
     """
 
     left: int

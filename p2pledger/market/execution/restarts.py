@@ -1,7 +1,7 @@
 """Executes a restart block: checks the members' signatures and seats the new validators.
 
-``primitives/chain/restarts.py`` has the design. No rules version has such a block unless its members agree on one, so
-this needs no gate.
+``primitives/chain/restarts.py`` has the design. Such a block exists only if the members have agreed on it, so it needs
+no version gate.
 """
 
 from __future__ import annotations

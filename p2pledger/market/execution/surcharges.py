@@ -63,7 +63,7 @@ FREE_REFUSALS: Final = (
     Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.FEE_TOO_LOW, Reason.UNAUTHORISED,
     Reason.CANNOT_PAY_FEE,
 )  # fmt: skip
-"""The refusals that cost a transaction of instructions and trading orders no surcharge."""
+"""The refusal reasons for which a transaction of instructions or trading orders is not surcharged."""
 FREE_TRADING_REFUSALS: Final = (
     Reason.TRADING_ORDER_ENDED, Reason.UNKNOWN_TRADING_ORDER, Reason.BOOK_CLOSED, Reason.BLOCK_FULL,
     Reason.IDENTIFIER_USED, Reason.INSUFFICIENT_FREE, Reason.NOT_FILLED, Reason.SELF_TRADE,
@@ -77,7 +77,7 @@ _SPENT: Final = 2
 
 
 class Guarding(IntEnum):
-    """How a simple transaction is surcharged: the rows of the table in the module's docstring."""
+    """The surcharge class of a simple transaction: never (UNGUARDED), if refused (RULED), or always (GUARDED)."""
 
     UNGUARDED = 0
     RULED = 1
@@ -85,9 +85,9 @@ class Guarding(IntEnum):
 
 
 def guarding_of(books: Books, transaction: Transaction, place: BlockContext) -> Guarding:
-    """Classify a transaction on the state before it.
+    """Return a transaction's surcharge class, judged on the state before it.
 
-    One that is not simple is already charged for running in Python.
+    A transaction that is not simple is UNGUARDED, because its base charge already covers running in Python.
     """
     if not is_simple(transaction.operations, place.rules_version):
         return Guarding.UNGUARDED
@@ -133,8 +133,9 @@ def _of_holdings(books: Books, place: BlockContext, asset: bytes, *accounts: byt
 
 
 def _is_usual_allocation(books: Books, operation: Allocate) -> bool:
-    """Return whether an allocation is routine: no vote has changed who may allocate, and no seizure or order affects
-    the shares.
+    """Return whether an allocation of omnibus shares is routine.
+
+    It is routine if no vote has changed who may allocate, and no seizure or regulatory order affects the shares.
     """
     if books.row(ArticleRow, ArticleRow.key(operation.article.name.encode())) is not None:
         return False
@@ -148,7 +149,7 @@ def _is_reorganised(books: Books, asset: bytes) -> bool:
 
 
 def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
-    """Return whether a RULED transaction has succeeded, or met an everyday refusal."""
+    """Return whether a RULED transaction is exempt from the surcharge: it succeeded, or its refusal is routine."""
     if receipt.succeeded or not isinstance(operations[0], _DEALINGS):
         return receipt.succeeded
     is_of_trading = receipt.operation < len(operations) and isinstance(operations[receipt.operation], _TRADING)
@@ -156,7 +157,10 @@ def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
 
 
 class Surcharges:
-    """One block's surcharge budget. The last surcharge may exceed it; from rules version 6 on, the largest too."""
+    """A block's budget for the extra charges on transactions that need the slow Python rules.
+
+    The last surcharge may exceed the budget. From rules version 6 on, the largest one may too.
+    """
 
     def __init__(
         self, branch: core.Branch, place: BlockContext, batches: Sequence[core.Columns], max_work: int, work: int
@@ -171,16 +175,17 @@ class Surcharges:
         self._largest = 0
         """The largest surcharge so far.
 
-        One can exceed the whole budget, and must not use up the other makers' shares.
+        It is tracked separately because it can exceed the whole budget, and must not use up the other batch makers'
+        shares.
         """
 
     def has_room(self, maker: bytes) -> bool:
-        """Return whether the next transaction in a batch of this maker may bear a surcharge."""
+        """Return whether budget is left to surcharge the next transaction from the node ``maker``'s batches."""
         is_within_share = 2 * self._makers * self._by_maker[maker] < self._budget
         return 2 * self.spent < self._budget or (is_within_share and self.spent - self._largest < self._budget)
 
     def mode(self, maker: bytes) -> int:
-        """Return the argument ``surcharges`` of ``Branch.execute_plain``."""
+        """Return the code that tells ``Branch.execute_plain`` whether this batch maker has surcharge budget left."""
         return _OPEN if self.has_room(maker) else _SPENT
 
     def admit(self, maker: bytes, transaction: Transaction) -> bool:

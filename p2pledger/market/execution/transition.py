@@ -336,9 +336,9 @@ def simulate(
 
 @dataclass(frozen=True, slots=True)
 class _Faults:
-    """The contained faults of a block.
+    """Collects the unexpected errors in a block that were turned into refusals instead of stopping the node.
 
-    ``core_declines`` means that the compiled core has already declined each transaction.
+    ``core_declines`` means that the compiled core has already been offered each transaction, and has left it to Python.
     """
 
     found: list[Fault]
@@ -434,7 +434,7 @@ def _execute_one(
 
 
 def _is_duty(state: Readable, transaction: Transaction, place: BlockContext) -> bool:
-    """Return whether this is a validator's attestation or report, which pays no fee: its key may have no money."""
+    """Return whether a transaction is a validator's attestation or report, which is accepted even without a fee."""
     first, *others = transaction.operations
     if not place.has(Gate.FREE_VALIDATOR_REPORTS) or others or not isinstance(first, AttestLatency | Report):
         return False
@@ -505,7 +505,8 @@ def _execute_operations(
 def _refusal_at(index: int, refusal: Refused, place: BlockContext) -> tuple[Reason, int, str]:
     """Return a refusal's reason, operation index and rule.
 
-    Raise it instead if it masks an error of this machine, because other nodes may execute the transaction.
+    Re-raise the refusal if it was caused by an error specific to this machine, because other nodes may execute the
+    transaction.
     """
     if (refusal.__context__ or refusal.__cause__) and place.has(Gate.FAULTS_ARE_CONTAINED) and has_local_cause(refusal):
         raise refusal

@@ -1,1 +1,1 @@
-"""Derives what a block did from its outcome: movements, events by account, and search keys. No I/O."""
+"""Derives movements, events by account and search keys from a block's outcome. The package does no I/O."""

@@ -53,7 +53,7 @@ _PAGE: Final = 10_000
 
 
 def first_history(block: Block, state: core.Version) -> History:
-    """Return the rows of the state with which an index begins. It has no events."""
+    """Return the first history entry of a new index: all rows of the state after ``block``, and no events."""
     empty, header = core.empty_state(KEY_WIDTHS), block.header
     tables = state.changed_tables(empty)
     return History(
@@ -92,7 +92,7 @@ def history_of(block: Block, before: core.Version, outcome: Outcome, batches: Se
 
 
 def _parts(before: core.Version, after: core.Version, tables: Sequence[int], height: int) -> dict[int, bytes]:
-    """Return the records of the changed rows that the index keeps, and of their subtrees."""
+    """Return the packed records of a block's changed rows and Merkle subtrees, by table or key space."""
     parts = {
         table: core.changed_records(before, after, table, height, _NOT_IN_SHARED if table == _SHARED else b"")
         for table in tables
@@ -117,7 +117,10 @@ def _changes(before: core.Version, after: core.Version, table: int) -> Iterator[
 
 
 def _all_of(report: Sequence[tuple[int | None, object]], parts: Mapping[int, bytes], found: set[Mark]) -> Rest:
-    """Return a ``Rest`` that leaves the whole block to Python, and add the marks of its instructions' own rows."""
+    """Return a ``Rest`` that hands all of a block's events to Python, for when the core has made none.
+
+    The search keys of the changed instructions are added to ``found``.
+    """
     touched: set[tuple[bytes, int]] = set()
     writers: dict[bytes, int] = {}
     for index, item in report:
@@ -137,7 +140,10 @@ def _all_of(report: Sequence[tuple[int | None, object]], parts: Mapping[int, byt
 def _add_report(
     rest: Rest, height: int, before: core.Version, outcome: Outcome, executions: Sequence[ExecutionEntry]
 ) -> dict[marks.Place, int]:
-    """Add the movements and the runs of programs. Return the number of the last transaction that wrote each row."""
+    """Add a block's movements and program runs to its event journal.
+
+    Return, for each written row, the number of the last transaction that wrote it.
+    """
     explained = causes_of(before, outcome.version, (each[1:] for each in rest.report), height, executions)
     causes = {account: iter(own) for account, own in explained.items()}
     writers: dict[marks.Place, int] = {}
@@ -176,7 +182,7 @@ def _add_statuses(
     before: core.Version,
     after: core.Version,
 ) -> list[Mark]:
-    """Add the entries of changed rows that have a status. Return the marks of their references."""
+    """Add the status events of changed rows to the journal, and return the search keys of the rows' references."""
     changed = [
         (table, change, _AFTER_INSTRUCTIONS, writers.get((table, change[0]), 0))
         for table in parts

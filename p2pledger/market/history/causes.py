@@ -78,8 +78,9 @@ class _Explainer:
         self._encumbrancers: dict[tuple[int, bytes], MovementCauses | None] = {
             (Bucket.ESCROWED, each.order): _BY_OPERATION[EnterTradingOrder.code] for each in block.executions
         }
-        """Caches the causes of each encumbrance. Trading orders, which are many, are known without searching the
-        features.
+        """A cache of the feature that explains the movements of each encumbrance.
+
+        It is filled in advance for trading orders, which are many, so that the features need not be searched for them.
         """
         self.causes: defaultdict[bytes, list[Value]] = defaultdict(list)
 
@@ -95,7 +96,7 @@ class _Explainer:
             self.causes[account].append(cause)
 
     def add(self, told: Sequence[object]) -> None:
-        """Add the report of any transaction, or of all scheduled tasks."""
+        """Add the causes of the movements that one transaction, or all of a block's scheduled tasks, reported."""
         block = self._block
         items = [movement_of(each) if isinstance(each, core.PlainMovement) else each for each in told]
         block.siblings = [each for each in items if isinstance(each, Movement)]

@@ -35,11 +35,11 @@ _ENUMERATIONS: Final = [
     }.items()
 ]
 _INCOMING: Final = {Liquidity.INCOMING: "buy", Liquidity.RESTING: "sell", Liquidity.AUCTION: "auction"}
-"""The incoming side of a trade, by the liquidity role of its bid."""
+"""Maps the liquidity role of a trade's buy order to the trade's incoming (aggressor) side."""
 
 
 def streams_of(after: Readable, executions: Sequence[ExecutionEntry]) -> dict[bytes, list[Value]]:
-    """Return the entries of each stream, by ``account_stream`` or ``tape_stream``."""
+    """Group a block's executions into streams, keyed by ``account_stream`` or ``tape_stream``."""
     books = Books(after)
     rows = {book: require_book(books, book) for book in {each.book for each in executions}}
     accounts: defaultdict[bytes, list[Value]] = defaultdict(list)

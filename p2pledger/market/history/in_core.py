@@ -1,4 +1,4 @@
-"""Hands a block's everyday events to the compiled core (``native/history/``), and returns the rest for Python.
+"""Lets the compiled core (``native/history/``) index a block's common events, and returns the rest for Python.
 
 The core makes the events and marks of transfers, crossings, ordinary instructions and trading orders. Each other
 movement and instruction comes back with its position, so a rare one does not slow down the rest of its block. The
@@ -28,7 +28,10 @@ from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTrading
 _MOVED: Final = Struct(">IBBB32s16s32s32sQ")
 _WRITTEN: Final = Struct(">IB32s")
 _NO_BUCKET: Final = 255
-"""The bucket number that marks a movement as a placeholder for other items. Its amount is their number."""
+"""The bucket number that marks a packed movement as a placeholder for items that Python keeps.
+
+The placeholder's amount is the index of those items.
+"""
 _NO_TABLE: Final = 255
 _OF_ORDERS: Final = (EnterTradingOrder.code, CancelTradingOrder.code)
 _SCHEDULED: Final = -1
@@ -36,10 +39,11 @@ _OWN: Final = tuple(map(int, marks.OF_INSTRUCTIONS))
 
 
 class Rest(NamedTuple):
-    """The events and marks that the core has made, and the items that are left for Python.
+    """A block's events and search keys that the compiled core has made, and the items left for Python.
 
-    ``report``: as from ``report.told``, each item after its position. ``instructions``: the position of each among the
-    changed ones, and the number of its last writer. ``searched``: the tables whose ``row_marks`` are done.
+    ``report`` has the items of ``report.told``, each preceded by its position. ``instructions`` has each remaining
+    instruction's position among the changed ones, and the last transaction that wrote it. ``searched`` lists the tables
+    for which the core has done the work of ``row_marks``.
     """
 
     journal: Journal
@@ -52,7 +56,9 @@ class Rest(NamedTuple):
 def events_in_core(
     header: Header, before: core.Version, outcome: Outcome, batches: Sequence[core.Columns], parts: Mapping[int, bytes]
 ) -> Rest | None:
-    """Let the core make a block's events and marks, and return the rest; None if it leaves the whole block.
+    """Let the compiled core make a block's events and search keys, and return them with the remaining items.
+
+    Return None if the core leaves the whole block to Python.
 
     ``parts`` are the changed records by table.
     """
@@ -87,7 +93,10 @@ def events_in_core(
 
 
 def _plain(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int, core.Columns, bytes]]:
-    """Yield each batch with its receipt codes, changed so that the transactions that ran in Python appear refused."""
+    """Yield (index of the first transaction, batch, receipt codes) for each batch.
+
+    Transactions that ran in Python are marked as refused, so that the core derives no events from them.
+    """
     codes, first = bytearray(outcome.codes), 0
     for index in outcome.told:
         codes[4 * index] = 255
@@ -108,7 +117,8 @@ def _told_in_python(outcome: Outcome) -> Iterator[tuple[int | None, Iterable[obj
 class _Told:
     """The items that Python rules have reported (``Books.told``), in the core's formats.
 
-    Executions depend on each other, so the core gets all movements of trading orders. Other items get a placeholder.
+    The core gets all movements of trading orders, because executions depend on each other. For any other items it gets
+    only a placeholder.
     """
 
     def __init__(self, header: Header, before: core.Version, after: core.Version) -> None:
@@ -142,7 +152,7 @@ class _Told:
         return True
 
     def items_of(self, moved: core.PlainMovement | bytes) -> Sequence[object]:
-        """Return the items for a movement that the core has left."""
+        """Return the reported items behind a movement or placeholder that the core has handed back to Python."""
         if not isinstance(moved, bytes):
             return [moved]
         if moved[5] == _NO_BUCKET:
@@ -162,7 +172,7 @@ class _Told:
             self.written.add((first, _WRITTEN.pack(0, table, key)))
 
     def _is_of_order(self, movement: Movement) -> bool:
-        """Return whether a movement gives rise to executions, or takes its business cause from them."""
+        """Return whether a movement belongs to a trading order: it causes executions, or is explained by them."""
         spot = movement.spot
         if movement.operation in _OF_ORDERS:
             return spot.bucket is Bucket.ESCROWED or movement.purpose is None

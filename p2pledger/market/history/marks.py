@@ -61,13 +61,13 @@ BOOKKEEPING: Final = frozenset(
         Table.PARTY_ACCOUNTS, Table.PAYMENT_QUEUE, Table.ORDERS_OVER,
     }
 )  # fmt: skip
-"""Queues and look-up tables, which only repeat other rows."""
+"""The tables of queues and look-ups, whose rows only duplicate data from other rows."""
 OF_INSTRUCTIONS: Final = (Table.INSTRUCTIONS, Table.LEGS, Table.AFFIRMATIONS)
 """The tables whose keys begin with an instruction's identifier."""
 UNKEPT_KINDS: Final = frozenset({RetiredIds.kind})
-"""The kinds of rows in SHARED that the index omits.
+"""The kinds of rows in the table SHARED that the index does not store.
 
-Each retirement rewrites a whole page of them, and the marks have more detail.
+Each retirement rewrites a whole page of these rows, and the index's search keys already have the same information.
 """
 _BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).union(
     row.kind
@@ -76,25 +76,31 @@ _BOOKKEEPING_KINDS: Final = frozenset({*VIEW_INDEX_KINDS, EndedOffer.kind}).unio
     if issubclass(row, PartRow) and row.table is Table.SHARED and (feature is RETENTION or issubclass(row, Page))
 )
 _TRADING_KINDS: Final = frozenset(row.kind for row in (BookRow, OpenOrder, FinishedOrder, Trader))
-"""The kinds of rows of ORDER_BOOKS that are not bookkeeping. The others are queues and sums."""
+"""The row kinds in ORDER_BOOKS that hold primary data. The other kinds are only queues and sums."""
 _RECORDS: Final = tuple(
     bytes([each.row.table]) + (each.row.prefix() if issubclass(each.row, PartRow) else b"") for each in RETENTIONS
 )
-"""The prefixes of the leaves of retired records. Other retired rows are their dependants."""
+"""The prefixes (table and row kind) of the records that are retired in their own right.
+
+Any other row is retired only together with such a record.
+"""
 PREFIXES: Final = {
     table: [kind.prefix for kind in KINDS.values() if kind.row.table == table]
     for table in {kind.row.table for kind in KINDS.values()} - {Table.INSTRUCTIONS}
 }
-"""By table, the bytes before the identifier in the keys of the records that can be named by their first digits."""
+"""By table, the key prefixes of the records that users can look up by the first digits of their identifier."""
 _UNSEARCHED: Final = frozenset(
     {*BOOKKEEPING, *OF_INSTRUCTIONS, Table.HOLDINGS, Table.ENCUMBRANCES, Table.NATIVE, Table.ORDER_BOOKS}
 )
-"""Tables that name no instruction, or whose keys follow from an instruction's legs."""
+"""The tables that are not searched for identifiers of instructions.
+
+Their rows name no instruction, or their keys can be derived from an instruction's legs.
+"""
 _SKIPPED_KINDS: Final = {int(table): b"" for table in Table if table not in _UNSEARCHED} | {
     Table.SHARED: bytes(_BOOKKEEPING_KINDS | UNKEPT_KINDS),
     Table.CORPORATE_ACTIONS: bytes([Entitled.kind]),  # These may be millions, and name only accounts.
 }
-"""The other tables, with the kinds of rows that are not searched."""
+"""Maps each table that is searched for identifiers of instructions to the row kinds that the search skips."""
 _CONTRACTS: Final = int(Table.CONTRACTS)
 _NAME_CONTRACTS: Final = frozenset({Table.CONTRACTS, Table.OBLIGATIONS, Table.ORDERS, Table.SHARED})
 _DEPENDANTS: Final = frozenset({Table.LEGS, Table.AFFIRMATIONS})
@@ -104,14 +110,14 @@ _NOT_IN_STATE: Final = (Reason.RETIRED, Reason.UNKNOWN_INSTRUCTION)
 
 
 def is_bookkeeping(table: int, key: bytes) -> bool:
-    """Return whether a row only repeats or organises other rows, so that no trail shows it."""
+    """Return whether a row only duplicates or organises other rows. Audit trails leave such rows out."""
     if table == Table.ORDER_BOOKS:
         return key[0] not in _TRADING_KINDS
     return table in BOOKKEEPING or (table == Table.SHARED and key[0] in _BOOKKEEPING_KINDS)
 
 
 def is_record(table: int, key: bytes) -> bool:
-    """Return whether a row is of a kind that retires by itself, and not as the dependant of another."""
+    """Return whether a row is a record that is retired in its own right, not together with another row."""
     return (bytes([table]) + key).startswith(_RECORDS) and not is_bookkeeping(table, key)
 
 
@@ -121,7 +127,10 @@ def name_of(key: bytes) -> bytes:
 
 
 def record_mark(name: bytes) -> bytes:
-    """Return the mark of a retired record. Names may begin with an asset or a number, so they are hashed."""
+    """Return the 8-byte search key of a retired record.
+
+    The name is hashed, because many names share their first bytes, such as an asset or a number.
+    """
     return sha256(b"record" + name).digest()[:8]
 
 
@@ -130,12 +139,12 @@ def reference_mark(reference: str) -> bytes:
 
 
 def retired_places(outcome: Outcome) -> list[Place]:
-    """Return the rows that a block retired, in the order of its commitment."""
+    """Return (table, key) for each row that a block retired, in the order of the block's Merkle commitment to them."""
     return [(leaf[0], leaf[1 : 1 + KEY_WIDTHS[leaf[0]]]) for leaf in outcome.due.swept.retired]
 
 
 def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
-    """Yield a mark for each retired row by which a view may look for a record."""
+    """Yield the search keys under which the index finds each of these retired records."""
     for table, key in retired:
         if table not in _DEPENDANTS and not is_bookkeeping(table, key):
             yield record_mark(name_of(key)), 0
@@ -143,18 +152,21 @@ def record_marks(retired: Iterable[Place]) -> Iterator[Mark]:
 
 
 def prefix_marks(table: int, key: bytes) -> list[Mark]:
-    """Return the mark under which a retired record is found by its first digits, if its kind allows that."""
+    """Return the search key that finds a retired record by its first digits; none if its kind has no such look-up."""
     return [(key[len(each) :][:8], IN_TABLE + table) for each in PREFIXES.get(table, ()) if key.startswith(each)]
 
 
 def own_marks(changed: set[bytes], touched: set[tuple[bytes, int]]) -> Iterator[Mark]:
-    """Yield the marks of instructions whose own rows changed. ``touched`` has (instruction, transaction number)."""
+    """Yield the search keys of the instructions whose own rows changed in a block.
+
+    ``touched`` has (instruction, number of a transaction that affected it).
+    """
     yield from ((key[:8], number) for key, number in touched if key in changed)
     yield from ((key[:8], OWN_ROWS) for key in changed.difference([key for key, _ in touched]))
 
 
 def order_marks(executions: Iterable[ExecutionEntry]) -> Iterator[Mark]:
-    """Yield a mark for each trading order that ended."""
+    """Yield a search key for each trading order that these executions ended or replaced."""
     for each in executions:
         if each.replaces:
             yield each.replaces[:8], ENDED_ORDER
@@ -163,7 +175,7 @@ def order_marks(executions: Iterable[ExecutionEntry]) -> Iterator[Mark]:
 
 
 def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:
-    """Return the evidence that the index keeps of a retiring block: the proof of its commitment, and the keys."""
+    """Encode the evidence of a block's retired rows: the proof of the block's commitment to them, and their keys."""
     proof = proofs.prove(version, Table.SHARED, RetiredRoot.key())
     return encode_own((proof, zlib.compress(encode_own(tuple(places)), 1)))
 
@@ -180,8 +192,9 @@ def is_searched(table: int) -> bool:
 
 
 def searched_in_core(tables: Iterable[int], states: Sequence[core.Version]) -> dict[int, bytes]:
-    """Return the tables whose ``row_marks`` concern only instructions, each with the first bytes of
-    the keys to skip.
+    """Return the tables that the compiled core can search for identifiers, each with the row kinds to skip.
+
+    The core finds only instructions, so tables that may name an existing contract are left to Python.
     """
     has_contracts = any(state.count(_CONTRACTS) for state in states)
     searched = (table for table in tables if is_searched(table) and not (has_contracts and table in _NAME_CONTRACTS))
@@ -189,7 +202,7 @@ def searched_in_core(tables: Iterable[int], states: Sequence[core.Version]) -> d
 
 
 def row_marks(table: int, changes: Iterable[Change], states: Sequence[core.Version]) -> Iterator[Mark]:
-    """Yield marks for the instructions that the changed rows of another table name, in their keys or values."""
+    """Yield search keys for the instructions and contracts that a table's changed rows name in keys or values."""
     named: set[bytes] = set()
     for key, before, after in changes:
         if table == Table.CONTRACTS and key[0] == ContractRow.kind and not (before and after):
@@ -206,7 +219,10 @@ def row_marks(table: int, changes: Iterable[Change], states: Sequence[core.Versi
 def transaction_marks(
     outcome: Outcome, batches: Sequence[core.Columns], states: Sequence[core.Version]
 ) -> Iterator[Mark]:
-    """Yield marks for the instructions named by calls, refused transactions and those outside the bulk path."""
+    """Yield search keys for the instructions and contracts that a block's transactions name.
+
+    Only program calls, refused transactions and transactions that ran in Python are searched.
+    """
     wanted, first = set(outcome.told), 0
     wanted.update(start + index for start, records in outcome.calls for index, _ in records_in(records))
     if any(outcome.codes[::4]) or any(outcome.codes[1::4]):

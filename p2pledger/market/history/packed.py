@@ -36,9 +36,12 @@ OF_STREAM: Final = b"\1"
 PIECE_BYTES: Final = 1_024
 PIECE_KEY: Final = Struct(">QI")
 MOST_IN_BLOCK: Final = 1 << 24
-"""The limit on a block's transactions and mark numbers. A position is a height times this, plus such a number."""
+"""The upper bound on a transaction's or a search key's number within a block.
+
+The index stores a position as the height times this constant, plus that number.
+"""
 PLACE_BYTES: Final = 16
-"""The size of a transaction's entry in a list: 8 bytes of its identifier, and 8 of its position."""
+"""The size in bytes of a search entry: 8 of an identifier or search key, and 8 of its position."""
 _MOVEMENT: Final = 0
 _SOURCE: Final = 4
 _T = TypeVar("_T")
@@ -46,8 +49,10 @@ _T = TypeVar("_T")
 
 @dataclass(frozen=True, slots=True)
 class Packed:
-    """A block's history as packed records. ``parts`` has the records of each space but ROOTS and JOURNAL, and
-    ``places`` the marks with their positions.
+    """A block's history as packed records.
+
+    ``parts`` has the records of each key space except ROOTS and JOURNAL. ``places`` has the search keys with their
+    positions.
     """
 
     height: int
@@ -65,7 +70,7 @@ class Packed:
         return records + len(self.places) // PLACE_BYTES + len(self.journal) // 128
 
     def pieces(self) -> bytes:
-        """Return the records of JOURNAL."""
+        """Return the block's event journal, cut into packed records of at most ``PIECE_BYTES`` each."""
         height, journal = self.height, self.journal
         return b"".join(
             [
@@ -76,7 +81,7 @@ class Packed:
 
 
 class Journal:
-    """Adds events to those that the core has made."""
+    """Builds a block's event journal, by appending events to those that the compiled core has already encoded."""
 
     def __init__(self, events: bytes = b"", postings: bytes = b"") -> None:
         self._events, self._postings, self._size = [events], [postings], len(events)
@@ -127,7 +132,7 @@ def places_of(marks: Iterable[tuple[bytes, int]], height: int) -> bytes:
 
 
 def views_of(packed: Packed) -> dict[str, Any]:
-    """Return the fields of a ``History`` that these records hold."""
+    """Return the keyword arguments for a ``History`` whose fields decode these packed records on demand."""
     return {
         "entries": _Dict(packed, _entries),
         "causes": _Dict(packed, _causes),

@@ -28,7 +28,10 @@ def program_stream(program: bytes, caller: bytes = b"") -> bytes:
 
 
 def streams_of_runs(ids: bytes, runs: Iterable[tuple[int, Run]]) -> dict[bytes, list[Value]]:
-    """Return the entries of each stream. A run comes with its transaction's number, from 1; 0 is a scheduled task."""
+    """Group a block's program runs into streams, and return the entries by stream.
+
+    Each run is paired with its transaction's number, counted from 1; 0 means a scheduled task.
+    """
     streams: defaultdict[bytes, list[Value]] = defaultdict(list)
     for number, (at, (report, inputs)) in enumerate(runs):
         start, packed = (at, ids[32 * at - 32 : 32 * at] if at else b"", number), pack(report)

@@ -48,7 +48,7 @@ class ReportedMovement:
 
 @dataclass(frozen=True, slots=True)
 class ChangedRow:
-    """A row as it was before the block and after it; None where there was none."""
+    """A state row before and after a block. A value is None if the row did not exist."""
 
     table: Table
     key: bytes
@@ -66,7 +66,9 @@ def movements(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[Rep
 
 
 def told(outcome: Outcome, batches: Sequence[core.Columns]) -> Iterator[tuple[int | None, object]]:
-    """Yield all items that a block's rules reported, in order, each with its transaction as in ``ReportedMovement``.
+    """Yield (transaction index, item) for all items that a block's rules reported, in order.
+
+    The index is None for a scheduled task.
 
     The core's bulk movements come as ``core.PlainMovement``, so that large blocks can be read quickly.
     """

@@ -30,7 +30,7 @@ _LEG_SIDES: Final = Struct("4x32s2x32s").unpack_from
 _STANDING: Final = itemgetter(*itemgetter("processing", "matched", "settlement", "reason")(_POSITIONS))
 _PARTICIPANTS, _AFFIRMED, _IS_PRINCIPAL = itemgetter("participants", "affirmed", "is_principal")(_POSITIONS)
 _STATUSES: Final[dict[tuple[Value, bool, bool], str]] = {}
-"""The status of an instruction, by the few values that decide it."""
+"""A cache of instruction statuses, keyed by the few row fields that determine them."""
 STATUS_EVENTS: Final = {
     each.row.table: each
     for feature in FEATURES
@@ -43,9 +43,10 @@ STATUS_EVENTS: Final = {
 def status_entries(
     table: int, change: Change, writer: int, states: tuple[core.Version, core.Version], books: tuple[Books, Books]
 ) -> tuple[list[Value], set[bytes], str]:
-    """Return the entries of a changed row, the accounts concerned, and the row's reference.
+    """Return a changed row's status events, the accounts that they concern, and the row's reference.
 
-    ``writer`` is the number of the last transaction that wrote it. The pairs are before and after the block.
+    ``writer`` is the number of the last transaction that wrote the row. ``states`` and ``books`` are each (before the
+    block, after the block).
     """
     key, _, new = change
     said = _instruction(change, *states) if table == _INSTRUCTIONS else None
@@ -81,9 +82,10 @@ def _fields(row: bytes) -> Any:
 
 
 def _instruction(change: Change, before: core.Version, state: core.Version) -> tuple[str, list[str], set[bytes]] | None:
-    """Like ``_dealing`` for an ordinary instruction, without an object for each row. None for any other.
+    """Return a changed instruction's reference, its statuses before and after, and the accounts concerned.
 
-    An instruction never loses an account, so the state after the block names them all.
+    This is a fast path that builds no row objects. It returns None for a deleted or very large instruction, or one
+    without legs. An instruction never loses an account, so the state after the block names them all.
     """
     key, old, new = change
     if new is None:
@@ -103,7 +105,10 @@ def _instruction(change: Change, before: core.Version, state: core.Version) -> t
 
 
 def _unchanged_follower(row: bytes, before: core.Version, after: core.Version) -> list[tuple[bytes, str]]:
-    """Return the key and reference of a principal's follower if its row is unchanged, as after an affirmation."""
+    """Return the key and reference of the instruction matched with this one, if the block left its row unchanged.
+
+    Its status can still change with this one's, for example after an affirmation.
+    """
     pair = _fields(row)[_PAIR]
     follower = after.get(_INSTRUCTIONS, pair) if pair else None
     is_unchanged = follower is not None and follower == before.get(_INSTRUCTIONS, pair)

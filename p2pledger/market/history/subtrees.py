@@ -1,4 +1,4 @@
-"""The top of a table's Merkle tree, which the index keeps so that the proof of a past row rebuilds one subtree only.
+"""Stores the top of each table's Merkle tree, so that proving a past row needs only one subtree rebuilt.
 
 A *subtree* holds the rows whose keys have the same first byte. A table has 256, and an empty one has 32 zero bytes as
 its hash. The index stores each hash under the table's number and that byte. Format 5 stored groups of 16, under the
@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.history.marks import BOOKKEEPING, OF_INSTRUCTIONS
 
 _MIN_ROWS: Final = 1_024
-"""The minimum number of rows of a table whose subtrees are stored.
+"""The minimum number of rows for which the index stores a table's Merkle subtree hashes.
 
 A smaller table is rebuilt whole. The tables of instructions are always stored: they grow fast, and a read at one height
 also scans their later rows.
@@ -36,7 +36,7 @@ def changed_subtrees(before: core.Version, after: core.Version, table: int, heig
 
 
 def single_subtrees(key: bytes, hashes: bytes) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the key and the hash of each subtree in a stored value, which may be a group."""
+    """Yield (key, hash) for each Merkle subtree in a stored value, which has one hash or, in format 5, sixteen."""
     count = len(hashes) // 32
     return ((bytes((key[0], count * key[1] + at)), hashes[32 * at : 32 * at + 32]) for at in range(count))
 

@@ -37,8 +37,9 @@ class Pause(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Backlog(PartRow):
-    """The times of the first and the latest block that left due tasks unfinished, and the longest pauses during that
-    backlog.
+    """A backlog of overdue tasks: the times of the first and the latest block that left tasks unfinished.
+
+    ``pauses`` are the longest periods without blocks during the backlog.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -57,19 +58,25 @@ def backlog_of(books: Books) -> Backlog | None:
 
 
 def start_backlog(books: Books, place: BlockContext) -> None:
-    """Record that overdue tasks wait although this block was made."""
+    """Record that a backlog begins at this block, unless one exists: tasks are late although blocks are being made."""
     if backlog_of(books) is None:
         books.put(Backlog, _KEY, Backlog(place.time_ms, place.time_ms))
 
 
 def note_backdated(books: Books, place: BlockContext, next_due_ms: int | None) -> None:
-    """Record the block if its transactions have scheduled a task that already looks delayed. Call it after them."""
+    """Start a backlog if the block's transactions have scheduled a task more than a minute in the past.
+
+    Without this record, the task's lateness would look like an outage. Call this after the transactions.
+    """
     if place.has(Gate.NO_FAULT_NO_PENALTY) and next_due_ms is not None and next_due_ms < place.time_ms - MIN_PAUSE_MS:
         start_backlog(books, place)
 
 
 def note_block(books: Books, place: BlockContext, first_due_ms: int | None, next_due_ms: int | None) -> None:
-    """Update the row after a block's tasks. The due times are those of the queue's head before and after them."""
+    """Update or delete the backlog record after a block's tasks have run.
+
+    ``first_due_ms`` and ``next_due_ms`` are the due times of the first queued task before and after they ran.
+    """
     row = backlog_of(books)
     if next_due_ms is None or next_due_ms > place.time_ms:
         if row is not None:
@@ -86,7 +93,7 @@ def note_block(books: Books, place: BlockContext, first_due_ms: int | None, next
 
 
 def pauses_since(books: Books, place: BlockContext, due_ms: int, limit_ms: int) -> list[Pause]:
-    """Return the pauses since ``due_ms`` that are longer than ``limit_ms`` (at least a minute), oldest first."""
+    """Return the periods without blocks since ``due_ms`` that exceed ``limit_ms`` (a minute or more), oldest first."""
     row = backlog_of(books)
     pauses = (Pause(due_ms, place.time_ms),) if row is None else (*row.pauses, Pause(row.last_ms, place.time_ms))
     periods = sorted((max(each.start_ms, due_ms), each.end_ms) for each in pauses)

@@ -47,7 +47,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class Fact:
-    """What a bucket means for the holder of its units, in words for the documentation."""
+    """A bucket's description for the documentation: who has title, income and votes, and who can release its units."""
 
     what: str
     title: str
@@ -109,8 +109,10 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True)
 class Spot:
-    """The location of units in a holding. ``reference`` is b"" for FREE, the controller for LOCKED, else an object's
-    id.
+    """The location of units within a holding: free, in a lock, or in an encumbrance.
+
+    ``reference`` is empty for FREE, the controller's account for LOCKED, and otherwise the encumbering object's
+    identifier.
     """
 
     bucket: Bucket
@@ -126,7 +128,7 @@ FREE_SPOT: Final = Spot(Bucket.FREE)
 
 @dataclass(frozen=True, slots=True)
 class Encumbrance(TableRow):
-    """ENCUMBRANCES: the amount of a holding that one object encumbers, and its bucket. A row of zero is not kept."""
+    """The amount of a holding that one object encumbers, and its bucket (table ENCUMBRANCES). Zero has no row."""
 
     table: ClassVar[Table] = Table.ENCUMBRANCES
 
@@ -166,7 +168,7 @@ def locked_by(books: Books, asset: bytes, account: bytes) -> Iterator[tuple[Spot
 
 
 def require_in(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int) -> int:
-    """Return the units in a spot. Below ``amount``, refuse with the bucket's ``insufficient_`` reason."""
+    """Return the units in a spot, or refuse with an ``insufficient_*`` reason if they are fewer than ``amount``."""
     present = amount_in(books, asset, account, spot)
     if present < amount:
         reason = _SHORT.get(spot.bucket, Reason.INSUFFICIENT_ENCUMBERED)
@@ -175,7 +177,7 @@ def require_in(books: Books, asset: bytes, account: bytes, spot: Spot, amount: i
 
 
 def take_from(books: Books, asset: bytes, account: bytes, spot: Spot, amount: int) -> None:
-    """Takes units out of a spot. Refusals as in ``require_in``."""
+    """Take units out of a spot, or refuse with an ``insufficient_*`` reason if it has too few."""
     present = require_in(books, asset, account, spot, amount)
     holding = books.holding(asset, account)
     if spot.bucket is Bucket.FREE:

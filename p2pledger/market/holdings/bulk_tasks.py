@@ -1,4 +1,4 @@
-"""Lets a scheduled task hand runs of plain holders to the compiled core (``native/market/servicing.c``).
+"""Lets a scheduled task pass consecutive ordinary holders to the compiled core (``native/market/servicing.c``).
 
 The task's handler keeps its own rows, its progress and its cost. It processes its holders with ``in_runs``: the core
 takes those that follow until one needs the rule, the rule takes that one, and so on. The result does not depend on
@@ -29,7 +29,7 @@ CoreRatio: TypeAlias = tuple[int, int, int]
 
 
 class TaskBooks(Books):
-    """The books of one scheduled task.
+    """The buffered state changes of one scheduled task, which may pass part of its work to the compiled core.
 
     ``has_runs`` is set once the task reaches work that a compiled core may do in bulk.
     """
@@ -48,7 +48,7 @@ class TaskBooks(Books):
         return self._savepoint is not None
 
     def posted(self) -> core.Branch:
-        """Return the branch with all writes so far."""
+        """Write the pending changes to the state branch, and return the branch. The first call takes a savepoint."""
         if self._savepoint is None:
             self._savepoint = self._branch.savepoint()
         self._assets_read = self._seen.get(Asset, {}) | self._assets_read
@@ -77,7 +77,7 @@ class TaskBooks(Books):
 def in_runs(
     books: Books, limit: int, in_core: Callable[[core.Branch, int], int], in_python: Callable[[int], int]
 ) -> int:
-    """Process up to ``limit`` holders, and return their number.
+    """Process up to ``limit`` holders, in the compiled core where possible, and return the number processed.
 
     Both functions continue after the last holder, process at most the given number, and return how many. ``in_core``
     may stop anywhere; ``in_python`` stops early only at the end.
@@ -107,9 +107,10 @@ def core_ratio(ratio: Fraction, rounding: int = 0) -> CoreRatio | None:
 
 @dataclass(frozen=True, slots=True)
 class MovedForHolders:
-    """The movements of a run, which become objects only when somebody reads them.
+    """The packed movements that the compiled core made for a series of holders, decoded only when iterated.
 
-    ``data`` has each holder's account and ``amounts`` numbers of 8 bytes, from which ``expand`` makes its movements.
+    For each holder, ``data`` has the account and then ``amounts`` numbers of 8 bytes. ``expand`` turns these into
+    movements.
     """
 
     data: bytes

@@ -91,14 +91,17 @@ class DueKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Due(TableRow):
-    """DUE: a scheduled task. The key holds all its data."""
+    """A scheduled task (table DUE). Its time, kind and reference are in the key, and the row has no fields."""
 
     table: ClassVar[Table] = Table.DUE
 
 
 @dataclass(frozen=True, slots=True)
 class Parked(PartRow):
-    """A parked task, under its key in DUE: the block in which it faulted, and its parties then."""
+    """A scheduled task that has faulted and waits for a retry, keyed by its former key in DUE.
+
+    The row has the block in which the task faulted, and the parties that it concerned at that time.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 0
@@ -126,7 +129,10 @@ class Postponed(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class PostponedFor(PartRow):
-    """The index of postponed tasks, under the closed asset and the task's key in DUE. It may outlast its task."""
+    """The index of postponed tasks, keyed by the asset whose register they wait for and the task's key in DUE.
+
+    An entry may remain after its task was deleted.
+    """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 40
@@ -178,7 +184,7 @@ def unschedule(books: Books, time_ms: int, kind: DueKind, reference: bytes) -> N
 
 
 def park(books: Books, item: DueItem, row: Parked) -> None:
-    """Park a task that is not in the queue."""
+    """Set aside a faulted task, already removed from the queue, until it is retried."""
     task = due_key(item.time_ms, item.kind, item.reference)
     books.put(Parked, Parked.key(task), row)
     for party in row.parties:
@@ -186,7 +192,10 @@ def park(books: Books, item: DueItem, row: Parked) -> None:
 
 
 def postpone(books: Books, item: DueItem, asset: bytes = b"") -> None:
-    """Keep a task that is not in the queue until ``resume_postponed``. It waits for the asset's register, if any."""
+    """Set aside a task, already removed from the queue, until ``resume_postponed`` queues it again.
+
+    ``asset`` names the closed register that the task waits for, if any.
+    """
     task = due_key(item.time_ms, item.kind, item.reference)
     books.put(Postponed, Postponed.key(task), Postponed())
     if asset:
@@ -194,7 +203,10 @@ def postpone(books: Books, item: DueItem, asset: bytes = b"") -> None:
 
 
 def resume_postponed(books: Books, limit: int, asset: bytes = b"") -> int:
-    """Queue the next postponed tasks, or those of one asset, at their original times. Return the rows read."""
+    """Queue up to ``limit`` postponed tasks again at their original times, and return the number of rows read.
+
+    With ``asset``, only the tasks that wait for that asset's register are queued.
+    """
     if asset:
         keys = [key for key, _ in islice(books.rows(PostponedFor, PostponedFor.prefix(asset)), limit)]
         for key in keys:
@@ -210,7 +222,7 @@ def resume_postponed(books: Books, limit: int, asset: bytes = b"") -> int:
 
 
 def schedule_resumption(books: Books, asset: bytes = b"") -> None:
-    """Schedule ``resume_postponed`` before any later task, so that all tasks keep their order."""
+    """Schedule the requeuing of postponed tasks ahead of all other tasks, so that the tasks keep their order."""
     schedule(books, 0, DueKind.RESUME_TASKS, asset.ljust(32, b"\0"))
 
 

@@ -55,14 +55,20 @@ class Cause(Enum):
 
 
 class Purpose(NamedTuple):
-    """The record for which units move, for statements (``market/history/causes.py``). No rule or guard reads it."""
+    """The business record on whose behalf units move, for account statements (``market/history/causes.py``).
+
+    No rule or guard reads it.
+    """
 
     record: Any
     identifier: bytes = b""
 
 
 class Note(NamedTuple):
-    """A fact about a record that its rows do not keep. A rule appends it to ``Books.told`` before the movements."""
+    """Extra information about a record, for explaining movements, that the state does not store.
+
+    A rule appends it to ``Books.told`` before it moves the units.
+    """
 
     identifier: bytes
     value: Any
@@ -70,8 +76,10 @@ class Note(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Movement:
-    """A movement of units. ``source`` is None if they are created or arrive from another register, and ``target`` is
-    None if they are destroyed or depart.
+    """A movement of units.
+
+    ``source`` is None if they are created or arrive from another register. ``target`` is None if they are destroyed or
+    leave for another register.
 
     ``operation`` is the code of the operation that moves them; 0 where the ledger does so by itself (a scheduled task).
     ``is_owed`` is set when the ledger performs a repo or a contract, or collects a debt. ``is_outturn`` marks the

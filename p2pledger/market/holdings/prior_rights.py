@@ -32,9 +32,9 @@ class BucketSum(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Summed(PartRow):
-    """The progress of the bucket sums, in a single row.
+    """The progress of computing the holdings' paid-in and pledged totals, in a single row.
 
-    They include the encumbrances up to the key ``after``, or all.
+    The totals include the encumbrances up to the key ``after``, or all of them if ``is_complete``.
     """
 
     table: ClassVar[Table] = Table.SHARED
@@ -65,12 +65,12 @@ def add_to_sum(books: Books, holding: bytes, bucket: Bucket, change: int) -> Non
 
 
 def are_summed(books: Books) -> bool:
-    """Return whether the sums are complete."""
+    """Return whether the holdings' paid-in and pledged totals include all encumbrances."""
     return (books.row(Summed, SUMMED_KEY) or Summed()).is_complete
 
 
 def bucket_sum(books: Books, asset: bytes, account: bytes, bucket: Bucket) -> int:
-    """Return a holding's units in one of the ``SUMMED_BUCKETS``, provided that ``are_summed``."""
+    """Return a holding's paid-in or pledged total. The result is reliable only if ``are_summed`` is true."""
     return _sum(books, sum_key(asset + account, bucket))
 
 

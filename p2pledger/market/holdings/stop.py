@@ -11,12 +11,17 @@ from p2pledger.market.holdings.backlog import MIN_PAUSE_MS
 from p2pledger.primitives.deferred import dataclass
 
 CURE_MS: Final = 3_600_000
-"""A deadline that follows a stop of over a minute by less than this counts as missed because of the stop."""
+"""The grace period, in milliseconds, after a market-wide stop that lasted more than a minute.
+
+A deadline within this period counts as missed because of the stop.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class MarketStop(PartRow):
-    """A single row. ``until_ms`` is the stop's last moment; ``resumed_ms`` is 0 until its tasks are queued again.
+    """The latest market-wide stop, in a single row.
+
+    ``until_ms`` is the stop's last moment. ``resumed_ms`` is 0 until the postponed tasks have been queued again.
 
     Stops that follow each other closely share ``began_ms``, and those less than a day apart share ``series_ms``.
     """
@@ -35,8 +40,9 @@ class MarketStop(PartRow):
         return self.until_ms - self.began_ms > MIN_PAUSE_MS
 
     def hits(self, deadline_ms: int) -> bool:
-        """Return whether a deadline falls in the stop or shortly after it: within an hour, or within a shorter stop's
-        own length.
+        """Return whether a deadline falls in the stop or shortly after it.
+
+        "Shortly" is an hour if the stop lasted more than a minute, and otherwise the stop's own length.
         """
         if self.is_long:
             return self.began_ms < deadline_ms < (self.resumed_ms or self.until_ms) + CURE_MS
@@ -56,7 +62,10 @@ def is_stopped(state: Readable) -> bool:
 
 
 def stopped_ms(books: Books, place: BlockContext, due_ms: int) -> int:
-    """Return the time since the latest stop began, if it has ended and has delayed a task due at ``due_ms``; else 0."""
+    """Return the milliseconds since the latest market-wide stop began, if it delayed a task due at ``due_ms``.
+
+    Return 0 if the stop did not delay the task, or has not ended.
+    """
     row = books.row(MarketStop, STOP_KEY)
     if row is None or not row.resumed_ms:
         return 0

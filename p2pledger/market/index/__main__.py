@@ -43,17 +43,20 @@ __all__ = ["main"]
 _LOOK_EVERY_S: Final = 0.5
 """The interval at which the index polls for blocks if it is not woken."""
 _REST: Final = 4
-"""The index sleeps this many times as long as it has worked. Under load, blocks then accumulate and cost less each."""
+"""The ratio of the indexer's sleeping time to its working time.
+
+Under load, blocks accumulate during the sleep, and indexing them together costs less per block.
+"""
 _BURST_S: Final = 0.1
-"""The idle time that is credited against later sleeps, so that a few blocks after a pause need not wait."""
+"""The seconds of idle time that count toward later sleeps, so that the first blocks after a pause need not wait."""
 _LONGEST_REST_S: Final = 0.5
 _MANY_BLOCKS: Final = 64
 """The lag, in blocks, from which the index does not sleep."""
 _HOLD_NOTE_S: Final = 600.0
-"""The interval between notes that pruning is waiting for a hold."""
+"""The seconds between log notes which say that a retention hold is preventing the pruning of the index."""
 _MAX_NOTED: Final = 64
 _NICENESS: Final = 10
-"""The index runs at a low priority, so that the node gets the processor first."""
+"""The Unix niceness of the index process. Its low priority lets the node get the processor first."""
 
 
 def _tell(**values: object) -> None:
@@ -72,7 +75,10 @@ class _Pace:
         self._woken.set()
 
     async def follow_node(self) -> None:
-        """Exit as soon as the node does. Unwritten data can be rebuilt, and the next node may be starting."""
+        """Wake the indexer whenever the node signals new blocks, and exit the process as soon as the node ends.
+
+        Nothing is flushed: unwritten data can be rebuilt, and the next node may already be starting.
+        """
         async with trio.lowlevel.FdStream(os.dup(sys.stdin.fileno())) as node:
             while await node.receive_some():
                 self._has_asked = False
@@ -99,7 +105,11 @@ def _is_index_damage(error: BaseException) -> bool:
 
 
 def _failed(directory: Path, finals: Finals, noted: set[str], error: DamagedStore | StorageFailed) -> None:
-    """Handle a failed query. A damaged index stays in service unless the node has all blocks needed to rebuild it."""
+    """Handle a query that failed on damaged or unreadable storage.
+
+    If the index is damaged and the node has all blocks to rebuild it, re-raise the error. Otherwise log it once, and
+    keep serving.
+    """
     if _is_index_damage(error):
         from p2pledger.engine.server.scrubbing import Progress  # Seldom needed, and slow to import.
 
@@ -112,7 +122,7 @@ def _failed(directory: Path, finals: Finals, noted: set[str], error: DamagedStor
 
 
 def _drop_replaced(folders: list[Path], follower: Follower) -> None:
-    """Delete an archive's old indexes once the current index has passed their last block."""
+    """Delete the damaged indexes that were set aside, once the new index covers their blocks and has caught up."""
     for folder in list(folders):
         with suppress(OSError):
             if 1_000 * folder.stat().st_mtime < follower.time_ms and not follower.behind:

@@ -21,7 +21,7 @@ from p2pledger.primitives.responses.history import EventsAnswer, Position
 from p2pledger.primitives.responses.views import Settled, SettledLine
 
 _BOOK: Final = 4
-"""The index of the book in a stored execution, whose first item is its position in the stream."""
+"""The position of the book's identifier in a stored execution tuple."""
 
 
 def stream_page(index: IndexReader, stream: bytes, position: Position, limit: int) -> EventsAnswer:
@@ -57,7 +57,7 @@ def may_read_execution(scope: Reader, entry: ExecutionEntry, book: BookLabel) ->
 def may_read_trade(scope: Reader, fill: ExecutionEntry, book: BookLabel) -> bool:
     """Return whether a reader may see a trade.
 
-    Those of its executions may, and so may its assets' keepers, who see its movements.
+    A reader may if it can see the trade's execution, or the movements of either side in one of the two assets.
     """
     sides = fill.account, fill.counterparty
     return may_read_execution(scope, fill, book) or any(
@@ -66,7 +66,7 @@ def may_read_trade(scope: Reader, fill: ExecutionEntry, book: BookLabel) -> bool
 
 
 def settled_fills(index: IndexReader, read: Reading, height: int, skip: int) -> Settled:
-    """Like the view ``settled``, for the legs of a block's trades in order books."""
+    """Return a page of the settled legs of a block's order-book trades, in the format of the view ``settled``."""
     legs = [
         (trade_id(height, fill.trade), fill.book, fill.account, fill.counterparty, asset, amount)
         for sale, purchase, book in (trades_at(index, height) if height <= read.place.height else ())
@@ -82,9 +82,9 @@ def settled_fills(index: IndexReader, read: Reading, height: int, skip: int) -> 
 
 
 def ended_orders(index: IndexReader, start: bytes, height: int) -> Iterator[tuple[bytes, int, FinishedOrder]]:
-    """Yield the trading orders with these first 2 to 32 bytes that had ended by a height, the latest first.
+    """Yield the trading orders that had ended by a height and whose identifiers begin with ``start``.
 
-    Each comes with the height of its end, whose state has its row.
+    ``start`` has 2 to 32 bytes. Each item is (identifier, height of its end, row), the latest first.
     """
     marks = sorted(((at, mark) for mark, at, number in index.marks(start[:8]) if number == ENDED_ORDER), reverse=True)
     for at, mark in marks:

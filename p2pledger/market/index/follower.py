@@ -36,15 +36,18 @@ __all__ = ["Follower"]
 _MOST_BLOCKS: Final = 256
 """The maximum number of blocks in one write."""
 _MOST_TRANSACTIONS: Final = 20_000
-"""The number of transactions at which a write takes no further blocks."""
+"""The number of transactions after which no further block is added to one write to the index."""
 _MIN_ITEMS: Final = 200_000
 _STATE_ROWS_PER_ITEM: Final = 2
-"""Bounds a write's memory by the state's size.
+"""The number of state rows for each item that one write to the index may hold in memory.
 
 A write takes no more blocks once their ``Packed.items`` reach both ``_MIN_ITEMS`` and half the state's rows.
 """
 _FAR_BEHIND: Final = 4
-"""The lag, in snapshot intervals, beyond which the index needs its own snapshot. Otherwise the node has one."""
+"""The lag, in snapshot intervals, beyond which the index writes its own snapshot.
+
+With a smaller lag, it can restart from one of the node's snapshots.
+"""
 
 
 class Follower:
@@ -57,14 +60,14 @@ class Follower:
         self._directory = config.directory
         self._own = Snapshots(config.directory / INDEX_FOLDER, network_id=genesis.network_id, keep=1)
         self._most_again = _FAR_BEHIND * config.snapshot_every
-        """The most blocks that a start should have to execute again."""
+        """The maximum number of blocks that the index should have to re-execute when it restarts."""
         self._refused_height = 0
         """The height at which writing a snapshot last failed."""
         self._genesis = genesis
         self._finals = finals
         self._index = index
         self._awaits_certificate = True
-        """Whether a block may have retired records, and the index has no later finalisation yet."""
+        """Whether the index still needs a finality certificate to prove the latest retired records."""
         self._begin()
 
     @property
@@ -112,7 +115,10 @@ class Follower:
         return {each for history in histories for each in packed_of(history).streams()}
 
     def _certified(self, history: History) -> History:
-        """Add the first finalisation above a retirement, so that its proof outlives the node's blocks."""
+        """Attach the block's finality certificate to its history, if earlier retired records still need one.
+
+        The index can then prove those records after the node has pruned its blocks.
+        """
         if self._awaits_certificate and (certificate := self._finals.certificate(VoteKind.FINALISE, history.id)):
             history, self._awaits_certificate = replace(history, certificate=certificate), False
         self._awaits_certificate |= bool(history.retirement)

@@ -1,4 +1,4 @@
-"""Completes identifiers that the state does not have: of retired records, of earlier transactions, and of blocks."""
+"""Completes prefixes of identifiers that are not in the state: retired records, past transactions and blocks."""
 
 from __future__ import annotations
 
@@ -18,7 +18,10 @@ from p2pledger.primitives.responses.identifiers import MAX_MATCHES, IdentifierLi
 def past_identifiers(
     index: IndexReader, finals: Finals, read_at: Callable[[int], Reading], name: str, digits: str, height: int
 ) -> Iterator[IdentifierLine]:
-    """Yield the matches up to a height. Retired instructions have a view of their own."""
+    """Yield the identifiers of kind ``name`` that begin with ``digits``, from the history up to a height.
+
+    Retired instructions are not covered: they have their own view.
+    """
     start = whole_bytes(digits)
     if name == "block":
         bounds = (bytes.fromhex(digits.ljust(64, fill)) for fill in "0f")

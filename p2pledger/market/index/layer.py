@@ -1,4 +1,4 @@
-"""The reads that the index's two kinds of storage have in common: ``packed_layer.py`` and ``legacy_layer.py``."""
+"""The read interface shared by the index's two storage formats, ``packed_layer.py`` and ``legacy_layer.py``."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ BEHIND_ALL: Final = b"\xff" * 129
 Version = tuple[bytes, int, bytes | None]
 """One version of a row: its key, the height from which it applies, and its value."""
 Chunk = tuple[int, int, Sequence[Any]]
-"""A height, the position of the chunk's last entry in that block's part of a stream, and the chunk's entries."""
+"""A slice of a stream's entries in one block: (height, position of its last entry within the block, entries)."""
 
 
 class Listed(NamedTuple):
@@ -31,7 +31,7 @@ class Layer(Protocol):
     """
 
     def row(self, table: int, key: bytes, height: int) -> tuple[int, bytes | None] | None:
-        """Return the height and the value of the newest version."""
+        """Return (height, value) of a row's newest version at or below a height; None if it has no version."""
 
     def rows(self, table: int, height: int, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]: ...
 
@@ -66,7 +66,7 @@ class Layer(Protocol):
 
 
 def with_cause(account: bytes, entry: Sequence[Any], stored: Any) -> tuple[Any, ...]:
-    """Return a movement's entry with the fields of a ``CauseEntry``, from a value of ``History.causes``."""
+    """Return a movement's entry extended by the fields of a ``CauseEntry``, given its stored business cause."""
     cause, reference, detail, subject, other = (stored, "", "", b"", None) if isinstance(stored, str) else stored
     if other is None:
         other = b"" if entry[4] == entry[7] else entry[7] if entry[4] == account else entry[4]

@@ -61,7 +61,7 @@ class LegacyLayer:
     def __init__(self, queries: Queries, *, has_causes: bool = True) -> None:
         self._queries, self._rows, self._causes = queries, queries.rows, "causes" if has_causes else "NULL"
         self._segments: dict[int, list[tuple[int, int]]] = {}
-        """By table, its segments in ascending order: (the height of the segment's first state, its number)."""
+        """By table, its segments in ascending order, as (height of the segment's first state, segment number)."""
         self._last_segment = self._segments_height = -1
 
     # --- rows ---------------------------------------------------------------------------------------------------------
@@ -89,7 +89,7 @@ class LegacyLayer:
         return self._rows(_ROWS_AT, self._segment_at(table, height), height, start, end, limit)
 
     def pages(self, table: int, height: int, prefix: bytes) -> Iterator[list[tuple[bytes, bytes]]]:
-        """Read versions in stored order, and skip the remaining versions of each page's last key."""
+        """Yield, in pages, the rows of a table with a key prefix as they were at a height."""
         sql = "SELECT key, height, value FROM rows WHERE tbl = ? AND key >= ? AND key < ? ORDER BY key, height LIMIT ?"
         start, segment = prefix, self._segment_at(table, height)
         while versions := self._rows(sql, segment, start, prefix + BEHIND_ALL, _PAGE):
@@ -107,9 +107,9 @@ class LegacyLayer:
         ]
 
     def _versions_around(self, table: int, keys: Sequence[bytes]) -> list[tuple[Any, ...]]:
-        """Return the versions of these keys and of any between them.
+        """Return all stored versions of these sorted keys, and perhaps of other keys between them.
 
-        If those are few, one scan is cheaper than a search for each key.
+        If the range has few other keys, one scan of it is cheaper than a search for each key.
         """
         select, ends = "SELECT key, height, value FROM rows WHERE tbl = ? AND key", (keys[0], keys[-1])
         if not self._rows(f"{select} BETWEEN ? AND ? LIMIT 1 OFFSET ?", table, *ends, 2 * len(keys)):
@@ -195,7 +195,10 @@ class LegacyLayer:
         return iter(self._rows(sql, prefix, prefix + BEHIND_ALL, first, last))
 
     def _explained(self, account: bytes, data: bytes, causes: bytes | None) -> list[Any]:
-        """Return the entries with their causes. These are empty for a block that no migration could execute again."""
+        """Return an account's stored entries, with the business cause added to each movement.
+
+        The causes are empty for an old block that the migration could not re-execute.
+        """
         entries, stored = list(self._unpacked(data)), self._unpacked(causes) if causes else ()
         movements = [at for at, entry in enumerate(entries) if entry[1] == 0]
         for at, cause in zip(movements, stored if len(stored) == len(movements) else repeat(""), strict=False):

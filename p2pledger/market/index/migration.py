@@ -24,7 +24,7 @@ class Migration:
         self._execution: Execution | None = None
 
     def step(self, within_s: float) -> bool:
-        """Execute blocks for about this long, at least one. Return whether any are left."""
+        """Re-execute blocks for about ``within_s`` seconds, at least one block. Return whether any are left."""
         index, until_s = self._index, time.monotonic() + within_s
         last, anchor = index.marked_from - 1, self._finals.anchor()
         if (explained := index.explained_height) is not None:

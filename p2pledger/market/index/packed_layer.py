@@ -1,4 +1,4 @@
-"""Reads rows, entries and streams from the runs of the index (``runs.py``)."""
+"""Reads rows, account entries and streams from the index's sorted runs of packed records (``runs.py``)."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from p2pledger.market.index.runs import END, NEWEST, Runs, Selection, selected, 
 _SORTED_IN_MEMORY: Final = 100_000
 """The most records that are sorted in memory. More are sorted on disk."""
 _WINDOW_BYTES: Final = 32_768
-"""The read window of a journal. Events that begin within it are read together."""
+"""The size of one read from a block's event journal. Events that begin within this window are read together."""
 _EVENT_BYTES: Final = 400
 """The assumed maximum size of an event. Few are longer."""
 _DIRECTORY_PAGE: Final = 32
@@ -161,7 +161,7 @@ class PackedLayer:
     def _postings(
         self, key: bytes, first: int, last: int, *, is_backwards: bool = False
     ) -> Iterator[tuple[int, bytes]]:
-        """Yield the height and the postings of each block in which an account or a stream has entries."""
+        """Yield (height, packed offsets of its events) for each block in which an account or a stream has entries."""
         with self._queries.lock:
             if last > self._runs.known:
                 self._runs.refresh()
@@ -175,7 +175,7 @@ class PackedLayer:
                 yield from reversed(found) if is_backwards else found
 
     def _runs_with(self, key: bytes, first: int, last: int, is_backwards: bool) -> Iterator[tuple[int, int]]:
-        """Yield the heights of those runs in a range of heights that have a key."""
+        """Yield (first height, last height) of each sorted run between ``first`` and ``last`` that contains a key."""
         if first > last:
             return
         stream, select = stream_number(key), "SELECT first, last FROM directory WHERE stream = ? AND last"
@@ -187,7 +187,10 @@ class PackedLayer:
             first, last = (first, found[-1][0] - 1) if is_backwards else (found[-1][1] + 1, last)
 
     def journal_bytes(self, height: int, start: int, end: int, needed: int) -> bytes:
-        """Return the pieces of a block's journal from ``start`` to ``end``, which must reach the offset ``needed``."""
+        """Return a block's event journal from byte ``start`` to ``end``, in whole pieces.
+
+        Raise DamagedStore if the stored data ends before the offset ``needed``.
+        """
         first, last = PIECE_KEY.pack(height, start // PIECE_BYTES), PIECE_KEY.pack(height, (end - 1) // PIECE_BYTES)
         pages = self._records(JOURNAL, first, last + b"\0", height, height)
         data = b"".join([piece for page in pages for _, _, piece in page])
@@ -220,7 +223,7 @@ class _Journal:
         return self._height, start + len(entries), entries
 
     def _load(self, offset: int, last: int) -> bytes:
-        """Move the window to the events from one offset to another, and return the first."""
+        """Load the journal's events from ``offset`` to ``last`` into the read window, and return the first, encoded."""
         at = offset % PIECE_BYTES
         self._start, self._data = offset - at, self._read(offset - at, last + _EVENT_BYTES, offset + 4)
         if (end := offset + 4 + int.from_bytes(self._data[at : at + 4], "big")) > self._start + len(self._data):

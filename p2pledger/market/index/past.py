@@ -60,7 +60,7 @@ _LAST_DAY: Final = day_of_text("9999-12-31")
 
 
 class NotKept(Exception):
-    """The index has no such height; ``height`` is the nearest one that it has."""
+    """Raised for a height that the index does not have. ``height`` is the nearest one that it has."""
 
     def __init__(self, height: int, sentence: str) -> None:
         super().__init__(sentence)
@@ -68,7 +68,9 @@ class NotKept(Exception):
 
 
 class Past:
-    """Reads past states. ``newest`` returns the newest state if it is in memory; otherwise the index supplies that.
+    """Reads a node's past states through its index.
+
+    ``newest`` returns the newest state if the caller has it in memory; otherwise the index supplies it.
 
     The newest state decides access, whatever height is asked for.
     """
@@ -99,7 +101,7 @@ class Past:
 
     @classmethod
     def wait_beside(cls, directory: Path, within_s: float) -> Past:
-        """Like ``beside``, but wait for a node that has just started to create its index."""
+        """Open a node's index from another process, waiting up to ``within_s`` for a new node to create it."""
         until_s = time.monotonic() + within_s
         while True:
             try:
@@ -110,7 +112,7 @@ class Past:
             time.sleep(0.1)
 
     def catch_up(self, within_s: float) -> int:
-        """Wait until the index reaches the height that is final now, or the time is over. Return that height."""
+        """Wait up to ``within_s`` for the index to reach the node's current final height, and return that height."""
         final, until_s = self.finals.newest_durable(), time.monotonic() + within_s
         while self.index.height < final and time.monotonic() < until_s:
             time.sleep(0.02)
@@ -122,7 +124,7 @@ class Past:
 
     @property
     def first_height(self) -> int:
-        """The oldest block whose transactions can be read. The state before it is known as well."""
+        """The height of the oldest block whose transactions can be read. The state before it is available too."""
         return max(self.finals.first(), self.index.base + 1)
 
     def require_state(self, height: int) -> None:
@@ -153,7 +155,7 @@ class Past:
         return anchor, snapshot.block_id, import_chunks(snapshot.rows(), root=snapshot.state_root)
 
     def turns(self) -> list[Turn]:
-        """The proofs of the validators that the node has recorded, from epoch 2 on."""
+        """Return the validator-set proofs that the node has recorded, from epoch 2 on."""
         return [Turn.decode(data) for data in self.finals.turns()]
 
     def height_at(self, time_ms: int) -> int:
@@ -191,7 +193,7 @@ class Past:
         return Moment(height, index.block_at(height) or b"", index.time_at(height) or 0, asked_ms, calendar)
 
     def reader(self, key: bytes = _NO_KEY, session: str = "") -> Reader:
-        """Return the read access of a key, in a session of this name."""
+        """Return the read permissions of a client, given its key and the name of its session."""
         return Reader(self._newest(), key, session, self.node_key)
 
     def place(self, height: int) -> BlockContext:
@@ -211,7 +213,7 @@ class Past:
     def view(
         self, name: str, arguments: tuple[Value, ...], *, height: int, key: bytes = _NO_KEY, session: str = ""
     ) -> bytes:
-        """The encoded response of a view (``overview/views.py``) about the state after the block of a height.
+        """Return the encoded response of a view (``overview/views.py``) for the state after the block at a height.
 
         A record that has retired by then is read from the last state that had it. Raises NotKept, or a view's NoView or
         PeerFault.
@@ -219,7 +221,10 @@ class Past:
         return self.view_at(name, arguments, height, self.reader(key, session))[1]
 
     def view_at(self, name: str, arguments: tuple[Value, ...], height: int, scope: Reader) -> tuple[int, bytes]:
-        """Like ``view``, and also return the height of the state that answered."""
+        """Return the height of the state that answered a view, and the encoded response.
+
+        That height is below ``height`` if the record had been retired by then.
+        """
         if name == "retired_instructions":
             fields = Fields(arguments, what=f"view {name}", count=3)
             text, party, by = fields.text("text", most=63), optional(fields, "party"), optional(fields, "by")
@@ -268,7 +273,7 @@ class Past:
         return settled_fills(self.index, read, fields.integer("height"), fields.integer("skip"))
 
     def _retired_repo(self, start: bytes, height: int, scope: Reader) -> tuple[int, bytes] | None:
-        """Return ``view_at`` for the retired repo with this identifier prefix, among those that the reader may see."""
+        """Return (height, encoded ``repo`` view) of the readable retired repo with this identifier prefix, or None."""
         found = []
         for identifier in repos_beginning(self.index, start, height):
             with suppress(NoView, NotEntitled):
@@ -278,9 +283,9 @@ class Past:
         return found[0] if found else None
 
     def last_height(self, refusal: NoView, height: int, respond: Callable[[Readable], object]) -> int:
-        """Return the last height that has the retired record which a view missed.
+        """Return the last height at which a retired record existed, after a view has failed to find it.
 
-        If there is none, raise the view's refusal.
+        If no such record was retired, raise the view's ``refusal``.
         """
         if refusal.code not in INDEXED_RECORDS:
             raise refusal
@@ -306,8 +311,9 @@ class Past:
     def retired_with_heights(
         self, text: str, height: int, scope: Reader, party: bytes = b"", by: bytes = b""
     ) -> list[tuple[InstructionLine, int]]:
-        """Like ``retired_instructions``, with each one's last height if a later instruction reuses its identifier, else
-        with 0.
+        """Return the lines of ``retired_instructions``, each paired with a height.
+
+        The height is the instruction's last one if a later instruction reuses its identifier, and otherwise 0.
         """
         self.place(height)
         lines: list[tuple[InstructionLine, int]] = []

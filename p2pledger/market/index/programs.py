@@ -25,11 +25,11 @@ from p2pledger.primitives.responses.programs import ProgramRun, ProgramRuns, Pro
 from p2pledger.primitives.responses.views import unpack
 
 _CURSOR: Final = Struct(">QI")
-"""The height of a page's last run, and its place in the stream."""
+"""The format of a page cursor: the height of the page's last run, and its position in that block's stream."""
 _PAGE_BYTES: Final = 524_288
 _MAX_HEIGHT: Final = 2**62
 _Entry = tuple[int, int, Any]
-"""A block's height and time, and a stream entry whose first item is its position."""
+"""A stream entry with its block: (height, time in ms, entry). The entry's first item is its position."""
 
 
 def program_runs(index: IndexReader, read: Reading, fields: Fields) -> ProgramRuns:
@@ -61,7 +61,7 @@ def program_runs(index: IndexReader, read: Reading, fields: Fields) -> ProgramRu
 
 
 def transaction_runs(index: IndexReader, read: Reading, fields: Fields) -> ProgramRuns:
-    """Return the runs of one transaction, as far as the reader may read their programs or callers."""
+    """Return a transaction's program runs, limited to those whose program or caller the reader may read."""
     transaction = fields.binary("transaction", 32)
     [outcome] = index.outcomes([transaction])
     if outcome is None or outcome.height > read.place.height:
@@ -73,7 +73,7 @@ def transaction_runs(index: IndexReader, read: Reading, fields: Fields) -> Progr
 
 
 def past_trace(index: IndexReader, read: Reading, fields: Fields) -> ProgramTrace:
-    """Return a page of the steps of the run that a ``RunLine`` names."""
+    """Replay a past run of a program, given by its height and number, and return a page of its execution steps."""
     program, height = fields.binary("program", 32), fields.integer("height", least=1, most=_MAX_HEIGHT)
     number, tracer = fields.integer("number"), Tracer(fields.integer("first", most=MAX_FIRST_STEP))
     blocks = takewhile(
@@ -103,11 +103,11 @@ VIEWS: Final[Mapping[str, tuple[int, Callable[[IndexReader, Reading, Fields], ob
     "transaction_runs": (1, transaction_runs),
     "past_program_trace": (4, past_trace),
 }
-"""Name -> (number of arguments, function)."""
+"""Maps the name of each view of past runs to (number of arguments, function)."""
 
 
 def _from(index: IndexReader, stream: bytes, height: int, place: int) -> Iterator[_Entry]:
-    """Yield a stream's entries after a place. They may be large, so few are read at once."""
+    """Yield a stream's entries after a position. Entries may be large, so they are read in small pages."""
     while blocks := list(index.executions(stream, height, min(place, MOST_IN_BLOCK), 128)):
         for block in blocks:
             entries: Any = block.entries

@@ -14,16 +14,16 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 
 def prune_step(index: Index, directory: Path, keep_days: int) -> bool:
-    """Take one bounded step, and return whether there was anything to do.
+    """Prune a bounded part of the index, and return whether there was anything to prune.
 
-    The state of ``keep_days`` before the newest block stays, with all later ones. So does what a hold protects.
+    The states of the last ``keep_days`` before the newest block are kept, and so is any history under a retention hold.
     """
     base, hold = _wanted_base(index, keep_days), lowest_hold(directory)
     return index.prune(base if hold is None else min(base, hold.height - 1))
 
 
 def waiting_for(index: Index, directory: Path, keep_days: int) -> Hold | None:
-    """Return the hold that keeps history from being pruned under ``keep_days``, if any."""
+    """Return the retention hold that protects history older than ``keep_days`` from pruning, if there is one."""
     hold = lowest_hold(directory)
     return hold if hold is not None and max(hold.height - 1, index.base) < _wanted_base(index, keep_days) else None
 

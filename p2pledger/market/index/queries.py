@@ -36,7 +36,10 @@ class Queries:
         return int(self.rows("SELECT coalesce(min(height), 0) FROM blocks")[0][0])
 
     def require_state(self, height: int) -> None:
-        """Raise Pruned unless a height is still kept. Call it after a read, to prove that pruning did not interfere."""
+        """Raise Pruned if the state at a height has been pruned.
+
+        Call this after a read, to prove that concurrent pruning did not affect the result.
+        """
         if max(height, 0) < (base := self.base()):
             raise Pruned(f"the history up to height {base}", base + 1)
 
@@ -53,7 +56,7 @@ class Queries:
                 done += len(rows)
 
     def by_height(self, pages: Iterable[Sequence[tuple[bytes, int, bytes | None]]]) -> Iterator[Any]:
-        """Sort records on disk. Yield (height, key, value)."""
+        """Sort pages of (key, height, value) records on disk, and yield (height, key, value) in that order."""
         with self._table("(key, height, value)", ()) as name:
             for records in pages:
                 with self.lock, told(self.path), self.connection:

@@ -47,17 +47,17 @@ _T = TypeVar("_T")
 INDEX_FILE: Final = "index.db"
 INDEX_FORMAT: Final = 6
 _READABLE_FORMATS: Final = (2, 5, INDEX_FORMAT)
-"""A file of any other format is rebuilt."""
+"""The index formats that this release can read. A file of any other format is rebuilt."""
 APPLICATION_ID: Final = int.from_bytes(b"p2li", "big")
 RECENT_MARK: Final = b"\xff"
-"""The key under which ``RECENT`` marks the heights that it has.
+"""The key of a marker record, written at each height for which the views' index rows are stored.
 
-The rows of the views' indexes are large and change often. So ``RECENT`` keeps them only for the last block of each
-write, and only for a while. At other heights, views scan instead.
+Those rows are large and change often. The key space ``RECENT`` therefore keeps them only for the last block of each
+write, and only for a while. At other heights, views scan their tables instead.
 """
 CACHE_KIB: Final = 32_768
 _FORGOTTEN: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
-"""Receipt codes that do not rule out another outcome of the same transaction in another block."""
+"""The refusal codes after which the same transaction may still have another outcome in another block."""
 _LISTS: Final = "SELECT data FROM runs CROSS JOIN places USING (run) WHERE list = ? >> (16 - bits)"
 _EVERYBODY: Final = bytes(32)
 
@@ -73,7 +73,7 @@ class IndexReader:
         self.path = folder / INDEX_FILE
         self._network_id = network_id
         self._reading = threading.RLock()
-        """Held while reading, so that the file is not replaced meanwhile."""
+        """A lock that is held while reading, so that the file is not replaced meanwhile."""
         self._open_to_read()
 
     def close(self) -> None:
@@ -108,7 +108,7 @@ class IndexReader:
             self._layers = [*((LegacyLayer(queries), last) for (last,) in migrated), (PackedLayer(queries), NEWEST)]
 
     def _follow(self) -> None:
-        """Switch to the file that has replaced the open one."""
+        """Reopen the index file if it has been rebuilt or migrated since it was opened."""
         with self._reading:
             is_migrated = self._format != INDEX_FORMAT and self._rows("PRAGMA user_version") != [(self._format,)]
             if is_migrated or not self.path.exists() or self.path.stat().st_ino != self._file:
@@ -122,7 +122,7 @@ class IndexReader:
         return layers[height > layers[0][1]][0]
 
     def _between(self, first: int, last: int) -> Iterator[tuple[Layer, int, int]]:
-        """Yield the layers that have some of these heights, each with its first and last."""
+        """Yield (layer, first height, last height) for each storage layer's part of a range of heights."""
         for layer, end in self._layers:
             if first <= min(last, end):
                 yield layer, first, min(last, end)
@@ -137,12 +137,12 @@ class IndexReader:
 
     @property
     def base(self) -> int:
-        """The height of the index's first state: 0, or that of a snapshot. Events are kept above it."""
+        """The height of the index's oldest state: 0, or later after a snapshot or pruning. Events begin after it."""
         return self._base()
 
     @property
     def is_pruned(self) -> bool:
-        """Whether ``base`` results from pruning."""
+        """Whether the index has been pruned, as opposed to having started from a snapshot or the genesis."""
         return bool(self._rows("SELECT 1 FROM meta WHERE name = 'pruned'"))
 
     @property
@@ -154,13 +154,13 @@ class IndexReader:
         return max(self.base, int(found[0][0])) if found else None
 
     def has_causes(self, first: int, last: int) -> bool:
-        """Return whether no migration will add business causes to these blocks."""
+        """Return whether the business causes of these blocks' movements are final, with no migration pending."""
         explained = self.explained_height
         return explained is None or last <= explained or first >= self.marked_from
 
     @property
     def marked_from(self) -> int:
-        """The first height that has a header, table roots and marks. Blocks of a migrated file have none."""
+        """The first height for which the index has headers, table roots and search keys. Format 2 stored none."""
         [(first,)] = self._rows("SELECT min(height) FROM headers")
         return self.height + 1 if first is None else int(first)
 
@@ -170,7 +170,7 @@ class IndexReader:
         return self.block_at(self.height) or b""
 
     def time_at(self, height: int) -> int | None:
-        """The time of the block of a height, in ms since 1970."""
+        """Return the time of the block at a height, in ms since 1970; None if the index lacks the block."""
         found = self._rows("SELECT time_ms FROM blocks WHERE height = ?", height)
         return found[0][0] if found else None
 
@@ -186,12 +186,15 @@ class IndexReader:
         return low - 1
 
     def block_at(self, height: int) -> bytes | None:
-        """The identifier of the block of a height."""
+        """Return the identifier of the block at a height; None if the index lacks the block."""
         found = self._rows("SELECT id FROM blocks WHERE height = ?", height)
         return found[0][0] if found else None
 
     def header(self, height: int) -> tuple[bytes, bytes] | None:
-        """Return the encoded header of a block, and its finalisation if a retirement needs that, else b""."""
+        """Return a block's encoded header and its finality certificate; None if the index has no header for it.
+
+        The certificate is empty unless a proof of retired records needs it.
+        """
         found = self._rows("SELECT header, certificate FROM headers WHERE height = ?", height)
         return (found[0][0], found[0][1]) if found else None
 
@@ -236,7 +239,7 @@ class IndexReader:
         yield from self._in_blocks(found, height, skip)
 
     def executions(self, stream: bytes, height: int, skip: int, limit: int) -> Iterator[BlockEntries]:
-        """Like ``entries``, for a stream of ``market/history/execution_streams.py``."""
+        """Yield up to ``limit`` entries of a stream from a height on, after the first ``skip`` of that block."""
         start = max((height, skip), (self.base, 0))
         numbered = (
             (at, (place, *entry))
@@ -291,7 +294,7 @@ class IndexReader:
         return BlockEntries(height, block, time_ms, tuple(entries), named)
 
     def marks(self, prefix: bytes) -> list[tuple[bytes, int, int]]:
-        """Return (mark, height, number) of the marks that begin with 2 to 8 bytes, in this order.
+        """Return the sorted (search key, height, number) entries whose key begins with ``prefix``, of 2 to 8 bytes.
 
         The result also includes transactions whose identifiers have that prefix, so the caller must check each match.
         """
@@ -307,7 +310,7 @@ class IndexReader:
     def outcomes(self, ids: Sequence[bytes]) -> list[OutcomeLine | None]:
         """Return the outcome of each transaction, or None if no block has it.
 
-        Among several copies, the successful one counts, else the last one that was executed.
+        If a transaction is in several blocks, the successful outcome counts, or else the last one that was executed.
         """
         with self._reading:
             places = self._places(set(ids))
@@ -359,7 +362,7 @@ class IndexReader:
         return OutcomeLine(height, time_ms, code, operation, rule)
 
     def row(self, table: int, key: bytes, height: int) -> bytes | None:
-        """The row of a key as the block of ``height`` left it; None if there was none."""
+        """Return a key's row in the state after the block at ``height``; None if it did not exist."""
         found = self._layer_at(height).row(table, key, height)
         self._require_state(height)
         return found[1] if found else None
@@ -374,7 +377,7 @@ class IndexReader:
         return found
 
     def pages(self, table: int, height: int, prefix: bytes = b"") -> Iterator[list[tuple[bytes, bytes]]]:
-        """Yield all ``rows`` in pages of any length."""
+        """Yield a table's (key, row) pairs with a key prefix as of a height, in pages of varying length."""
         yield from self._layer_at(height).pages(table, height, prefix)
         self._require_state(height)
 
@@ -398,7 +401,10 @@ class IndexReader:
         return self._of_period(first, last, lambda layer, *heights: layer.changes(table, *heights, prefix))
 
     def deleted(self, table: int, last: int) -> Iterator[tuple[int, bytes, bytes]]:
-        """Yield (height, key, row) of the rows deleted after ``base`` and up to a block, each at its last height."""
+        """Yield (height, key, row) for each row of a table that was deleted in the indexed blocks up to ``last``.
+
+        The height is the last one at which the row existed.
+        """
 
         def deletions(layer: Layer, first: int, last: int) -> Iterator[tuple[int, bytes, bytes | None]]:
             return layer.changes(table, first, last, b"", only_deletions=True)
@@ -432,11 +438,14 @@ class IndexReader:
         return items()
 
     def has_recent(self, height: int) -> bool:
-        """Return whether the index has the rows of ``RECENT`` for a height."""
+        """Return whether the index has the rows of the views' indexes for a height."""
         return self._layer_at(height).row(RECENT, RECENT_MARK, height) == (height, b"")
 
     def at(self, height: int) -> PastState:
-        """The state after the block of this height, without table REPLAY and the identifiers of retired records."""
+        """Return the state after the block at a height.
+
+        It lacks the table REPLAY and the identifiers of retired records, which the index does not store.
+        """
         return PastState(self, height)
 
 
@@ -466,7 +475,7 @@ def _weight(line: OutcomeLine) -> tuple[bool, bool, int]:
 
 
 def first_bits(identifier: bytes) -> int:
-    """Return an identifier's leading bits, as many as the largest value in ``_BITS``."""
+    """Return an identifier's first 16 bits, which select its look-up list in the index."""
     return int.from_bytes(identifier[:2], "big")
 
 
@@ -488,7 +497,7 @@ class PastState:
         self._has_recent: bool | None = None
 
     def get(self, table: int, key: bytes) -> bytes | None:
-        """The row of a key; None if there was none."""
+        """Return a key's row; None if it did not exist at this height."""
         if table == VIEW_INDEX_TABLE and key[0] in VIEW_INDEX_KINDS:
             return self._recent(lambda: self._index.row(RECENT, key, self.height))
         return self._index.row(table, key, self.height)
@@ -502,7 +511,10 @@ class PastState:
         return self._index.rows(table, self.height, prefix, after, limit)
 
     def _recent(self, read: Callable[[], _T]) -> _T | None:
-        """Read rows of the views' indexes. Either all of them are there, or none."""
+        """Run a read of the views' index rows, or return None if they are not stored for this height.
+
+        Raises Pruned if they were deleted during the read.
+        """
         if self._has_recent is None:
             self._has_recent = self._index.has_recent(self.height)
         if not self._has_recent:

@@ -26,7 +26,7 @@ from p2pledger.primitives.kernels import MerkleTree
 from p2pledger.primitives.responses.history import MAX_PART_ROWS, RetiredPart, encode_record_proof, turns_needed
 
 _MAX_HEADERS: Final = 1_000
-"""The maximum number of blocks after a retirement that are searched for a finalisation."""
+"""The maximum number of blocks after a record's retirement that are searched for a finality certificate."""
 _SIDES: Final = ("account", "debtor", "creditor", "buyer", "seller")
 """The fields by which crossings, penalties and repos name their parties."""
 
@@ -77,7 +77,7 @@ def _reading(past: Past, scope: Reader, height: int) -> Reading:
 
 
 def _parts(past: Past, scope: Reader, place: marks.Place, heights: range) -> Iterator[tuple[int, list[int]]]:
-    """Yield the height of each part, and the positions of its rows among those that this block retired."""
+    """Yield (height, row positions) for each part of a record's proof. Positions count that block's retired rows."""
     read = _reading(past, scope, heights[0] - 1)
     if not _may_read(read, place):
         raise scope.refusal(f"the proof of record {marks.name_of(place[1]).hex()[:16]}")
@@ -115,7 +115,8 @@ def _is_own(table: int, key: bytes, names: list[bytes]) -> bool:
 def _may_read(read: Reading, place: marks.Place) -> bool:
     """Return whether a reader may have a record's proof.
 
-    An instruction's row has a digest of all legs, from which hidden fees could be guessed.
+    A reader that may not see all of an instruction's legs gets no proof. The row has a digest of all legs, from which
+    the hidden fees could be guessed.
     """
     scope, books, (table, key) = read.scope, read.books, place
     if scope.reads_all:
@@ -144,7 +145,7 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
 
 
 def _finality(past: Past, height: int) -> tuple[tuple[bytes, ...], bytes]:
-    """Return the headers from a height up to one with a finalisation, and that finalisation."""
+    """Return the headers from a height up to the first block with a finality certificate, and that certificate."""
     headers = []
     for above in range(height, min(max(past.index.height, past.finals.newest()), height + _MAX_HEADERS) + 1):
         header, stored = past.header(above), past.index.header(above)

@@ -24,16 +24,16 @@ from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, UNKNOWN_TRADING_ORDER
 
 _MAX_MISSING: Final = 8
-"""How many of the rows that a view most recently failed to find are searched among the retired ones."""
+"""The number of a view's most recent failed row look-ups that are searched for among the retired rows."""
 _SHORT_NAME_BYTES: Final = 16
-"""The minimum length of a name that is searched in other keys.
+"""The minimum length, in bytes, at which a record's name is searched for inside other rows' keys.
 
-A shorter one is a number, which they may contain by chance.
+A shorter name is a number, which other keys may contain by chance.
 """
 
 
 class _Watched:
-    """A state that records the keys of the missing rows that were requested."""
+    """A wrapper around a state that remembers the latest keys for which a read found no row."""
 
     def __init__(self, state: Readable) -> None:
         self._state, self.scan = state, state.scan
@@ -47,7 +47,10 @@ class _Watched:
 
 
 def last_height_of_view(index: IndexReader, height: int, respond: Callable[[Readable], object]) -> int | None:
-    """Return the last height with the retired record that a view misses at ``height``; None if none retired."""
+    """Return the last height at which a retired record existed, for a view that fails to find it at ``height``.
+
+    Return None if the view succeeds, or if no such record was retired.
+    """
     state = _Watched(index.at(height))
     try:
         respond(state)
@@ -84,17 +87,20 @@ def trade_day_at(index: IndexReader, key: bytes, height: int) -> int | None:
 
 
 def retired_at(index: IndexReader, height: int) -> list[marks.Place]:
-    """Return the rows that a block retired, in the order of its commitment."""
+    """Return (table, key) for each row that a block retired, in the order of the block's Merkle commitment to them."""
     return list(marks.decode_retirement(data)[1]) if (data := index.retirement(height)) else []
 
 
 def belongs(key: bytes, name: bytes) -> bool:
-    """Return whether a key is that of the record with this name, or of a dependant."""
+    """Return whether a key belongs to the record with this name, or to a row that depends on that record."""
     return name in key if len(name) >= _SHORT_NAME_BYTES else marks.name_of(key) == name
 
 
 def record_named(index: IndexReader, identifier: bytes, height: int) -> tuple[marks.Place, range] | None:
-    """Return the row of the newest retired record with this identifier, of any kind, and its ``retirement_of``."""
+    """Find the most recently retired record of any kind with this identifier, or return None.
+
+    The result is its (table, key), and the range of heights over which it was retired.
+    """
     name = identifier.rstrip(b"\0")
     for _, last, _ in reversed(index.marks(marks.record_mark(name))):
         for place in retired_at(index, last) if last <= height else ():
@@ -104,7 +110,7 @@ def record_named(index: IndexReader, identifier: bytes, height: int) -> tuple[ma
 
 
 def repos_beginning(index: IndexReader, start: bytes, height: int) -> set[bytes]:
-    """Return the identifiers with these first 2 to 31 bytes of the repos that have retired by a height."""
+    """Return the identifiers of the repos retired by a height that begin with ``start``, which has 2 to 31 bytes."""
     found, prefix = index.marks(start[:8]), RepoRow.prefix(start)
     heights = {at for _, at, number in found if at <= height and number == marks.IN_TABLE + Table.REPOS}
     places = (place for at in heights for place in retired_at(index, at))
@@ -133,7 +139,7 @@ def instructions_named(index: IndexReader, text: str, height: int) -> Iterator[t
 
 
 def _candidates(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int | None]]:
-    """Yield identifiers, with the trade date of those found by their reference."""
+    """Yield (identifier, trade date) of instructions that match a text. A match by identifier has the date None."""
 
     def around(prefix: bytes, at: int) -> list[tuple[bytes, bytes]]:
         return index.rows(Table.INSTRUCTIONS, at, prefix) + index.rows(Table.INSTRUCTIONS, at - 1, prefix)
@@ -153,7 +159,10 @@ def _candidates(index: IndexReader, text: str, height: int) -> Iterator[tuple[by
 
 
 def contracts_named(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int]]:
-    """Yield the contracts with this ``contractID`` or these first digits, each with its last height so far."""
+    """Yield the contracts with this ``contractID``, or whose identifier begins with these digits.
+
+    Each item is (identifier, last height up to ``height`` at which the contract was in the state).
+    """
     digits = text.lower() if re.fullmatch("[0-9a-fA-F]{4,64}", text) else ""
     places = [(number.to_bytes(3, "big"), at) for _, at, number in index.marks(marks.reference_mark(text))]
     if digits:

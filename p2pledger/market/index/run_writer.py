@@ -47,21 +47,24 @@ CREATE TABLE directory (
 """
 _LOG_BYTES: Final = 1 << 20
 _LOG_WRITES: Final = 256
-"""The log's limits, in writes and in bytes. It is full when it reaches either."""
+"""The write log is flushed to sorted runs after this many writes, or when it reaches ``_LOG_BYTES``."""
 _PAGE_BYTES: Final = 12_140
-"""The size of a page.
+"""The target size in bytes of a compressed page of records.
 
-With its key and checksum it fills three SQLite pages. Larger ones compress better, but are slower to read.
+With its key and checksum, such a page fills three SQLite pages. Larger ones compress better, but are slower to read.
 """
 _COMPRESSED_AT_ONCE: Final = 1 << 19
 _SMALL_RUN_BYTES: Final = 16_384
 _NEWER_RUNS: Final = 7
-"""A run is merged if it is small, or if the newer ones are this many times as large."""
+"""A sorted run is merged if it is small, or once the newer runs together are this many times its size."""
 _VERSIONS_PER_ROW: Final = 5
 _SPARE_VERSIONS: Final = 4_096
-"""A segment ends when it holds ``_VERSIONS_PER_ROW`` versions for each current row, and this many more."""
+"""The number of row versions that a segment may hold beyond ``_VERSIONS_PER_ROW`` for each current row.
+
+Above that, the current rows are copied to begin a new segment.
+"""
 _FILTER_BITS: Final = 10
-"""The bits of a Bloom filter for each record."""
+"""The size of a sorted run's Bloom filter, in bits per record."""
 _PRUNED_PAGES: Final = 500
 """The maximum number of pages that one step of pruning deletes."""
 _DISCARDED: Final = -1
@@ -70,7 +73,7 @@ _EMPTY_PAGE: Final = bytes(5)
 
 
 class RunWriter:
-    """Writes the index's runs. It caches the log, so it must be replaced after a rollback."""
+    """Writes the index's sorted runs. It caches the write log, so make a new instance after a rollback."""
 
     def __init__(self, queries: Queries) -> None:
         self._queries, self._write, self._runs = queries, queries.connection, Runs(queries)
@@ -82,7 +85,7 @@ class RunWriter:
             self._note(first, last, self._runs.parts_in(data))
 
     def append(self, first: int, last: int, parts: Sequence[tuple[int, bytes]], counts: Mapping[int, int]) -> bool:
-        """Add the records of the next heights by space, and return whether the log was flushed.
+        """Append the records of heights ``first`` to ``last`` to the write log; return whether it was flushed.
 
         ``counts`` has the current number of rows of the spaces in which it may have changed.
         """
@@ -178,12 +181,15 @@ class RunWriter:
     # --- pruning ------------------------------------------------------------------------------------------------------
 
     def discard_before(self, space: int, base: int) -> int:
-        """Discard the segments of a space before its base of this height. Return the number of their runs."""
+        """Mark for deletion the sorted runs of a key space that precede its full copy at height ``base``.
+
+        Return the number of runs marked.
+        """
         sql = "UPDATE sorted_runs SET space = ?1, is_base = 0 WHERE space = ?2 AND last <= ?3 AND last + is_base <= ?3"
         return self._write.execute(sql, (_DISCARDED, space, base)).rowcount
 
     def delete_discarded(self) -> bool:
-        """Take one bounded step, and return whether there was anything to do."""
+        """Delete a bounded number of pages of a discarded run, and return whether there was one."""
         found = self._queries.rows("SELECT run FROM sorted_runs WHERE space = ? LIMIT 1", _DISCARDED)
         if found:
             self._delete(found[0][0], _PRUNED_PAGES)
@@ -225,9 +231,9 @@ def _streams_in(parts: Iterable[bytes]) -> list[int]:
 
 
 def _compressed(parts: Iterable[bytes]) -> Iterator[list[tuple[bytes, int, bytes | None, bytes]]]:
-    """Yield pages in groups, at least one page in all.
+    """Compress sorted records into pages, and yield the pages in groups. There is always at least one page.
 
-    Each is its first key and height, the next page's key, and its bytes.
+    Each page is (first key, first height, next page's first key or None, compressed bytes).
     """
     waiting, size = [], 0
     for records in parts:

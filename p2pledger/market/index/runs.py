@@ -67,11 +67,11 @@ FROM (SELECT 1) LEFT JOIN log ON last > ? ORDER BY last
 """
 _T = TypeVar("_T")
 Page = tuple[bytes, bytes]
-"""Records, and the first key of the next page or ``END``."""
+"""A page of a sorted run: its packed records, and the first key of the next page (``END`` for the last)."""
 
 
 class Gone(Exception):
-    """A run was merged or pruned. The argument is its number."""
+    """Raised if a sorted run has been merged or pruned while it was being read. The argument is the run's number."""
 
 
 def with_checksum(data: bytes, seed: int = 0) -> bytes:
@@ -93,12 +93,12 @@ def checked(queries: Queries, stored: bytes, seed: int = 0) -> bytes:
 
 
 def stream_number(key: bytes) -> int:
-    """Return the key of an account or a stream in the directory."""
+    """Return the 64-bit hash under which the table ``directory`` lists the runs of an account or a stream."""
     return int.from_bytes(sha256(key).digest()[:8], "big", signed=True)
 
 
 class StoredRun:
-    """A run in the file. ``size`` is its records' uncompressed size, and ``records`` their number."""
+    """A sorted run in the index file. ``size`` is its uncompressed size in bytes, and ``records`` its record count."""
 
     def __init__(self, runs: Runs, values: Sequence[int]) -> None:
         self._runs, self._queries = runs, runs.queries
@@ -112,7 +112,7 @@ class StoredRun:
         return not self._bits or core.filter_has(self._bits, key)
 
     def seek(self, key: bytes, height: int) -> int:
-        """Return the page with the last record up to a key and height, or the first page."""
+        """Return the number of the page with the last record at or before (key, height); 0 if there is none."""
         first_key, first_height, page = self._row(_FENCE, self.number, key, height)
         [(records, until)] = self.pages(page, 1)  # Fences have no checksum. The caller finds this page in the cache.
         has_first = not page or (core.find_record(records, first_key, first_height) or (-1,))[0] == first_height
@@ -131,7 +131,7 @@ class StoredRun:
 
 
 class MemoryRun:
-    """Records of the log, with the interface of a stored run."""
+    """Sorted records from the write log, held in memory, with the same interface as ``StoredRun``."""
 
     def __init__(self, first: int, last: int, records: bytes) -> None:
         self.first, self.last, self.size = first, last, len(records)
@@ -156,7 +156,7 @@ Run = StoredRun | MemoryRun
 
 
 class Selection(NamedTuple):
-    """The arguments of ``core.merge_records``."""
+    """A selection of records by key range, height range, versions and count, as ``core.merge_records`` takes it."""
 
     start: bytes = b""
     end: bytes = END
@@ -215,7 +215,7 @@ class _Cursor:
 
 
 class Segment(NamedTuple):
-    """The runs, oldest first, for the states from height ``first`` to before ``end``."""
+    """The sorted runs, oldest first, that hold the states from height ``first`` up to, but excluding, ``end``."""
 
     first: int
     end: int
@@ -223,7 +223,11 @@ class Segment(NamedTuple):
 
 
 class Runs:
-    """The stored runs and the log, as of the height ``known`` or later. The runs are complete up to ``flushed``."""
+    """A reader's cached view of the index's sorted runs and its write log.
+
+    It is current up to at least the height ``known``. Heights up to ``flushed`` are in the runs, and later ones in the
+    log.
+    """
 
     def __init__(self, queries: Queries) -> None:
         self.queries = queries
@@ -233,9 +237,9 @@ class Runs:
         self._memory: dict[int, list[MemoryRun]] = {}
         self._segments: dict[int, list[Segment]] = {}
         self._outdated: dict[int, list[Segment]] = {}
-        """The segments from before the last flush.
+        """The cached segments from before the write log was last flushed.
 
-        They are kept because their runs' filters are loaded, and most runs still exist.
+        They are kept to reuse their loaded Bloom filters, since most of their runs still exist.
         """
         self._last_used: dict[int, StoredRun] = {}
 
@@ -252,7 +256,7 @@ class Runs:
             self.flushed, self.known = rows[0][:2]
 
     def parts_in(self, logged: bytes) -> Sequence[tuple[int, bytes]]:
-        """Return (space, records) of a row of the log."""
+        """Decode one row of the write log into (key space, packed records) pairs."""
         parts: Any = decode_own(checked(self.queries, logged), what="log of the index")
         return parts  # type: ignore[no-any-return]
 
@@ -308,7 +312,7 @@ class Runs:
             return [*(StoredRun(self, row) for row in stored), *self._in_memory(space)]
 
     def ranges(self, space: int, first: int, last: int) -> Iterator[tuple[int, int]]:
-        """Divide a range of heights where the runs end."""
+        """Split a range of heights where a key space's sorted runs end, and yield (first, last) of each part."""
         sql = "SELECT last FROM sorted_runs WHERE space = ? AND last >= ? AND last < ? ORDER BY last LIMIT 1"
         while first <= last:
             found = self.queries.rows(sql, space, first, last) if first < last else []
@@ -317,7 +321,7 @@ class Runs:
             first = end + 1
 
     def select(self, runs: Callable[[], Sequence[Run]], selection: Selection) -> Iterator[bytes]:
-        """Yield the selected records in parts. ``runs`` is called again if one of them is gone."""
+        """Yield the selected records in parts. If a run is merged or pruned meanwhile, call ``runs`` again."""
         missed: set[object] = set()
         while True:
             try:
@@ -331,7 +335,7 @@ class Runs:
                 selection = selection._replace(start=start)
 
     def attempt(self, read: Callable[[], _T]) -> _T:
-        """Repeat a read until none of its runs is gone."""
+        """Return the result of ``read``, and retry it whenever a run that it uses has been merged or pruned."""
         missed: set[object] = set()
         while True:
             try:
@@ -352,9 +356,9 @@ class Runs:
         self._segments, self._last_used = {}, {}
 
     def _in_memory(self, space: int) -> list[MemoryRun]:
-        """Sort the log's writes since the last read into memory runs.
+        """Return the unflushed records of a key space as sorted in-memory runs, adding any new writes.
 
-        Each run is more than twice as large as the next.
+        Runs are merged so that each is more than twice as large as the next.
         """
         runs = self._memory.setdefault(space, [])
         if writes := self._logged.pop(space, None):

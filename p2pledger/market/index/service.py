@@ -63,9 +63,9 @@ _MOST_OPEN: Final = 64
 _MOST_WAIT_MS: Final = 20_000
 """The longest time for which a query waits for events."""
 _PATIENCE_S: Final = 5.0
-"""How long to wait for a height that another node has reported, since this one may lag a little."""
+"""The seconds that a query waits for a height that the client has seen on another node, since this one may lag."""
 _SHORT_PATIENCE_S: Final = 1.0
-"""The shorter wait, when the newest height is an acceptable answer too."""
+"""The seconds that a query waits for a height that is not final yet, when the newest height would also do."""
 _MOST_ARGUMENTS: Final = 16
 _MOST_WORKERS: Final = 2
 """The maximum number of queries about past states that are computed at once."""
@@ -235,7 +235,7 @@ class Service:
             raise _NoAnswer("index_behind", f"{error}: ask again when it has caught up") from None
 
     async def _reach(self, height: int) -> None:
-        """Wait briefly for the index to reach a height that is final, or soon will be."""
+        """Wait a few seconds at most for the index to reach a height that is final, or soon will be."""
         await self._wait_for(height, _PATIENCE_S if height <= self._finals.newest() else _SHORT_PATIENCE_S)
 
     async def _wait_for(self, height: int, patience_s: float) -> None:
@@ -291,7 +291,7 @@ class Service:
             await self._wait_for(height + 1, _SHORT_PATIENCE_S)
 
     def _root_after(self, height: int) -> bytes:
-        """The state root after a block. The next one has it in its header."""
+        """Return the state root after the block at a height."""
         newest, version = self._follower.newest
         if newest == height:
             return version.root()
@@ -322,7 +322,10 @@ class Service:
     async def _follow(
         self, stream: bytes, fields: Fields, read: Callable[[Position, int], EventsAnswer]
     ) -> EventsAnswer:
-        """Return the page of a stream that the remaining fields ask for, and wait for one if there is none yet."""
+        """Return the page of a stream that the query's cursor and limit ask for.
+
+        If there are no new entries, wait for some for up to the query's ``wait_ms``.
+        """
         position = Position(
             fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip")
         )

@@ -60,18 +60,23 @@ from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
 __all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
 
 _GATHERED: Final = 4_096
-"""The number of transactions that are found by scanning their blocks before they are written as a run."""
+"""The number of new transactions that are looked up by scanning their blocks, until a look-up run is written."""
 _MERGED: Final = 16
 """The number of runs that are merged into one."""
 _BITS: Final = (8, 12, 16)
-"""The leading bits of an identifier that select its list in a run. The largest runs, of a million transactions, are not
-merged, because that would delay event streams."""
+"""For each size of look-up run, the number of an identifier's leading bits that select its list.
+
+The largest runs, of a million transactions, are not merged, because that would delay event streams.
+"""
 _CHECKPOINT_PAGES: Final = 4_000
 _WRITER_CACHE_KIB: Final = 16_384
 _MAX_SUBTREES: Final = 1_024
-"""An estimate of a market's number of subtrees. It only determines when their segment ends."""
+"""An estimate of the number of Merkle subtree hashes in a market's state.
+
+It affects only how often the index writes a full copy of them.
+"""
 _RECENT_MS: Final = 3_600_000
-"""How long the rows of ``RECENT`` stay available, in block time."""
+"""The milliseconds of block time for which the index keeps past versions of the views' index rows."""
 _PRUNED_BLOCKS: Final = 64
 _PRUNED_ROWS: Final = 20_000
 """The maximum number of rows that one step of pruning deletes."""
@@ -95,7 +100,7 @@ CREATE TABLE places (
 
 
 class Index(IndexReader):
-    """The file, open for writing. ``notes`` say why an earlier one was set aside."""
+    """A node's index file, open for writing. ``notes`` has messages for the log, such as why the index was rebuilt."""
 
     def __init__(self, folder: Path, network_id: bytes) -> None:
         """Open the index.
@@ -157,7 +162,7 @@ class Index(IndexReader):
                 writer.execute(f"PRAGMA user_version = {INDEX_FORMAT}")
         migrated = self._queries.rows("SELECT value FROM meta WHERE name = 'migrated'")
         self._legacy = (LegacyLayer(self._queries), migrated[0][0]) if migrated else None
-        """The tables of an earlier format, and the last height in them."""
+        """For a migrated index, the reader of its old-format tables and the last height in them; otherwise None."""
 
     @cached_property
     def _runs(self) -> run_writer.RunWriter:
@@ -166,7 +171,7 @@ class Index(IndexReader):
     def _forget_cached(self) -> None:
         vars(self).pop("_runs", None)
         self._unlisted: tuple[int, int] | None = None
-        """The height of the newest run of places, and the number of transactions and marks above it."""
+        """The last height covered by a look-up run, and the number of transactions and search keys added since."""
 
     def add_causes(self, blocks: Mapping[int, Mapping[bytes, Sequence[Value]]], height: int) -> None:
         """Store the ``History.causes`` of migrated blocks, and record that the migration has reached a height."""
@@ -231,7 +236,7 @@ class Index(IndexReader):
         return self._runs.append(first, last, parts, counts)
 
     def _forget_recent(self, before_ms: int) -> None:
-        """Delete the segments of ``RECENT`` that had ended by a block time."""
+        """Delete the past versions of the views' index rows that only blocks before ``before_ms`` need."""
         needed = (
             "SELECT max(last) FROM sorted_runs LEFT JOIN blocks ON height = last "
             "WHERE space = ? AND is_base AND coalesce(time_ms, 0) < ?"
@@ -260,7 +265,7 @@ class Index(IndexReader):
         self._unlisted = listed, gathered
 
     def _add_run(self, listed: int, height: int) -> None:
-        """Write a run with the places of the transactions and marks above the height ``listed``.
+        """Write a look-up run for the transactions and search keys above the height ``listed``.
 
         Merge runs once there are enough.
         """
@@ -283,7 +288,7 @@ class Index(IndexReader):
             self._writer.execute("DELETE FROM runs WHERE bits = ?", (bits,))
 
     def _write_run(self, bits: int, height: int, parts: Iterable[bytes]) -> None:
-        """Write a run of places. Each of the ``parts`` holds some complete lists."""
+        """Write one look-up run, with entries grouped by their first ``bits`` bits. No group may span two parts."""
         run = self._writer.execute("INSERT INTO runs (bits, height) VALUES (?, ?)", (bits, height)).lastrowid
         for part in parts:
             # sqlite3 binds a bytearray at once, and looks for an adapter for each bytes.
@@ -312,8 +317,9 @@ class Index(IndexReader):
             return self._runs.prune(first) or self._prune_run(first)
 
     def _prune_run(self, base: int) -> bool:
-        """Prune one old run of places. The newest stays, since its height shows where the gathered transactions
-        begin.
+        """Delete part of one look-up run that is older than ``base``, and return whether there was one.
+
+        The newest run always stays, because its height shows where the transactions without a run begin.
         """
         old = "SELECT min(run) FROM runs WHERE height <= ? AND run < (SELECT max(run) FROM runs)"
         [run] = self._writer.execute(old, (base,)).fetchone()
@@ -334,7 +340,7 @@ class Index(IndexReader):
 
 
 def _places_of(ids: bytes, height: int) -> bytes:
-    """Return the places of a block's transactions."""
+    """Return the packed look-up entries of a block's transactions: 8 bytes of each identifier, and its position."""
     first, count = height * MOST_IN_BLOCK, len(ids) // 32
     places, positions = array("Q", bytes(PLACE_BYTES * count)), array("Q", range(first, first + count))
     if sys.byteorder == "little":

@@ -17,11 +17,11 @@ from p2pledger.primitives.text.amounts import decimal_text
 from p2pledger.primitives.text.prices import price_text
 
 MAX_BAR_WORK: Final = 1_000_000
-"""The work limit for one page of bars. A trade costs 1."""
+"""The limit on the work for one page of price bars, where reading one trade costs 1."""
 _BLOCK_WORK: Final = 25
 _INTERVALS_S: Final = (1, 5, 15, 60, 300, 900, 3_600, 14_400, 86_400, 604_800)
 _CURSOR: Final = Struct(">QI")
-"""A cursor: a height and a position in that block's trades. A page has the trades before it."""
+"""The format of a page cursor: a height, and a position among that block's trades. The page has earlier trades."""
 
 
 def book_trades(index: IndexReader, read: Reading, fields: Fields) -> BookTrades:
@@ -40,7 +40,7 @@ def book_trades(index: IndexReader, read: Reading, fields: Fields) -> BookTrades
 
 
 class _Span(NamedTuple):
-    """The trades of a part of one block."""
+    """The price bar (open, high, low, close and totals) of one chunk of a block's trades."""
 
     time_ms: int
     open: int
@@ -53,7 +53,10 @@ class _Span(NamedTuple):
 
 
 def book_bars(index: IndexReader, read: Reading, fields: Fields) -> BookBars:
-    """Return a page of a book's bars, the newest first. An interval of 0 becomes the shortest that fits them all."""
+    """Return a page of a book's price bars, the newest first.
+
+    If the interval is 0, the shortest standard interval is chosen at which all bars fit on the page.
+    """
     tape, interval_s = _Tape(index, read, fields), fields.integer("interval_s", most=MAX_INTERVAL_S)
     limit, spans, work = fields.integer("limit", least=1, most=PAGE), list[_Span](), 0
     begins, further, is_cut = set[int](), b"", False
@@ -87,7 +90,7 @@ class _Tape:
         self.row, self._decimals = row, (read.decimals(row.security), read.decimals(row.money))
 
     def chunks(self, fields: Fields) -> Iterator[tuple[int, int, Sequence[Any]]]:
-        """Return ``IndexReader.streamed_before`` for the cursor in the next field."""
+        """Return the book's trades before the cursor that is read from ``fields``, in chunks, the newest first."""
         cursor, end = fields.binary("after", most=_CURSOR.size), (self._read.place.height + 1, 0)
         if len(cursor) not in (0, _CURSOR.size):
             raise NoView("bad_arguments", "'after' must be the value of 'next' from an earlier page")

@@ -1,7 +1,8 @@
 """Brings an index of format 2 or 5 to the present format, in the one transaction in which it is opened.
 
 The history stays in its tables (``legacy_layer.py``). Only the newest state is copied, as the first base of each
-table's runs. So the time follows the state and not the history, no block is needed, and a crash leaves the old file.
+table's runs. The time taken therefore depends on the size of the state and not of the history, no block is needed, and
+a crash leaves the old file.
 """
 
 from __future__ import annotations
@@ -56,9 +57,9 @@ def _records(table: int, pages: Iterable[list[tuple[bytes, int, bytes]]]) -> Ite
 
 
 def _add_prefix_marks(queries: Queries, used: set[int]) -> None:
-    """Add the marks that format 5 lacks.
+    """Add the search keys that find retired records by the first digits of their identifiers.
 
-    It marked the first digits of only one kind of retired record in each table.
+    Format 5 stored these for only one kind of record in each table.
     """
     retiring = {each.row.table for each in RETENTIONS}
     tables = {table for table in used & retiring if len(marks.PREFIXES.get(table, ())) > 1}

@@ -1,4 +1,4 @@
-"""The view ``present_terms``, by which a client completes an amendment (``client/api/amendments.py``)."""
+"""The view ``present_terms``: the current terms that a client needs to fill in a partial amendment."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from p2pledger.primitives.schema.forms import Operation
 
 
 def present_terms(read: Reading, fields: Fields) -> PresentTerms:
-    """The terms that an operation would replace."""
+    """Return the current terms that an amending operation would replace; empty if there are none."""
     books, scope, now_ms = read.books, read.scope, read.place.time_ms
     match asked := decode_operation(fields.binary("amendment", most=MAX_OPERATION_BYTES)):
         case SetShareClass() if share_class := class_of(books, asked.asset):

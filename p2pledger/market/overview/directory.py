@@ -28,7 +28,7 @@ _PRIVATE: Final[Mapping[int, Callable[[bytes], bool]]] = {
 
 
 def directory(read: Reading, fields: Fields) -> Directory:
-    """Parties with their names, and their registered accounts, sorted by account.
+    """Return a page of the parties with their names, and of their registered accounts, sorted by account.
 
     Only readers with full access see the owners of these accounts; others find their own among their positions.
     """
@@ -48,7 +48,7 @@ def directory(read: Reading, fields: Fields) -> Directory:
 
 
 def signers(read: Reading, fields: Fields) -> Signers:
-    """The required signers of operations in this state. Signers that cannot be determined yet are omitted.
+    """Return the accounts that must sign the given operations, omitting those that cannot be determined yet.
 
     In a closed network, the sides of a contract, repo, limit or parked task are named only to one of them.
     """
@@ -74,6 +74,6 @@ def _must_sign(books: Books, operation: Operation) -> tuple[bytes, ...]:
 
 
 def readers(read: Reading, fields: Fields) -> Readers:
-    """Whether the network is open or closed, the register keepers' votes, and the reader's access."""
+    """Return whether the network is open or closed, the register keepers' votes on that, and the reader's access."""
     keepers = [KeeperLine(each, read.name(each), wants_closed(read.books, each)) for each in keepers_of(read.books)]
     return Readers(is_closed(read.books), tuple(keepers), read.scope.all_because)

@@ -46,18 +46,21 @@ from p2pledger.primitives.responses.views import (
 __all__ = ["investor", "look_through_account", "positions"]
 
 MAX_LISTED_ORDERS: Final = 1_000
-"""The trading orders that a holding lists one by one. A holding is one line of a page, so it must fit a response."""
+"""The maximum number of trading orders that a holding lists individually. The rest are summed in one line.
+
+A holding cannot be split across pages, so it must fit in one response.
+"""
 
 
 def positions(read: Reading, fields: Fields) -> Positions:
-    """Every holding of an account, or of all accounts of a party, by bucket."""
+    """Return every holding of an account, or of all accounts of a party, broken down by bucket."""
     subject = fields.binary("subject", 32)
     lines = tuple(_position_lines(read, subject, b""))
     return Positions(subject, read.owner_name(subject), lines)
 
 
 def positions_page(read: Reading, fields: Fields) -> PositionsPage:
-    """A page of the holdings of an account or a party, by account and asset."""
+    """Return a page of the holdings of an account or a party, sorted by account and asset."""
     subject, after = fields.binary("subject", 32), cursor_of(fields)
 
     def position(line: PositionLine) -> bytes:
@@ -96,7 +99,10 @@ def _position_lines(read: Reading, subject: bytes, after: bytes) -> Iterator[Pos
 
 
 def _encumbered(read: Reading, asset: bytes, account: bytes) -> tuple[list[BucketLine], set[Spot]]:
-    """Return the lines of a holding's locks and encumbrances, and the trading orders that the last line sums."""
+    """Return the lines of a holding's locks and encumbrances, and the spots of the trading orders not listed singly.
+
+    Trading orders beyond ``MAX_LISTED_ORDERS`` are summed in the last line.
+    """
     lines, summed, orders = [], dict[Spot, int](), count(1)
     for spot, amount in chain(locked_by(read.books, asset, account), encumbrances_of(read.books, asset, account)):
         keeper = encumbrancer_of(read.books, spot)
@@ -111,7 +117,7 @@ def _encumbered(read: Reading, asset: bytes, account: bytes) -> tuple[list[Bucke
 
 
 def _merged(holds: list[Held], summed: set[Spot]) -> Iterator[Held]:
-    """Yield the holds, with one for each regulatory order in place of those on the summed trading orders."""
+    """Yield a holding's regulatory holds, combining those on the ``summed`` trading orders into one for each order."""
     sums: dict[bytes, Held] = {}
     for held in holds:
         if held.spot in summed:
@@ -123,7 +129,7 @@ def _merged(holds: list[Held], summed: set[Spot]) -> Iterator[Held]:
 
 
 def _held_line(held: Held) -> HeldLine:
-    """Return the line of a hold. Units beyond the limit on spots are held as a sum, and have no reference."""
+    """Return the response line of a regulatory hold. A hold on a sum of several encumbrances has no reference."""
     if held.spot == UNREAD_SPOT:
         return HeldLine(held.order, "encumbered", b"", held.amount, "as in the bucket of each unit")
     reference = held.spot.reference if any(held.spot.reference) else b""
@@ -131,7 +137,7 @@ def _held_line(held: Held) -> HeldLine:
 
 
 def investor(read: Reading, fields: Fields) -> Investor:
-    """A party's holdings across all registers: in its own accounts, and its shares of omnibus accounts."""
+    """Return a party's holdings across all registers: in its own accounts, and as shares of omnibus accounts."""
     reader, party = fields.binary("reader", 32), fields.binary("party", 32)
     read.require_account(party)
     read.require_reader(reader)
@@ -166,14 +172,14 @@ def investor(read: Reading, fields: Fields) -> Investor:
 
 
 def investor_page(read: Reading, fields: Fields) -> InvestorPage:
-    """A page of a party's holdings across all registers, by asset."""
+    """Return a page of a party's holdings across all registers, sorted by asset."""
     found = investor(read, fields)
     page = page_of(found.lines, lambda line: line.asset, cursor_of(fields), 5 * PAGE)
     return InvestorPage(found.party, found.name, found.seen_as, *page)
 
 
 def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
-    """The beneficial owners of an account's units. An entitled reader sees all; a beneficiary sees only itself."""
+    """Return the beneficial owners of an account's units. An entitled reader sees all; a beneficiary only itself."""
     reader, account, asset = fields.binary("reader", 32), fields.binary("account", 32), fields.binary("asset", 16)
     read.require_account(account)
     read.require_reader(reader)
@@ -194,7 +200,7 @@ def look_through_account(read: Reading, fields: Fields) -> Beneficiaries:
 
 
 def look_through_page(read: Reading, fields: Fields) -> BeneficiariesPage:
-    """A page of the beneficiaries of an account, by party."""
+    """Return a page of the beneficial owners of an account's units, sorted by party."""
     found = look_through_account(read, fields)
     house = holder_of(read.books, found.account)
 

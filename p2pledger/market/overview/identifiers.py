@@ -34,7 +34,7 @@ KINDS: Final = dict(sorted((each.name, each) for feature in FEATURES for each in
 
 
 def identifiers(read: Reading, fields: Fields) -> Identifiers:
-    """Up to 10 records of a kind whose identifiers begin with 4 to 64 hexadecimal digits."""
+    """Return up to 10 records of a kind whose identifiers begin with the given 4 to 64 hexadecimal digits."""
     kind, digits = arguments_of(fields)
     if kind == "transaction":
         lines = _transactions(read, digits)
@@ -46,7 +46,7 @@ def identifiers(read: Reading, fields: Fields) -> Identifiers:
 
 
 def contracts_named(read: Reading, fields: Fields) -> Identifiers:
-    """Up to 10 contracts that have this ``contractID``."""
+    """Return up to 10 contracts that have the given ``contractID``."""
     reference, prefix = fields.text("reference", most=MAX_REFERENCE_BYTES), ContractRow.prefix()
     lines = (
         line_of(read, "contract", key[len(prefix) :][:32], row, "")
@@ -58,7 +58,7 @@ def contracts_named(read: Reading, fields: Fields) -> Identifiers:
 
 
 def arguments_of(fields: Fields) -> tuple[str, str]:
-    """Return the kind, and the digits in lower case."""
+    """Read and validate the view's two arguments: the kind of record, and the identifier's digits in lower case."""
     kind, digits = fields.text("kind", most=16), fields.text("digits", most=64).lower()
     if not re.fullmatch(f"[0-9a-f]{{{MIN_DIGITS},}}", digits):
         raise NoView("bad_arguments", f"give at least {MIN_DIGITS} hexadecimal digits of the identifier")
@@ -74,7 +74,7 @@ def may_find_transactions(read: Reading, digits: str) -> bool:
 
 
 def line_of(read: Reading, name: str, identifier: bytes, row: Any, digits: str) -> IdentifierLine | None:
-    """Describe a record; None if the reader may not find it by these digits."""
+    """Return the response line that describes a record; None if the reader may not find it by these digits."""
     if name == "action" and row.is_for_vote:
         return None
     kind = KINDS[name]

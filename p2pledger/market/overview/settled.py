@@ -24,7 +24,7 @@ __all__ = ["settled"]
 
 
 def settled(read: Reading, fields: Fields) -> Settled:
-    """A page of the readable movements that settled in the block at a height, after the first ``skip``."""
+    """Return a page of the movements that settled in a block and that the reader may see, after the first ``skip``."""
     height, skip = fields.integer("height"), fields.integer("skip")
     found = (
         [line for line in _settled_at(read, height) if read.scope.may_read_any(line[3:5], line[5])] if height else []

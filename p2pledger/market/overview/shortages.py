@@ -22,7 +22,7 @@ if not TYPE_CHECKING:
 
 
 def shortages(read: Reading, fields: Fields) -> Shortages:
-    """The shortages of the first of these operations that one transaction would refuse for lack of units.
+    """Simulate operations as one transaction, and return the shortage of units that would make it fail, if any.
 
     The reader must have access to all accounts that send the operations, since the result would reveal their holdings.
     """

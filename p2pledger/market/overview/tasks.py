@@ -15,11 +15,14 @@ from p2pledger.primitives.responses.views import TaskLine, Tasks
 __all__ = ["tasks"]
 
 _PAGE: Final = 5_000
-"""The tasks on one page. Each page computes all of the party's tasks, since a shortfall depends on earlier trades."""
+"""The maximum number of tasks on one page.
+
+It is large because each page computes all of the party's tasks: a shortfall depends on the earlier trades.
+"""
 
 
 def tasks(read: Reading, fields: Fields) -> Tasks:
-    """A party's tasks, earliest deadline first."""
+    """Return a party's pending tasks, earliest deadline first."""
     party = fields.binary("party", 32)
     accounts = set(read.accounts_for("the tasks of", party))
     lines: list[TaskLine] = []
@@ -31,7 +34,7 @@ def tasks(read: Reading, fields: Fields) -> Tasks:
 
 
 def tasks_page(read: Reading, fields: Fields) -> TasksPage:
-    """A page of a party's tasks, earliest deadline first."""
+    """Return a page of a party's pending tasks, earliest deadline first."""
     found = tasks(read, fields)
     return TasksPage(found.party, found.name, found.time_ms, *page_of(found.lines, _position, cursor_of(fields), _PAGE))
 

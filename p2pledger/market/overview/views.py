@@ -69,11 +69,14 @@ _ALL: Final = (
 )
 
 VIEWS: Final = MappingProxyType({each.name: (len(each.arguments), each.respond) for each in _ALL})
-"""Name -> (number of arguments, function). A released response never changes: more detail needs a new view."""
+"""Maps each view's name to (number of arguments, function).
+
+The response of a released view never changes, so more detail needs a new view.
+"""
 ARGUMENTS: Final = MappingProxyType({each.name: each.arguments for each in _ALL})
-"""Name -> the schema of its arguments."""
+"""Maps each view's name to the schema of its arguments."""
 AUDIENCES: Final = MappingProxyType({each.name: each.audience for each in _ALL})
-"""Name -> who gets an answer in a closed network."""
+"""Maps each view's name to the readers that get an answer in a closed network."""
 
 
 def view(

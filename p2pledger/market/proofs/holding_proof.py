@@ -95,9 +95,9 @@ class ProvedHolding:
     free: int
     encumbered: int
     nature: str
-    """native or mirror; empty where the asset was never described."""
+    """``native`` or ``mirror`` (a copy of an external register); empty if the asset has no reference data."""
     obstacles: tuple[str, ...]
-    """The reasons why none of the units is unencumbered, however many are free. Normally empty."""
+    """Reasons, such as a regulatory order, why even the free units do not count as unencumbered. Normally empty."""
 
     def is_unencumbered(self, amount: int) -> bool:
         """Return whether this amount is free of all locks, reservations and regulatory orders."""
@@ -156,7 +156,10 @@ def check_holding(data: bytes, genesis_hash: Trusted = None) -> ProvedHolding:
 
 
 def holding_under(finality: Finality, holder: bytes, held: bytes, proved: Sequence[bytes]) -> ProvedHolding:
-    """Verify the proofs of ``rows_to_prove`` under a final header. Raise PeerFault as ``check_holding`` does."""
+    """Verify a holding's row proofs against a final header's state root, and return the holding.
+
+    Raise PeerFault ``bad_proof``, ``wrong_row`` or ``unknown_holding``.
+    """
     root = finality.header.parent_state_root
     owner = proved_owner(root, holder, proved)
     wanted = rows_to_prove(holder, owner, held)

@@ -32,7 +32,7 @@ _MAX_TURNS: Final = 100_000
 
 @dataclass(frozen=True, slots=True)
 class RetiredRow:
-    """A row as it left the state, in the block of ``height``."""
+    """A row's last value, before the block at ``height`` removed it from the state."""
 
     table: Table
     key: bytes

@@ -31,7 +31,7 @@ PAGE: Final = 1_000
 _MOST_OPERATIONS: Final = 256
 """The limit on operations in one query."""
 _MOST_OPERATION_BYTES: Final = 65_536
-"""The limit on the size of one of these operations."""
+"""The maximum size, in bytes, of one operation in a query."""
 
 
 class NoView(NoAnswer):
@@ -66,7 +66,7 @@ class Reading:
 
     @cached_property
     def known(self) -> Books:
-        """The books without the owners that the reader may not know. Names and filters by party must use these."""
+        """The state without the account owners that the reader may not know. Use it to name or filter by party."""
         return self.books if self.scope.reads_all else Books(self.scope.known(self.version))
 
     def owner_name(self, account: bytes) -> str:
@@ -78,10 +78,10 @@ class Reading:
         return self.owner_name(account) or account.hex()[:16]
 
     def rows_with(self, kind: type[RowT], value: Value, after: bytes = b"") -> Iterator[tuple[bytes, RowT]]:
-        """Yield (key, row) of the rows whose encoding contains this value's, and which may therefore have it in a
-        field.
+        """Yield (key, row) for the rows whose encoded bytes contain the encoding of ``value``.
 
-        This finds a few rows in a large table without decoding the others.
+        This finds a few rows in a large table without decoding the others. The caller must check that the value is in
+        the right field.
         """
         wanted = encode(value)
         for key, data in queries.rows(self.version, kind.table, after=after or None):
@@ -97,9 +97,9 @@ class Reading:
     def indexed(
         self, index: Index[RowT], subjects: Collection[bytes] | None, after: bytes = b""
     ) -> Iterator[tuple[bytes, RowT]]:
-        """Yield (key, row) of the rows that have one of these subjects, or any if None, in key order after a key.
+        """Yield (key, row) for the rows that an index lists under any of ``subjects``, in key order after ``after``.
 
-        Without the indexes this scans the table.
+        With ``subjects`` None, any subject matches. While the indexes are incomplete, this scans the table.
         """
         rows: Iterable[tuple[bytes, RowT]]
         if self.has_indexes:
@@ -113,9 +113,10 @@ class Reading:
     def candidates(
         self, index: Index[Any], kind: type[RowT], subjects: Collection[bytes] | None, after: bytes = b""
     ) -> Iterator[tuple[bytes, RowT]]:
-        """Yield the rows of a kind whose keys begin with the key part of an index entry for these subjects.
+        """Yield the rows that may be listed under these subjects in an index, for the caller to check.
 
-        It needs ``has_indexes``.
+        An index entry keeps only the first bytes of a key, so other rows can match too. Call this only if
+        ``has_indexes``.
         """
         start = after[len(index.row_prefix) :][: index.width]
 
@@ -133,9 +134,9 @@ class Reading:
                 yield key, decoded_row(kind, data)
 
     def queued(self, index: Index[RowT], subjects: Collection[bytes], kind: DueKind) -> Iterator[tuple[bytes, RowT]]:
-        """As ``indexed``, for rows that have a scheduled task of this kind while they have a subject.
+        """Yield the rows that an index lists under these subjects, for rows that always have a task of ``kind``.
 
-        Without the indexes this reads the queue instead of the table, which also has the finished rows.
+        While the indexes are incomplete, this reads the task queue, which unlike the table has no finished rows.
         """
         if self.has_indexes:
             yield from self.indexed(index, subjects)
@@ -154,7 +155,7 @@ class Reading:
         return [DueItem.of(key) for key in self._queue if key[8] in wanted]
 
     def task_keys(self, after: bytes = b"") -> Iterator[bytes]:
-        """Yield the keys of the queue in order, with those of the tasks that wait for a reorganisation."""
+        """Yield the keys of all queued and postponed tasks, in order, after the key ``after``."""
         postponed = self.books.rows(Postponed, after=Postponed.key(after) if after else None)
         queued = queries.rows(self.version, Table.DUE, after=after or None)
         return merge((key for key, _ in queued), (key[1 : 1 + Table.DUE.key_width] for key, _ in postponed))
@@ -164,14 +165,14 @@ class Reading:
             raise NoView("unknown_account", f"there is no account {account.hex()}")
 
     def accounts(self, subject: bytes) -> list[bytes]:
-        """Return a party's accounts, as far as the reader may know them. Any other account gives only itself."""
+        """Return those of a party's accounts that the reader may know of. For any other account, return only itself."""
         self.require_account(subject)
         return list(accounts_of(self.known, subject)) or [subject]
 
     def accounts_for(self, what: str, subject: bytes) -> list[bytes]:
-        """Return ``accounts(subject)``, or refuse unless the reader may read each.
+        """Return a party's accounts, or raise NotEntitled unless the reader may read each of them.
 
-        ``what`` is a phrase such as ``the tasks of``.
+        ``what`` is a phrase for the error message, such as ``the tasks of``.
         """
         accounts = self.accounts(subject)
         for account in accounts:

@@ -41,10 +41,11 @@ def by_asset(
     prefix: bytes = b"",
     followed: type[Row] | None = None,
 ) -> Index[RowT]:
-    """Return an index that limits all followers of a kind of row to the rows for which ``assets`` names their asset.
+    """Return an index by asset, through which a reorganisation finds the open rows of a kind that it must adjust.
 
-    ``assets`` names none for a finished row. It is otherwise like ``Index.subjects``. ``followed`` is the followers'
-    kind if it is not ``row``: its keys begin with those of ``row``, and its rows change only together with these.
+    ``assets`` names a row's assets, and none for a finished row. The rules of ``Index.subjects`` apply to it.
+    ``followed`` is the kind of row to adjust, if that is not ``row``: its keys begin with those of ``row``, and its
+    rows change only together with these.
     """
 
     def subjects(books: Books, key: bytes, found: RowT) -> Iterable[bytes]:
@@ -54,7 +55,10 @@ def by_asset(
 
 
 def without_money(books: Books, *assets: bytes) -> Iterator[bytes]:
-    """Leave out money, which is never reorganised. The assets must exist, or the result could change later."""
+    """Yield those of the assets that are not money, since money is never reorganised.
+
+    The assets must exist, or the result could change later.
+    """
     return (each for each in assets if (row := books.asset(each)) is None or row.kind is not AssetKind.MONEY)
 
 

@@ -19,7 +19,7 @@ MAX_ROWS: Final = 2_000_000
 It allows a scan of a million two-sided trades, which rules versions without indexes need.
 """
 CURSOR: Final = Blob("after", 0, 128)
-"""The last argument of a view that uses ``page_of``."""
+"""The schema of the page cursor, which is the last argument of a view that uses ``page_of``."""
 _PAGE_BYTES: Final = 524_288
 """The byte limit of a page: half of the response size that a client accepts."""
 
@@ -57,7 +57,7 @@ class Budgeted:
 
 
 class Pager:
-    """Ends the scan of a paged view before the budget refuses it. ``next`` is then the cursor, else empty.
+    """Ends a paged view's scan before it exceeds the row budget. ``next`` is then the next page's cursor.
 
     The scan ends between two key prefixes of ``depth`` bytes, so the cursor names no row of another party.
     """
@@ -84,8 +84,8 @@ def page_of(
 ) -> tuple[tuple[T, ...], bytes]:
     """Return a page of lines that ascend by ``order``, and the cursor of the next page; empty after the last one.
 
-    The cursor is the position of a line in the page, so lines that come or go do not shift the others. Lines of one
-    position share a page.
+    The cursor is the position of a line in the page, so lines that are added or removed do not shift the others. Lines
+    with the same position stay on one page.
     """
     page: list[T] = []
     last, size = b"", 0

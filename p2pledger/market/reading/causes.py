@@ -64,7 +64,10 @@ class Delivery(NamedTuple):
 
 
 class Original(NamedTuple):
-    """The instruction from which another was made. ``positions``: the source of each of the other's legs."""
+    """The instruction that another instruction has replaced.
+
+    For each leg of the replacement, ``positions`` has the index of the original leg that it comes from.
+    """
 
     identifier: bytes
     positions: Sequence[int]
@@ -109,7 +112,7 @@ class ExecutedBlock:
         return self.after.row(kind, key) or self.before.row(kind, key)
 
     def _causes_of(self, legs: tuple[Delivery, ...], venue: bytes = b"") -> dict[Delivery, LegCauses]:
-        """Classify legs that settle together. ``venue`` instructed them."""
+        """Return the business causes of legs that settle together. ``venue``, if given, instructed them."""
         party = self.party
         # A venue that trades for its own account pays or receives a price.
         prices = {(party(leg.taker), party(leg.giver)) for leg in legs if not self.is_money(leg.asset)}
@@ -149,7 +152,10 @@ def is_money(books: Books, asset: bytes) -> bool:
 def fee_legs(
     party: Callable[[bytes], bytes], is_cash: Callable[[bytes], bool], venue: bytes, legs: Sequence[Leg]
 ) -> Collection[int]:
-    """Return the positions of the fees: cash to or from the venue, or from a trader to a party that gives nothing."""
+    """Return the indexes of the legs that are fees.
+
+    A fee is cash to or from the venue, or cash from a trading party to a party that delivers nothing.
+    """
     givers = {party(leg.giver) for leg in legs}
     traders = {party(leg.giver) for leg in legs if party(leg.taker) in givers}
     return {

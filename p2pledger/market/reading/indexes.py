@@ -34,25 +34,34 @@ RowT = TypeVar("RowT", bound=Row)
 
 SUBJECT_BYTES: Final = 6
 PAGE_BYTES: Final = 576
-"""The size of an index page. It is small, since each change rehashes it and an index node stores every version."""
+"""The size of an index page in bytes.
+
+It is small because each change rehashes the page, and a node's history index stores every version of it.
+"""
 EVERYBODY: Final = bytes(32)
-"""The subject for rows that are few and do not name their readers."""
+"""The index subject for rare rows that name no account. Every reader looks these rows up."""
 COMPLETE: Final = b"\xff"
-"""The cursor after all rows."""
+"""The cursor value which means that all rows have been indexed."""
 ON_REQUEST: Final = {
     Table.CREDIT: Gate.VIEW_INDEXES,
     Table.ORDER_BOOKS: Gate.OPEN_BUSINESS_FOLLOWS,
     Table.LINKS: Gate.OPEN_BUSINESS_FOLLOWS,
 }
-"""Tables whose rows change with every trade, while their subjects stay. Comparing them after each block would put
-Python on the hot path, so a rule that creates or deletes a row, or changes its subjects, calls ``request_indexing``."""
+"""The tables that are indexed only on request, each with the version gate from which that applies.
+
+Their rows change with every trade, but their index subjects rarely do. Comparing them after each block would put Python
+on the hot path. A rule therefore calls ``request_indexing`` when it creates or deletes a row, or changes its subjects.
+"""
 GATES: Final = (Gate.VIEW_INDEXES, Gate.OPEN_BUSINESS_FOLLOWS)
-"""The gates that add indexes. After an upgrade, the older rows are indexed for each gate separately."""
+"""The version gates that add indexes. After an upgrade, existing rows are indexed separately for each gate."""
 
 
 @dataclass(frozen=True, slots=True)
 class IndexPage(PartRow):
-    """Keyed by the number of an index and an upper bound, padded with 0xff: the entries since the previous bound."""
+    """One page of an index's sorted entries: those above the previous page's bound, up to its own.
+
+    The key is the index's number and the page's upper bound, padded with 0xff.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 80
@@ -62,7 +71,7 @@ class IndexPage(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexCount(PartRow):
-    """Keyed by the number of a counting index and a subject: how many rows have that subject. Zero is not stored."""
+    """The number of rows with one subject in a counting index, keyed by index and subject. Zero is not stored."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 81
@@ -87,7 +96,7 @@ class IndexProgress(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexRequest(PartRow):
-    """Keyed by the number of a table in ``ON_REQUEST``: the last block that changed the subjects of one of its rows."""
+    """A request to update a table's indexes, keyed by table: the last block that changed a row's index subjects."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 155
@@ -133,7 +142,7 @@ class Index(Generic[RowT]):
 
 
 def at_height(height: int) -> bytes:
-    """Return a height as a subject."""
+    """Encode a block height as an index subject."""
     return (height % 256**SUBJECT_BYTES).to_bytes(SUBJECT_BYTES, "big")
 
 
@@ -149,19 +158,19 @@ def _decoded_progress(stored: bytes) -> IndexProgress:
 
 
 def progress_of(books: Books, gate: Gate = Gate.VIEW_INDEXES) -> IndexProgress | None:
-    """Return the progress of a gate's indexes; None before the first block that has them and a row for them."""
+    """Return the progress of building the indexes that a version gate adds; None if that has not begun."""
     stored = books.read(IndexProgress.table, progress_key(gate))
     return None if stored is None else _decoded_progress(stored)
 
 
 def is_complete(books: Books, gate: Gate) -> bool:
-    """Return whether the indexes of a gate list all rows."""
+    """Return whether the indexes that a version gate adds list all existing rows."""
     progress = progress_of(books, gate)
     return progress is not None and progress.cursor == COMPLETE
 
 
 def request_indexing(books: Books, place: BlockContext, table: Table) -> None:
-    """Have the changes of a table in ``ON_REQUEST`` indexed at the end of this block."""
+    """Request that a table's changes be indexed at the end of this block. The table must be in ``ON_REQUEST``."""
     if place.has(ON_REQUEST[table]):
         books.put(IndexRequest, IndexRequest.key(bytes((table,))), IndexRequest(place.height))
 
@@ -177,7 +186,7 @@ def _split(index: Index[Any], page: bytes) -> list[bytes]:
 
 
 def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> Iterator[bytes]:
-    """Yield the entries that are not below ``start``, in order. Pages are read as they are needed."""
+    """Yield an index's entries from ``start`` on, in order. Pages are read as they are needed."""
     prefix, limit = IndexPage.prefix(bytes((index.number,))), 1
     after = (prefix + start).ljust(PART_KEY_WIDTH, b"\0")
     while pages := state.scan(IndexPage.table, prefix, after, limit):
@@ -187,14 +196,17 @@ def stored_entries(state: Readable, index: Index[Any], start: bytes = b"") -> It
 
 
 def key_parts(state: Readable, index: Index[Any], subject: bytes, start: bytes) -> Iterator[bytes]:
-    """Yield the parts of keys that are listed under a subject and are not below ``start``, in order."""
+    """Yield the truncated row keys that an index lists under a subject, from ``start`` on, in order."""
     subject = subject[:SUBJECT_BYTES]
     entries = stored_entries(state, index, subject + start)
     return (each[SUBJECT_BYTES:] for each in takewhile(lambda each: each.startswith(subject), entries))
 
 
 def change_entries(branch: core.Branch, index: Index[Any], changes: Mapping[bytes, int]) -> None:
-    """Apply a change in count to each entry: add copies, or remove them. Removing a missing entry has no effect."""
+    """Update an index: add ``changes[entry]`` copies of each entry, or remove that many if it is negative.
+
+    Removing a missing entry has no effect.
+    """
     books = Books(branch)
     number, waiting = bytes((index.number,)), sorted((entry for entry in changes if changes[entry]), reverse=True)
     if not index.width:

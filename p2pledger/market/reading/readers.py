@@ -74,13 +74,15 @@ if not TYPE_CHECKING:
 READERS: Final = "readers"
 """The topic of the claim by which a register's keeper votes to close the network."""
 ENTITLED: Final = "entitled"
-"""The value of that claim which votes for a closed network."""
+"""The value of the claim ``readers`` by which a register's keeper votes for a closed network."""
 NODES: Final = "nodes hold everything"
 """The reason given when a node's key may read all data."""
 _ACCOUNT: Final = re.compile("[0-9a-f]{64}")
 _PRIVATE: Final = frozenset({Table.BENEFICIARIES, Table.HOLDER_SUMS})
-"""The tables that are never served row by row. Only entitled readers may learn an omnibus account's beneficiaries, and
-a party's total less its own accounts would reveal its shares in such accounts.
+"""The tables that are never served row by row.
+
+Only entitled readers may learn an omnibus account's beneficiaries, and a party's total less its own accounts would
+reveal its shares in such accounts.
 """
 _MOST_REMEMBERED: Final = 65_536
 """The limit on access decisions that a ``Reader`` caches."""
@@ -211,8 +213,9 @@ class Reader:
         return TABLES[table] is not Tells.NAMED and self.may_read_row(table, beside)
 
     def require_proofs(self, proofs: Sequence[tuple[int, bytes, bytes]]) -> None:
-        """Raise NotEntitled unless the reader may have all these proofs, given as (table, key, key of the revealed
-        row).
+        """Raise NotEntitled unless the reader may have all these row proofs.
+
+        Each is given as (table, requested key, key of the row that the proof reveals).
         """
         if self.reads_all:
             return
@@ -225,9 +228,10 @@ class Reader:
                 raise self.refusal(f"the proof that this row is not in table {name}, which would reveal another row")
 
     def require(self, what: str, accounts: Iterable[bytes], asset: bytes | None = None) -> None:
-        """Raise NotEntitled unless the reader may read one of these accounts. ``what`` is such as ``the positions of``.
+        """Raise NotEntitled unless the reader may read at least one of these accounts.
 
-        The refusal names the accounts, so they must come from the query and not from a record.
+        ``what`` is a phrase for the message, such as ``the positions of``. The refusal names the accounts, so they must
+        come from the query and not from a record.
         """
         listed = tuple(accounts)
         if not self.may_read_any(listed, asset):
@@ -245,7 +249,7 @@ class Reader:
         return NotEntitled(sentence)
 
     def parties(self) -> list[bytes]:
-        """Return the accounts that the session is named after and signs for."""
+        """Return the party accounts that match the session's name and that the session's key can sign for."""
         return list(filter(self._signs_for, dict.fromkeys(self._named())))
 
     def _all_because(self, state: Readable) -> str:
@@ -342,7 +346,10 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
 
 @dataclass(frozen=True, slots=True)
 class Keyed:
-    """Describes a table whose keys have 32-byte accounts at these offsets; with ``of_asset``, after a 16-byte asset."""
+    """Describes where a table's keys name the accounts whose readers may read the row.
+
+    ``accounts`` are the offsets of 32-byte accounts in the key. With ``of_asset``, the key begins with a 16-byte asset.
+    """
 
     accounts: tuple[int, ...]
     of_asset: bool = False

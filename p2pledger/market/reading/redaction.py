@@ -8,7 +8,10 @@ from p2pledger.engine.ledger.books import Readable
 
 
 class Redacted:
-    """A state with some rows hidden. ``shows`` has a predicate on keys for each redacted table; others are whole."""
+    """A state with some rows hidden.
+
+    ``shows`` maps a table to a predicate that selects its visible keys. Other tables are fully visible.
+    """
 
     def __init__(self, state: Readable, shows: Mapping[int, Callable[[bytes], bool]]) -> None:
         self._state, self._shows = state, shows

@@ -18,8 +18,8 @@ from p2pledger.primitives.schema.forms import Account, AssetName, Form, ListOf, 
 def concerns(reader: Reader, data: bytes) -> bool:
     """Return whether the reader may see a transaction.
 
-    It may if it has signed it, may read its fee payer, or needs its secret; or if it may read one of its operations,
-    all its fees and its channel entry.
+    It may if it has signed the transaction, may read the fee payer, or needs the hash-lock secret in it. Otherwise it
+    must be entitled to an account in one of the operations, and to all fees and channel entries in the transaction.
     """
     if reader.reads_all:
         return True
@@ -44,7 +44,7 @@ def concerns(reader: Reader, data: bytes) -> bool:
 
 
 def _opened_hash_lock(reader: Reader, operation: Operation) -> EscrowRow | None:
-    """Return the reader's claimed or fulfilled hash lock whose secret an operation has, if there is one.
+    """Return the reader's hash-locked escrow whose secret an operation reveals, if it was claimed or fulfilled.
 
     The secret of a failed claim stays hidden, since the owner could take both sides with it.
     """

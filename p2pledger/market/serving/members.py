@@ -21,7 +21,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.names import account_named
 
 _MOST_SEARCHED: Final = 1_024
-"""The limit on genesis members whose current keys are searched for a session that is not named after its member."""
+"""The maximum number of genesis members whose keys are searched if a session's name does not identify a member."""
 
 
 class Members:
@@ -31,7 +31,7 @@ class Members:
         self._serves_parties = serves_parties
         self._founders = {member.name: member.account for member in genesis.members}
         self._first_keys: dict[bytes, list[bytes]] = {}
-        """The members to which the genesis gives each key."""
+        """Maps each key in the genesis to the members that it belongs to."""
         for member in genesis.members:
             for key, _ in member.policy.keys:
                 self._first_keys.setdefault(key, []).append(self._founders[member.name])
@@ -53,7 +53,7 @@ class Members:
         return refusal
 
     def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
-        """Yield the members for which this key opens a session, the likeliest first."""
+        """Yield the members as which a caller with this key may connect, the likeliest first."""
         if key in self._producers:
             yield account_named(self._producers[key])
         first = self._first_keys.get(key, [])
@@ -67,7 +67,10 @@ class Members:
 
 
 def _is_party_key(books: Books, key: bytes, name: str) -> bool:
-    """Return whether a key signs for the account that a session is named after, by its party's name or its digits."""
+    """Return whether a key signs for the account that a session is named after.
+
+    The name is a party's name, or an account in hexadecimal.
+    """
     named = bytes.fromhex(name) if re.fullmatch("[0-9a-f]{64}", name) else owner_of(books, NameKind.PARTY, name)
     account = None if named is None else books.account(named)
     return account is not None and any(key == held for held, _ in account.policy.keys)

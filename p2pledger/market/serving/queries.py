@@ -53,8 +53,10 @@ _READ_BY_VIEWS: Final = (
     Table.CROSSINGS,
     Table.SHARED,
 )
-"""The tables that some view scans in full. They count at about a microsecond a row in a query's cost, so that a large
-one does not keep a node from its work.
+"""The tables that some view scans in full.
+
+A view's estimated cost includes a microsecond for each of their rows, so that views of a large state do not starve the
+node's other work.
 """
 
 
@@ -76,9 +78,9 @@ class _Fixed(NamedTuple):
 
 
 def effort(query: Query, state: FinalState) -> Effort:
-    """Return where a node computes the answer.
+    """Return a query's effort class, which decides whether the node answers at once or in a worker.
 
-    Even a full batch of pre-trade checks costs less than handing it to a worker.
+    Pre-trade checks are light: even a full batch costs less than handing it to a worker.
     """
     if _runs_programs(query, state):
         return Effort.TRIAL
@@ -86,7 +88,7 @@ def effort(query: Query, state: FinalState) -> Effort:
 
 
 def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[], answers.Reply], int]:
-    """Return the function that answers a query of ``OWN_KINDS``, and its cost in microseconds."""
+    """Return the function that answers a market query, and the query's estimated cost in microseconds."""
     if query.kind in _OF_STATES:
         return partial(_about, state, query, reader), 1
     height, version = state.final_height, state.final_version
@@ -107,7 +109,7 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
 
 
 def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Answer:
-    """Answer a query of ``OF_ANY_STATE`` about a state with this root."""
+    """Answer one of the queries in ``OF_ANY_STATE`` from a given state, whose Merkle root is ``root``."""
     if query.kind == "supply":
         return answered(query, lambda: _supply(state.final_height, state.final_version, root))
     return answered(query, lambda: _about(state, query, reader))
@@ -159,7 +161,7 @@ def _party(state: State, fields: Fields, reader: Reader) -> answers.PartyAnswer:
 
 
 def _rows(state: State, fields: Fields, reader: Reader) -> answers.RowsAnswer:
-    """Rows of a table of the final state, by key, without proof."""
+    """Return a page of a table's rows in key order, without proofs."""
     table = fields.integer("table", most=63)
     if table not in KEY_WIDTHS:
         raise NoAnswer("bad_arguments", f"there is no table {table}")
@@ -190,7 +192,10 @@ def _view(state: FinalState, fields: Fields, reader: Reader) -> Callable[[], ans
 
 
 def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[[], answers.SeveralAnswer], int]:
-    """Prepare a batch of queries. Only small ones may share a request, so that it costs no more than one view can."""
+    """Return the function that answers a batch of queries, and its estimated cost in microseconds.
+
+    Only small queries may be batched, so that the batch costs no more than a single view can.
+    """
     if len(query.arguments) > answers.MAX_SEVERAL or len(encode(query.arguments)) > _MAX_SEVERAL_BYTES:
         raise NoAnswer(
             "bad_arguments",
@@ -229,7 +234,7 @@ def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[
 
 
 def _runs_programs(query: Query, final: FinalState) -> bool:
-    """Return whether the answer may run code that a client has chosen."""
+    """Return whether answering a query may run a program on the ledger."""
     first = query.arguments[0] if query.arguments else None
     if query.kind == "view":
         return first in trials.VIEWS
