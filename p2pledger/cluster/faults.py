@@ -131,10 +131,10 @@ class Faults:
             )
         for name, skew_ms in self.skews_ms.items():
             if skew_ms:
-                yield f"skew {name} {skew_ms:+g} ms"
+                yield f"skew {name} {skew_ms:+.15g} ms"
 
 
 def _within(value: float, least: float, most: float, what: str, unit: str) -> None:
     # A comparison with a number that is none is false: so NaN is refused as well.
     if not least <= value <= most:
-        raise InvalidInput(f"{what} must be {least:g} to {most:g} {unit}, not {value:g}", code="usage")
+        raise InvalidInput(f"{what} must be {least:.15g} to {most:.15g} {unit}, not {value:.15g}", code="usage")

@@ -51,10 +51,12 @@ def test_every_fault_has_a_sentence() -> None:
     faults.bandwidth("CCDC", 2.5)
     faults.bandwidth("CSDC", 0)
     faults.skew("VENUE-A", -400)
+    faults.skew("VENUE-B", 86_400_000.0)
     assert list(faults.sentences()) == [
         "bandwidth CCDC 2.5 Mbit/s",
         "bandwidth CSDC without a bound",
         "skew VENUE-A -400 ms",
+        "skew VENUE-B +86400000 ms",
     ]
 
 

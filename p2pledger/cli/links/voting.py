@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import permutations
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -163,13 +164,20 @@ def _tell(line: ProposalLine, as_json: bool) -> None:
 def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -> None:
     """List each ledger's links to others. It warns of a link that would refuse the other ledger's proofs."""
     from p2pledger.services.relay.link_checks import LinkChecks
+    from p2pledger.services.relay.views import hash_of
 
     troubles: list[str] = []
+    missing: list[str] = []
 
     async def work(linked: LinkedLedgers) -> list[tuple[str, LedgerLinkLine]]:
         checks = LinkChecks(linked.ledgers)
         found = [(on, line) for on in linked.ledgers for line in await linked.links(on)]
         troubles.extend([await checks.trouble(on, line.ledger) for on, line in found])
+        hashes = {on: hash_of(ledger.client) for on, ledger in linked.ledgers.items()}
+        statuses = {(on, line.ledger): line.status for on, line in found}
+        for on, other in permutations(hashes, 2):
+            if (on, hashes[other]) not in statuses and statuses.get((other, hashes[on]), "closed") != "closed":
+                missing.append(await checks.trouble(on, hashes[other]))
         return found
 
     lines = with_ledgers(directories, work, needs_all=False)
@@ -178,7 +186,7 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
             {"on": on, **plain_of(line), "trouble": trouble}
             for (on, line), trouble in zip(lines, troubles, strict=True)
         ]
-        emit("p2pledger.link.list/1", {"lines": values})
+        emit("p2pledger.link.list/1", {"lines": values, "missing": missing})
         return
     print_list(
         lines,
@@ -195,6 +203,8 @@ def listed(directories: DirectoriesOption = None, as_json: JsonOption = False) -
     for (_, line), trouble in zip(lines, troubles, strict=True):
         if trouble and line.status != "closed":
             say(f"warning: {trouble}")
+    for trouble in missing:
+        say(f"warning: {trouble}")
 
 
 def _caps_text(line: LedgerLinkLine) -> str:

@@ -177,7 +177,7 @@ def run(
     from p2pledger.engine.directory.config import load_config
     from p2pledger.engine.server.foreground import run_in_foreground
     from p2pledger.engine.storage.tables import CHAIN_FILE
-    from p2pledger.oversight.verification.stores import audit_store
+    from p2pledger.oversight.verification.stores import DAMAGE_HINT, audit_store
     from p2pledger.primitives.errors import NodeStopped
 
     institution = Institution.load(directory)
@@ -185,7 +185,8 @@ def run(
     if verify and (folder / CHAIN_FILE).exists():
         audit = audit_store(genesis, folder, node_key=bytes.fromhex(card.node_key), name=card.name)
         if audit.findings:
-            raise NodeStopped("the store is damaged", where=str(folder), why=audit.findings[0], code="damaged_store")
+            why, hint = audit.findings[0], f"Start without --verify. {DAMAGE_HINT}"
+            raise NodeStopped("the store is damaged", where=str(folder), why=why, hint=hint, code="damaged_store")
         say(f"the store is sound up to height {audit.height:,}")
     config = load_config(folder)
     for sentence in config.unused():

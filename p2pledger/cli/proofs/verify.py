@@ -44,7 +44,7 @@ def verify(
     Exit code 1 if anything is wrong; the damaged block is named. The store of a running node is copied to TMPDIR first.
     With --certificate a file is checked instead, which needs only the genesis hash.
     """
-    from p2pledger.oversight.verification.stores import Audit, audit_directory
+    from p2pledger.oversight.verification.stores import DAMAGE_HINT, Audit, audit_directory
     from p2pledger.primitives.errors import InvalidInput
 
     if export is not None:
@@ -105,6 +105,8 @@ def verify(
                 say(f"  {kept}; executed from height {audit.executed_from}, on a proved snapshot")
         for finding in findings:
             say(f"  {finding}")
+        if any(verdict_of(audit) == "DAMAGED" for audit in audits):
+            say(f"next: {DAMAGE_HINT}")
     if findings:
         raise SystemExit(1)
 

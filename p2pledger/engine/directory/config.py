@@ -125,7 +125,7 @@ class ServerConfig:
     listen_port: int = 0
     """The port on which the node listens; 0 picks a free port at every start."""
     peers: tuple[PeerAddress, ...] = ()
-    """Other nodes to connect to, each with a key, a host and a port."""
+    """Other nodes to connect to. In config.json: {"NODE_KEY": ["HOST", PORT]}."""
     snapshot_every: int = 2_000
     """Heights between snapshots of the state. Those of a large state are further apart."""
     log_level: str = "info"

@@ -7,14 +7,16 @@ newest finalisation, which proves all blocks below it through the parent links.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
 from p2pledger.client.access.consortium import load_genesis, node_directory, suggestion
 from p2pledger.client.access.institution import stored_nodes
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.server.store_copies import at_rest
+from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store, verify_directory
 from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
 from p2pledger.primitives.chain.genesis import Genesis
@@ -22,6 +24,10 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 
 __all__ = ["Audit", "audit_store"]
 
+DAMAGE_HINT: Final = (
+    "Delete nothing. After a start, a node looks for damaged blocks and snapshots and repairs them from its peers; "
+    "'p2pledger docs storage' covers other damage"
+)
 _HOLDER: Final = "p2pledger verify"
 
 
@@ -48,7 +54,7 @@ class Audit:
 
 
 def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[str], list[str]]:
-    """Checks the store of ``node``, or all stores of a cluster or institution, and compares their final blocks.
+    """Checks the store and snapshots of ``node``, or of all nodes of a directory, and compares their final blocks.
 
     Returns the audits, the names of the nodes whose store could not be read, and all findings.
     """
@@ -64,7 +70,8 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
             audits.append(Audit(name, 0, 0, "", (f"{store}: the node's store is missing",)))
             continue
         try:
-            audits.append(audit_store(genesis, store, node_key=seats[name].key, name=name))
+            audit = audit_store(genesis, store, node_key=seats[name].key, name=name)
+            audits.append(replace(audit, findings=(*audit.findings, *_damaged_snapshots(genesis, store))))
         except P2PLedgerError as error:
             if error.code not in ("damaged_store", "wrong_store", "unknown_format", "storage_failed"):
                 raise
@@ -79,6 +86,16 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
             if one.name < other.name and (at := one.differs_at(other)):
                 findings.append(f"{one.name} and {other.name} have different final blocks at height {at}")
     return audits, unreadable, findings
+
+
+def _damaged_snapshots(genesis: Genesis, directory: Path) -> Iterator[str]:
+    snapshots = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+    for path in snapshots.paths():
+        try:
+            snapshots.check(path)
+        except P2PLedgerError as error:
+            if path.exists():  # A running node deletes its old snapshots.
+                yield str(error)
 
 
 def audit_store(

@@ -32,7 +32,9 @@ def test_nobody_earmarks_until_the_link_to_a_restarted_ledger_is_renewed(tmp_pat
             market.at("A", "asset", "define", "--asset", ASSET, *defined)
             market.at("A", "asset", "issue", "--asset", ASSET, "--target", "A", "--amount", 10)
         link("east", "west", 1)
+        assert "warning: the link of west to east is missing" in p2pledger("link", "list", *both).talk
         link("west", "east", 1)
+        assert ok("link", "list", *both)["missing"] == []
         ok("link", "terms", "sale", f"east: A -> node A 2 {ASSET}", f"west: A -> node A 3 {ASSET}", *both)
         ok("link", "earmark", "sale", "--on", "east", *both)
 

@@ -275,6 +275,8 @@ def test_a_copy_of_a_validator_does_not_vote_until_it_is_declared_moved(market: 
     assert new_key in (market.home / "copy" / "admission.toml").read_text()
     assert old_key in next(market.folder("copy").glob("retired-*/node.key")).read_text()
     assert market.at("copy", "verify")["ok"]
+    votes.unlink()
+    assert "Start without --verify" in market.tried("copy", "node", "run", "--verify").talk
 
 
 def test_a_bad_backup_leaves_nothing_behind(market: Market) -> None:

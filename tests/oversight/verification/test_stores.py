@@ -14,9 +14,12 @@ import trio
 
 from p2pledger.client.access.consortium import Consortium, load_genesis, node_directory
 from p2pledger.cluster.local import Cluster
+from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
+from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, CHAIN_FILE, RECEIPTS, Column, Table
 from p2pledger.oversight.verification.stores import Audit, audit_store
 from p2pledger.primitives.errors import P2PLedgerError
+from tests.cluster.institutions.market import p2pledger
 
 
 @pytest.fixture(scope="module")
@@ -62,6 +65,20 @@ def rewrite(cluster: Path, table: Table, change: Change) -> None:
             change(columns)
             connection.execute(table.replace, table.seal(*columns))
     connection.close()
+
+
+@pytest.mark.slow
+def test_verify_names_a_damaged_snapshot_and_the_next_step(cluster: Path) -> None:
+    snapshots = Snapshots(
+        node_directory(cluster, "CCDC") / SNAPSHOTS_FOLDER, network_id=load_genesis(cluster).network_id
+    )
+    path = snapshots.write(1_000, bytes(32), bytes(32), [b"intact"])
+    assert p2pledger("verify", "-d", cluster).code == 0
+    path.write_bytes(path.read_bytes().replace(b"intact", b"broken"))
+    found = p2pledger("verify", "-d", cluster)
+    assert found.code == 1
+    assert f"CCDC: snapshot {path.name} is damaged" in found.talk
+    assert "next: Delete nothing" in found.talk
 
 
 @pytest.mark.slow
