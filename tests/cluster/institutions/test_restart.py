@@ -70,7 +70,7 @@ def trade_once(ledger):
 
 def follow_the_page(market: Market, before_accepting) -> str:
     """Run each command of the page, in one folder that stands for the files passed around. Return the new hash."""
-    who = {"member": [*VALIDATORS, "Client"], "validator": VALIDATORS, "program": ["nowhere"]}
+    who = {"member": [*VALIDATORS, "Client"], "validator": VALIDATORS, "client": ["nowhere"]}
     genesis_hash, heights = "", {}
     for prompt, line in re.findall(r"^(\w+)\$ (.*)$", PAGE.read_text(), re.MULTILINE):
         if not line.startswith("p2pledger"):
