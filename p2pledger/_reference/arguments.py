@@ -65,7 +65,7 @@ def as_range(start: object, end: object, size: int) -> tuple[int, int]:
 
 
 def as_codes(value: object, count: int) -> bytes:
-    """The receipt codes of so many transactions, as ``execute_plain`` writes them."""
+    """Return a buffer of receipt codes as bytes. Raises ValueError unless it has 4 bytes for each transaction."""
     codes = as_bytes(value, "codes")
     if len(codes) != 4 * count:
         raise ValueError(f"codes must have {4 * count} bytes, not {len(codes)}")
@@ -89,7 +89,10 @@ def check_limits(limits: object) -> Limits:
 def flatten_proof(
     proof: object,
 ) -> tuple[tuple[bytes, bytes] | None, list[tuple[int, bytes]], list[bytes]] | None:
-    """The parts of a proof, checked for types and widths (six table hashes), or None. Both implementations use it."""
+    """Return a state proof's leaf, path and six table hashes; None if a type or a size is wrong.
+
+    Both cores use this.
+    """
     if not isinstance(proof, tuple) or len(proof) != 3:
         return None
     leaf, path, tables = proof
@@ -122,7 +125,7 @@ def flatten_proof(
 def check_batch_arguments(
     public_keys: Buffer, signatures: Buffer, messages: Sequence[Buffer]
 ) -> tuple[bytes, bytes, list[bytes]]:
-    """The arguments of verify_batch as bytes of the right lengths."""
+    """Check the lengths of the arguments of ``verify_batch``, and return them as bytes."""
     signed = [as_bytes(message, "messages") for message in messages]
     keys = as_width(public_keys, 32 * len(signed), "public_keys")
     return keys, as_width(signatures, 64 * len(signed), "signatures"), signed
@@ -137,7 +140,7 @@ def as_gas(gas: object) -> None:
 
 
 def as_items(value: object, name: str) -> bytes:
-    """Points or scalars of 32 bytes each, concatenated."""
+    """Return concatenated points or scalars as bytes. Raises ValueError unless the length is a multiple of 32."""
     data = as_bytes(value, name)
     if len(data) % 32:
         raise ValueError(f"{name} must have a multiple of 32 bytes, not {len(data)}")
@@ -145,7 +148,7 @@ def as_items(value: object, name: str) -> bytes:
 
 
 def as_terms(scalars: object, points: object, generator_scalars: object) -> tuple[bytes, bytes, bytes]:
-    """The arguments of ristretto_multiply as bytes of the right lengths."""
+    """Check the lengths of the arguments of ``ristretto_multiply``, and return them as bytes."""
     factors, fixed = as_items(scalars, "scalars"), as_items(generator_scalars, "generator_scalars")
     if len(fixed) > 32 * GENERATORS:
         raise ValueError(f"there are {GENERATORS} generators, not {len(fixed) // 32}")
@@ -153,7 +156,7 @@ def as_terms(scalars: object, points: object, generator_scalars: object) -> tupl
 
 
 def as_inner_product(w: object, y: object, left: object, right: object) -> bytes:
-    """The scalars of prove_inner_product, concatenated."""
+    """Check the scalar arguments of ``prove_inner_product``, and return them concatenated."""
     challenges = as_width(w, 32, "w") + as_width(y, 32, "y")
     if not any(challenges[32:]):
         raise ValueError("y must not be zero")
@@ -161,7 +164,7 @@ def as_inner_product(w: object, y: object, left: object, right: object) -> bytes
 
 
 def as_proofs(proofs: Iterable[tuple[int, Buffer]]) -> tuple[bytes, list[bytes]]:
-    """The kinds of the proofs, one byte each, and their data."""
+    """Check (kind, data) pairs of proofs. Return the kinds, one byte each, and the list of the data."""
     kinds, items = bytearray(), []
     for kind, data in proofs:
         kinds.append(as_index(kind, len(ProofKind), "kind"))

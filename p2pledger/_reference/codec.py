@@ -15,11 +15,11 @@ from p2pledger._reference.values import UINT64_MAX, Flags
 MAX_DEPTH: Final = 16
 _SMALL_BYTES: Final = 1_024
 _PLAIN: Final = frozenset({bytes, Flags, str, bool, type(None)})
-"""Types of which every value is allowed."""
+"""The types whose values can all be encoded, and so need no further check."""
 
 
 def encode_value(value: Any) -> bytes:
-    """The canonical encoding of a value. TypeError or ValueError for a value outside the allowed types."""
+    """Return the canonical encoding of a value. Raises TypeError or ValueError if the encoding does not allow it."""
     _check(value, 0)
     # A packer for each value, because threads must not share one. (``packb`` does the same in twice the time.)
     packed: bytes = msgpack.Packer().pack(value)
@@ -27,7 +27,7 @@ def encode_value(value: Any) -> bytes:
 
 
 def decode_value(data: bytes | memoryview) -> Any:
-    """The value of canonical bytes; arrays become tuples. ValueError for all other bytes."""
+    """Decode canonical bytes; arrays become tuples. Raises ValueError for any other bytes."""
     try:
         if len(data) > _SMALL_BYTES:
             _skip(data)
@@ -42,7 +42,10 @@ def decode_value(data: bytes | memoryview) -> Any:
 
 
 def has_shape(value: Any, shape: Shape) -> bool:
-    """Whether a decoded value has a shape made of "number", "bytes", "record" and "list" (schema/fields.py)."""
+    """Return whether a decoded value matches a shape: a nested description of numbers, bytes, records and lists.
+
+    Shapes come from schema/fields.py.
+    """
     match shape:
         case ("number", least, most):
             return type(value) is int and bool(least <= value <= most)
@@ -61,7 +64,7 @@ def has_shape(value: Any, shape: Shape) -> bool:
 
 
 def _first(value: Any) -> Any:
-    """The key by which a list ascends: the item itself, or its first field."""
+    """Return the sort key of a list item: the item itself, or its first field."""
     while type(value) is tuple:
         value = value[0]
     return value

@@ -18,7 +18,7 @@ IDENTITY: Point = (0, 1, 1, 0)
 
 
 def decompress(encoded: bytes) -> Point | None:
-    """The point of 32 bytes under ZIP 215: y is reduced modulo p, and x = 0 may carry the sign bit."""
+    """Decode a point from 32 bytes under ZIP 215: y is reduced modulo p, and x = 0 may carry the sign bit."""
     number = int.from_bytes(encoded, "little")
     sign = number >> 255
     y = (number & (2**255 - 1)) % P
@@ -62,7 +62,7 @@ def double(point: Point) -> Point:
 
 
 def odd_multiples(point: Point, count: int) -> list[Point]:
-    """1, 3, 5, ... times the point, prepared."""
+    """Return the first ``count`` odd multiples of a point (P, 3P, 5P, ...), in the form prepared for addition."""
     twice = prepare(double(point))
     multiples = [prepare(point)]
     for _ in range(count - 1):
@@ -72,7 +72,10 @@ def odd_multiples(point: Point, count: int) -> list[Point]:
 
 
 def signed_windows(scalar: int, width: int) -> list[tuple[int, int]]:
-    """The scalar as a sum of (bit, odd digit), |digit| < 2^(width - 1), lowest bit first."""
+    """Return a scalar's windowed non-adjacent form, as (bit position, odd digit) pairs, lowest bit first.
+
+    Each digit's magnitude is below 2^(width - 1).
+    """
     windows: list[tuple[int, int]] = []
     bit = 0
     while scalar:

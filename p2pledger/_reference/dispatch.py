@@ -2,17 +2,17 @@
 
 
 def levels() -> list[str]:
-    """The CPU levels that this implementation can run at here, slowest first."""
+    """Return the CPU levels that this implementation can use on this machine, slowest first."""
     return ["reference"]
 
 
 def level() -> str:
-    """The CPU level in use."""
+    """Return the CPU level in use."""
     return "reference"
 
 
 def set_level(name: str) -> None:
-    """Forces a CPU level; for tests and measurements. ValueError if it is not one of `levels()`."""
+    """Force a CPU level, for tests and measurements. Raises ValueError if it is not one of `levels()`."""
     if name not in levels():
         raise ValueError(f"level must be one of {levels()}, not {name!r}")
 

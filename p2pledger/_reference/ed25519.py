@@ -20,7 +20,7 @@ def _base_multiples() -> list[Point]:
 
 
 def verify_zip215(public_key: bytes, signature: bytes, message: bytes) -> bool:
-    """One Ed25519 signature under the rules of ZIP 215, in plain integers. public_key 32, signature 64 bytes."""
+    """Return whether a 64-byte Ed25519 signature is valid for a 32-byte public key, under the rules of ZIP 215."""
     key = as_width(public_key, 32, "public_key")
     both = as_width(signature, 64, "signature")
     signed = as_bytes(message, "message")
@@ -37,9 +37,10 @@ def verify_zip215(public_key: bytes, signature: bytes, message: bytes) -> bool:
 
 
 def verify_batch(public_keys: Buffer, signatures: Buffer, messages: Sequence[Buffer]) -> bytes:
-    """n flags, 1 = valid under ZIP 215. public_keys n x 32 bytes, signatures n x 64 bytes, n messages.
+    """Verify n signatures under ZIP 215, and return n flags: 1 for valid.
 
-    Every signature is checked alone and without a shortcut, about a millisecond each: this is the oracle.
+    ``public_keys`` has n x 32 bytes, and ``signatures`` n x 64. As the reference for tests, this checks each signature
+    alone, in about a millisecond.
     """
     keys, both, signed = check_batch_arguments(public_keys, signatures, messages)
     return bytes(

@@ -50,7 +50,7 @@ class Undecided(Exception):
 
 
 class _Refused(Exception):
-    """The first rule that failed."""
+    """Raised for the first rule that a transaction violates."""
 
     def __init__(self, code: int, operation: int) -> None:
         self.code = code
@@ -58,7 +58,7 @@ class _Refused(Exception):
 
 
 def _account_flags(value: bytes) -> Reader:
-    """Reads `[1, flags, ...` of an account; undecided unless the version is 1 and the flags are 0."""
+    """Check an account's row. Raises Undecided unless its version is 1 and its flags are 0."""
     return _plain_head(value, 3)
 
 
@@ -157,7 +157,7 @@ def _check_asset(tables: Tables, asset: bytes, operation: int) -> None:
 
 
 def _apply(overlay: _Overlay, operation: tuple[int, bytes, bytes, bytes, int], index: int) -> None:
-    """Rule 6 for one operation: (number, account, counterparty or controller, asset, amount)."""
+    """Apply one (code, account, counterparty or controller, asset, amount) operation, by the protocol's rule 6."""
     number, account, other, asset, amount = operation
     tables = overlay.tables
     if amount == 0:
@@ -206,13 +206,13 @@ def _apply(overlay: _Overlay, operation: tuple[int, bytes, bytes, bytes, int], i
 
 
 def is_flagging(tables: Tables) -> bool:
-    """Whether every asset counts as flagged, because the flags of permissions are being updated."""
+    """Return whether every asset counts as flagged, because the flags of permissions are being updated."""
     has_table = len(tables.widths) > TABLE_SHARED and tables.widths[TABLE_SHARED] == len(FLAGGING_KEY)
     return has_table and tables.get(TABLE_SHARED, FLAGGING_KEY) is not None
 
 
 def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:
-    """Whether the payer of a plain transaction, or an account or asset that it names, has flags or cannot be read."""
+    """Return whether a plain transaction's payer, or an account or asset that it names, is flagged or unreadable."""
     named = [(TABLE_ACCOUNTS, row.fee_payer, 3)]
     for _, account, other, asset, _ in bulk_operations(data, row):
         named += [(TABLE_ACCOUNTS, account, 3), (TABLE_ACCOUNTS, other, 3), (TABLE_ASSETS, asset, 8)]
@@ -228,7 +228,10 @@ def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:
 def execute_transaction(
     tables: Tables, data: bytes, row: Row, height: int, replay_window: int, fee: int, room: int
 ) -> tuple[int, int, int]:
-    """One plain transaction by the rules 1 to 6; returns (code, operation, fee paid), which is at most `room`."""
+    """Execute one plain transaction by the protocol's rules 1 to 6.
+
+    Return (receipt code, operation index, fee paid). The fee is at most `room`.
+    """
     replay_key = row.valid_until.to_bytes(8, "big") + row.id
     if row.valid_until < height:
         return REASON_EXPIRED, WHOLE_TRANSACTION, 0

@@ -12,17 +12,17 @@ def sha256(data: bytes) -> bytes:
 
 
 def sha256_many(messages: Sequence[Buffer]) -> bytes:
-    """The SHA-256 of each message, concatenated: n x 32 bytes."""
+    """Return the SHA-256 of each message, concatenated: n x 32 bytes."""
     return b"".join([sha256(as_bytes(message, "messages")) for message in messages])
 
 
 def sha512_many(messages: Sequence[Buffer]) -> bytes:
-    """The SHA-512 of each message, concatenated: n x 64 bytes."""
+    """Return the SHA-512 of each message, concatenated: n x 64 bytes."""
     return b"".join([hashlib.sha512(as_bytes(message, "messages")).digest() for message in messages])
 
 
 def pow_search(prefix: Buffer, start: int, count: int, target: int) -> int | None:
-    """The first nonce of start .. start + count - 1 that meets a target, or None.
+    """Return the first nonce from ``start`` to ``start + count - 1`` that meets a proof-of-work target, or None.
 
     A nonce meets it if the double SHA-256 of prefix || nonce (8 bytes, big-endian), as a big-endian number, is at most
     ``target`` (S. Nakamoto, 2008; there with the bytes of the hash in the other order).

@@ -17,7 +17,10 @@ def node_hash(left: bytes, right: bytes) -> bytes:
 
 
 def merkle_range(hashes: list[bytes], start: int, end: int) -> bytes:
-    """MTH of RFC 9162, section 2.1.1, over leaf hashes. As deep as the binary logarithm of the size."""
+    """Return the Merkle tree hash over a range of leaf hashes (MTH in RFC 9162, section 2.1.1).
+
+    The recursion depth is the binary logarithm of the range's size.
+    """
     size = end - start
     if size == 0:
         return sha256(b"")
@@ -34,7 +37,7 @@ def merkle_root(leaves: Sequence[Buffer]) -> bytes:
 
 
 def merkle_path(hashes: list[bytes], index: int) -> list[bytes]:
-    """PATH of RFC 9162, section 2.1.3.1, leaf to root."""
+    """Return a leaf's inclusion path, from the leaf to the root (PATH in RFC 9162, section 2.1.3.1)."""
     path: list[bytes] = []
     start, end = 0, len(hashes)
     while end - start > 1:
@@ -50,7 +53,7 @@ def merkle_path(hashes: list[bytes], index: int) -> list[bytes]:
 
 
 def merkle_proof(leaves: Sequence[Buffer], index: int) -> list[bytes]:
-    """The inclusion proof of leaf `index` (RFC 9162, section 2.1.3.1): 32-byte hashes, leaf to root."""
+    """Return the inclusion proof of leaf `index` (RFC 9162, section 2.1.3.1): 32-byte hashes, leaf to root."""
     hashes = [leaf_hash(as_bytes(leaf, "leaves")) for leaf in leaves]
     return merkle_path(hashes, as_index(index, len(hashes), "index"))
 
@@ -64,7 +67,7 @@ def merkle_verify(root: Buffer, leaf: Buffer, index: int, size: int, proof: Sequ
 
 
 def merkle_verify_hash(root: Buffer, leaf_hash: Buffer, index: int, size: int, proof: Sequence[Buffer]) -> bool:
-    """Like ``merkle_verify``, given only the leaf's hash, SHA-256(0x00 || data)."""
+    """Verify an inclusion proof as ``merkle_verify`` does, given only the leaf's hash, SHA-256(0x00 || data)."""
     wanted, running = as_bytes(root, "root"), as_bytes(leaf_hash, "leaf_hash")
     path = [as_bytes(sibling, "proof") for sibling in proof]
     for number, name in ((index, "index"), (size, "size")):
@@ -90,7 +93,7 @@ def merkle_verify_hash(root: Buffer, leaf_hash: Buffer, index: int, size: int, p
 
 
 def receipts(ids: bytes, codes: bytes) -> list[bytes]:
-    """The canonical receipts `[1, id, code, operation]`.
+    """Return the canonical receipts `[1, id, code, operation]`.
 
     ids: n x 32 bytes; codes: n x 4 bytes, code and operation as big-endian 16-bit numbers.
     """
@@ -109,5 +112,5 @@ def receipts(ids: bytes, codes: bytes) -> list[bytes]:
 
 
 def receipts_root(ids: bytes, codes: bytes) -> bytes:
-    """The RFC 9162 root over `receipts(ids, codes)`."""
+    """Return the RFC 9162 root over `receipts(ids, codes)`."""
     return merkle_root(receipts(ids, codes))

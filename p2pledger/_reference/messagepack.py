@@ -27,7 +27,7 @@ def encode_array_head(count: int) -> bytes:
 
 
 def _forbidden(head: int) -> bool:
-    """Heads of types that canonical MessagePack never has: maps, floats, signed integers, extensions, 0xc1."""
+    """Return whether canonical MessagePack forbids a type byte: maps, floats, signed integers, extensions and 0xc1."""
     return (
         0x80 <= head <= 0x8F
         or head == 0xC1
@@ -90,7 +90,7 @@ class Reader:
         return body
 
     def binary(self, width: int, most: int | None = None) -> bytes:
-        """A byte string of ``width`` bytes, or of ``width`` to ``most``."""
+        """Read a byte string of exactly ``width`` bytes or, if ``most`` is given, of ``width`` to ``most`` bytes."""
         start, head = self.position, self._head()
         if head == 0xC4:
             length = self._number(1, 0)
@@ -159,7 +159,7 @@ class Reader:
             raise MalformedBytes("bad_form", start)
 
     def policy(self) -> tuple[int, list[tuple[bytes, int]], int]:
-        """An account policy: threshold, [(key, weight)], version."""
+        """Read an account's signing policy, and return (threshold, [(key, weight)], version)."""
         self.fields(3)
         threshold_at = self.position
         threshold = self.uint()

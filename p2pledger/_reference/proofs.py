@@ -40,7 +40,7 @@ def _vanishes(terms: Iterable[tuple[int, Point]], generator_scalars: Iterable[in
 
 
 def _verify_key(data: bytes) -> bool:
-    """zH = cP + Y."""
+    """Verify a proof that the prover knows the secret of the key P, by checking zH = cP + Y."""
     (key, nonce), (z,) = read_points(data[:64]), read_scalars(data[64:])
     if is_identity(key) or is_identity(nonce):
         return False
@@ -53,7 +53,7 @@ def _verify_key(data: bytes) -> bool:
 
 
 def _verify_zero(data: bytes) -> bool:
-    """zP = cH + Y_P and zD = cC + Y_D."""
+    """Verify a proof that the ciphertext (C, D) encrypts zero, by checking zP = cH + Y_P and zD = cC + Y_D."""
     (key, commitment, handle, y_p, y_d), (z,) = read_points(data[:160]), read_scalars(data[160:])
     if any(map(is_identity, (key, commitment, handle, y_p))):
         return False
@@ -67,7 +67,10 @@ def _verify_zero(data: bytes) -> bool:
 
 
 def _verify_validity(data: bytes) -> bool:
-    """With C and D_i those of low + t high: z_r H + z_x G = cC + Y_0, and z_r P_i = c D_i + Y_i for both keys."""
+    """Verify a proof that an amount's low and high halves are encrypted correctly under two keys P_i.
+
+    With (C, D_i) the ciphertext low + t high, it checks z_r H + z_x G = cC + Y_0 and z_r P_i = c D_i + Y_i.
+    """
     points, (z_r, z_x) = read_points(data[:352]), read_scalars(data[352:])
     keys, low, high, nonces = points[:2], points[2:5], points[5:8], points[8:]
     if any(map(is_identity, (*keys, low[0], high[0], *nonces[:2]))):
@@ -97,7 +100,7 @@ def _begin_inner_product(transcript: Transcript) -> None:
 
 
 def _verify_range(data: bytes) -> bool:
-    """The polynomial's value is the committed one, and is the inner product of the committed vectors."""
+    """Verify a range proof: the polynomial's value must equal the committed one, and the vectors' inner product."""
     statement, proof = data[:264], data[264:]
     points = read_points(statement[:128] + proof[:128] + proof[224:672])
     t_x, t_x_blinding, e_blinding, a, b = read_scalars(proof[128:224] + proof[672:])

@@ -68,9 +68,10 @@ def changed_records(before: Version, after: Version, table: int, height: int, sk
 
 
 def subtree_records(state: Version, table: int, height: int, records: bytes) -> bytes:
-    """Return the hash of the rows with each first byte of these records' keys, or of all 256 if there are no records.
+    """Return one record per first key byte, with the hash of the table's rows that begin with that byte.
 
-    The key is the table and that byte. The hash of no rows is zeros.
+    It covers the first bytes of the keys in ``records``, or all 256 if that is empty. A result's key is the table and
+    the byte. The hash of no rows is zeros.
     """
     firsts = sorted({key[0] for key, _, _ in read_records(records) if key}) if records else range(256)
     return b"".join([pack_record(bytes((table, first)), height, _subtree(state, table, first)) for first in firsts])
@@ -124,7 +125,10 @@ def find_record(records: bytes, key: bytes, height: int) -> tuple[int, bytes | N
 
 
 def split_records(records: bytes, size: int) -> list[tuple[bytes, int, bytes]]:
-    """Cut after each record that fills ``size`` bytes. Return the parts, each after its first key and height."""
+    """Split packed records into parts of about ``size`` bytes. Return (first key, first height, part) for each.
+
+    A part ends with the record that reaches ``size``.
+    """
     parts, start, first = [], 0, None
     for record, end in _records(records):
         first = first or record
@@ -160,7 +164,10 @@ def filter_has(bits: bytes, key: bytes) -> bool:
 
 
 def sort_places(places: bytes, bits: int) -> list[tuple[int, bytes]]:
-    """Sort entries of 16 bytes and drop repetitions. Return them in lists, by their first 0 to 16 bits."""
+    """Sort 16-byte entries, drop duplicates, and group them by their first ``bits`` bits (0 to 16).
+
+    Return (value of those bits, concatenated entries) for each group.
+    """
     if len(places) % 16 or not 0 <= bits <= 16:
         raise ValueError("the records are malformed")
     ordered = sorted({places[at : at + 16] for at in range(0, len(places), 16)})
@@ -169,7 +176,9 @@ def sort_places(places: bytes, bits: int) -> list[tuple[int, bytes]]:
 
 
 def compress_pages(records: bytes, limit: int) -> list[tuple[bytes, int, int, bytes]]:
-    """Return pages of at most ``limit`` bytes, each after the key, height and offset of its first record.
+    """Compress records into pages of at most ``limit`` bytes.
+
+    Return (key, height, offset, page) for each page, where the first three describe its first record.
 
     A page has at most 48 KiB of records. A single record may exceed both limits.
     """

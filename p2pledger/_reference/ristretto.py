@@ -37,7 +37,7 @@ def _absolute(x: int) -> int:
 
 
 def _sqrt_ratio(u: int, v: int) -> tuple[bool, int]:
-    """SQRT_RATIO_M1 (section 4.2): whether u/v is a square, and the root of u/v or of sqrt(-1) u/v."""
+    """Return whether u/v is a square, and the root of u/v or else of sqrt(-1) u/v (SQRT_RATIO_M1, RFC 9496, 4.2)."""
     root = u * v**3 * pow(u * v**7, (P - 5) // 8, P) % P
     check = v * root * root % P
     if check in (-u % P, -u * SQRT_MINUS_ONE % P):
@@ -74,7 +74,7 @@ def encode(point: Point) -> bytes:
 
 
 def _map(data: bytes) -> Point:
-    """MAP (section 4.3.4)."""
+    """Map 32 bytes to a point (MAP in RFC 9496, section 4.3.4)."""
     t = int.from_bytes(data, "little") % 2**255
     r = SQRT_MINUS_ONE * t * t % P
     v = (-1 - r * D) * (r + D) % P
@@ -122,7 +122,7 @@ def _generator_multiples(number: int) -> list[Point]:
 
 
 def multiply(terms: Iterable[tuple[int, Point]], generator_scalars: Iterable[int] = ()) -> Point:
-    """Return a point of the element sum scalar x point + sum generator_scalars[i] x generator i."""
+    """Return the multi-scalar product of the (scalar, point) terms, plus generator_scalars[i] times generator i."""
     return sum_multiples(
         [(scalar % GROUP_ORDER, odd_multiples(point, 8)) for scalar, point in terms]
         + [(scalar % GROUP_ORDER, _generator_multiples(i)) for i, scalar in enumerate(generator_scalars) if scalar]

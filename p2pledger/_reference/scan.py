@@ -18,13 +18,16 @@ BATCH_TAG = b"p2pl.ba1"
 OBJECT_TAG = b"p2pl.ob1"
 
 PLAIN = frozenset({1, 2, 3})
-"""Transfer, lock and release."""
+"""The codes of the plain operations: transfer, lock and release."""
 SIMPLE_OPERATIONS = 64
 SIMPLE_GROUPS = ((PLAIN | {34, 74}, SIMPLE_OPERATIONS), (frozenset({50, 52, 56, 165, 166}), 16))
-"""Movements, with allocate and cross; and instruct, affirm, settle, and enter and cancel a trading order.
-Each with the most operations of a simple transaction."""
+"""The groups of operations that a simple transaction may mix, each with the most operations that it may have.
+
+The first has the plain operations, allocate and cross. The second has instruct, affirm, settle, and entering and
+cancelling a trading order.
+"""
 ALONE = frozenset({56, 58})
-"""Settle and take an offer, which the compiled core does if nothing else is in the transaction."""
+"""The operations that the compiled core executes if a transaction has nothing else: settle, and taking an offer."""
 TOGETHER = frozenset({34, 50, 52, 56, 165, 166})
 """The operations of which the compiled core executes any mix: allocate, instruct, affirm, settle, enter, cancel."""
 DEALINGS = ALONE | TOGETHER
@@ -56,12 +59,17 @@ class Row:
 
     @property
     def is_simple(self) -> bool:
-        """See primitives/chain/work.py."""
+        """Whether the transaction has only a few plain operations, and so is charged as simple.
+
+        See primitives/chain/work.py.
+        """
         return self.plain and self.operation_count <= SIMPLE_OPERATIONS
 
 
 def bulk_operations(data: bytes, row: Row) -> list[tuple[int, bytes, bytes, bytes, int]]:
-    """(code, account, receiver, controller, offer or register, asset, amount) of each operation of a row of `bulk`.
+    """Decode the operations of a bulk-path transaction, each as (code, account, other, asset, amount).
+
+    ``other`` is the receiver, the controller, the offer or the register, depending on the code.
 
     An operation that moves nothing has only its code.
     """
@@ -167,33 +175,33 @@ class Columns:
         self.maker_signature = maker_signature
 
     def span(self, i: int) -> tuple[int, int]:
-        """Start and end of signed transaction i in `data`."""
+        """Return the start and end offsets of signed transaction i in `data`."""
         row = self._rows[as_index(i, self.count, "i")]
         return row.start, row.end
 
     def transaction(self, i: int) -> bytes:
-        """The bytes of signed transaction i."""
+        """Return the bytes of signed transaction i."""
         start, end = self.span(i)
         return self.data[start:end]
 
     def valid_until(self, i: int) -> int:
-        """The height until which transaction i is valid."""
+        """Return the height until which transaction i is valid."""
         return self._rows[as_index(i, self.count, "i")].valid_until
 
     def replay_keys(self) -> list[bytes]:
-        """The key of each transaction in the replay table: `valid_until` in 8 bytes, big-endian, and the id."""
+        """Return the key of each transaction in the replay table: `valid_until` in 8 bytes, big-endian, and the id."""
         return [row.valid_until.to_bytes(8, "big") + row.id for row in self._rows]
 
     def signature_counts(self) -> list[int]:
-        """The number of signatures of each transaction."""
+        """Return the number of signatures of each transaction."""
         return [len(row.public_keys) // 32 for row in self._rows]
 
     def rules_version_of(self, i: int) -> int:
-        """The first rules version that knows all operations of transaction i."""
+        """Return the first rules version that knows all operations of transaction i."""
         return self._rows[as_index(i, self.count, "i")].rules_version
 
     def work(self, costs: bytes) -> list[int]:
-        """The work of each transaction, by a table of costs.
+        """Return the cost of each transaction in units of work, according to a table of costs.
 
         costs: for each of 256 codes two big-endian numbers of 4 bytes, the cost of an operation and of each of its
         bytes. Code 0 stands for the signed transaction itself. A second such table may follow, for simple transactions.
@@ -217,11 +225,11 @@ class Columns:
         return works
 
     def transactions_root(self) -> bytes:
-        """The RFC 9162 root over the bytes of the signed transactions: 32 bytes."""
+        """Return the RFC 9162 root over the bytes of the signed transactions: 32 bytes."""
         return merkle_root([self.transaction(i) for i in range(self.count)])
 
     def signers(self, i: int) -> bytes:
-        """The public keys that signed transaction i, ascending, concatenated."""
+        """Return the public keys that signed transaction i, ascending, concatenated."""
         return self._rows[as_index(i, self.count, "i")].public_keys
 
     def movements(self, codes: Buffer, start: int = 0, end: int | None = None) -> list[PlainMovement]:
@@ -242,7 +250,7 @@ class Columns:
 
 
 _NOTHING: Final = (b"\x00", b"\xa0", b"\x90", b"\xc2", b"\xc4\x00")
-"""Zero, an empty text, an empty list, false, no bytes."""
+"""The encodings of the empty values: zero, an empty text, an empty list, false, and no bytes."""
 
 
 def _read_operation(reader: Reader) -> tuple[int, int, bool]:
@@ -271,7 +279,11 @@ def _read_operation(reader: Reader) -> tuple[int, int, bool]:
 
 
 def _read_fields(reader: Reader, shapes: tuple[Shape, ...], added: int, start: int) -> None:
-    """Read the fields of the operation that begins at ``start``. The last ``added`` may not all be zero or empty."""
+    """Read the fields of the operation that begins at ``start``.
+
+    The last ``added`` fields extend an older schema. Raises MalformedBytes if they are all zero or empty, since the
+    older schema would then be the canonical encoding.
+    """
     is_needed = not added
     for index, shape in enumerate(shapes):
         at = reader.position
@@ -424,7 +436,7 @@ def _moved(row: Row, by: int) -> Row:
 
 
 def encode_batch(network_id: bytes, maker: bytes, epoch: int, sequence: int, transactions: Sequence[Buffer]) -> bytes:
-    """The unsigned batch of the protocol around the bytes of signed transactions, which are not checked here."""
+    """Encode an unsigned batch from the bytes of signed transactions, without checking them."""
     items = [as_bytes(transaction, "transactions") for transaction in transactions]
     if not items:
         raise ValueError("transactions must not be empty")

@@ -36,7 +36,7 @@ from p2pledger._reference.values import (
 
 
 def empty_state(key_widths: Mapping[int, int]) -> "Version":
-    """A state without rows. key_widths: table (0 .. 63) -> width of its keys in bytes (1 .. 128)."""
+    """Return a state without rows. ``key_widths`` maps each table (0 to 63) to its key width in bytes (1 to 128)."""
     widths = [0] * TABLES
     for table, width in key_widths.items():
         number = as_index(table, TABLES, "table")
@@ -95,46 +95,46 @@ class Version:
         return self._generation
 
     def get(self, table: int, key: bytes) -> bytes | None:
-        """The value of a key, or None."""
+        """Return the value of a key, or None."""
         tables = self._tables()
         return tables.get(*tables.check_key(table, key))
 
     def has_any(self, table: int, keys: Iterable[bytes]) -> bool:
-        """Whether there is a row for one of these keys."""
+        """Return whether there is a row for one of these keys."""
         return _has_any(self._tables(), table, keys)
 
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1000
     ) -> list[tuple[bytes, bytes]]:
-        """Up to `limit` (key, value) with this prefix, keys ascending, from the first key above `after` on."""
+        """Return up to `limit` (key, value) pairs with this prefix and a key above `after`, in ascending order."""
         return _check_scan(self._tables(), table, prefix, after, limit)
 
     def count(self, table: int) -> int:
-        """The number of rows of a table."""
+        """Return the number of rows of a table."""
         tables = self._tables()
         return tables.counts[tables.check_table(table)]
 
     def root(self) -> bytes:
-        """The state root: 32 bytes."""
+        """Return the state root: 32 bytes."""
         self._tables()
         return self._root
 
     def table_root(self, table: int) -> bytes:
-        """The root of one table: 32 bytes, zeros if it is empty."""
+        """Return the root of one table: 32 bytes, zeros if it is empty."""
         tables = self._tables()
         return tables.table_root(tables.check_table(table))
 
     def prove(self, table: int, key: bytes) -> Proof:
-        """The proof that the key has its value, or that there is no such key."""
+        """Return a proof that the key has its value, or that there is no such key."""
         tables = self._tables()
         return tables.prove(*tables.check_key(table, key))
 
     def check_trades(
         self, time_ms: int, venue: bytes, accounts: bytes, assets: bytes, amounts: bytes
     ) -> tuple[bytes, bytes]:
-        """n pre-trade checks: accounts n x 32 bytes, assets n x 16, amounts n x 8, big-endian.
+        """Run n pre-trade checks, on n x 32 bytes of accounts, n x 16 of assets and n x 8 of big-endian amounts.
 
-        Returns n verdicts of one byte, and n x 8 bytes of what is available. ValueError for a state without a market.
+        Return n one-byte verdicts, and n x 8 bytes of available amounts. Raises ValueError if the state has no market.
         """
         now_ms, asker = as_uint64(time_ms, "time_ms"), as_width(venue, 32, "venue")
         count = len(as_bytes(accounts, "accounts")) // 32
@@ -144,7 +144,9 @@ class Version:
     def changes(
         self, since: "Version", table: int, after: bytes | None = None, limit: int = 1000
     ) -> list[tuple[bytes, bytes | None, bytes | None]]:
-        """Up to `limit` rows in which a table differs from `since`: (key, value there, value here), None for no row.
+        """Return up to `limit` rows in which a table differs from `since`, as (key, old value, new value).
+
+        A value of None means that the row does not exist.
 
         Keys ascend, from the first above `after` on. The cost depends on the differences, not on the table's size:
         equal subtrees have equal hashes. The two versions need not descend from each other. If `since` lacks the table,
@@ -159,18 +161,18 @@ class Version:
         return list(itertools.islice(found, as_limit(limit)))
 
     def changed_tables(self, since: "Version") -> list[int]:
-        """The numbers of the tables that differ from those of `since`, ascending."""
+        """Return the numbers of the tables that differ from those of `since`, ascending."""
         tables, before = self._tables(), _as_version(since)._tables()
         return [table for table in range(TABLES) if tables.table_root(table) != before.table_root(table)]
 
     def size(self, table: int, prefix: bytes = b"") -> tuple[int, int]:
-        """The number of rows with this prefix, and the bytes of their keys and values."""
+        """Return the number of rows with this prefix, and the bytes of their keys and values."""
         tables = self._tables()
         sizes = [len(key) + len(value) for key, value in tables.rows(*tables.check_prefix(table, prefix))]
         return len(sizes), sum(sizes)
 
     def export_chunk(self, table: int, after: bytes | None, limit_bytes: int) -> tuple[bytes, bytes] | None:
-        """The snapshot chunk with the rows above `after`, and its last key; None if there are none.
+        """Return the snapshot chunk with the rows above `after`, and its last key; None if there are none.
 
         It has as many rows as fit into `limit_bytes`, and one at least. The chunk and each row count 16 bytes more.
         """
@@ -187,12 +189,12 @@ class Version:
         return (encode_value((number, rows)), rows[-1][0]) if rows else None
 
     def branch(self) -> "Branch":
-        """A new branch that starts with this state."""
+        """Return a new branch that starts with this state."""
         tables = self._tables()
         return Branch(Tables(tables.widths, list(tables.tops), list(tables.counts)))
 
     def release(self) -> None:
-        """Gives the memory back; every later use raises StateReleased. Releasing twice is fine."""
+        """Free this version's memory. Any later use raises StateReleased, but releasing it again is harmless."""
         self._tables_or_none = None
 
 
@@ -220,12 +222,12 @@ class Branch:
             self._lock.release()
 
     def get(self, table: int, key: bytes) -> bytes | None:
-        """The value of a key, or None."""
+        """Return the value of a key, or None."""
         with self._owned() as tables:
             return tables.get(*tables.check_key(table, key))
 
     def has_any(self, table: int, keys: Iterable[bytes]) -> bool:
-        """Whether there is a row for one of these keys."""
+        """Return whether there is a row for one of these keys."""
         wanted = list(keys)
         with self._owned() as tables:
             return _has_any(tables, table, wanted)
@@ -233,12 +235,12 @@ class Branch:
     def scan(
         self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = 1000
     ) -> list[tuple[bytes, bytes]]:
-        """Up to `limit` (key, value) with this prefix, keys ascending, from the first key above `after` on."""
+        """Return up to `limit` (key, value) pairs with this prefix and a key above `after`, in ascending order."""
         with self._owned() as tables:
             return _check_scan(tables, table, prefix, after, limit)
 
     def count(self, table: int) -> int:
-        """The number of rows of a table."""
+        """Return the number of rows of a table."""
         with self._owned() as tables:
             return tables.counts[tables.check_table(table)]
 
@@ -291,17 +293,17 @@ class Branch:
             return tables.delete_below(*tables.check_prefix(table, key_prefix_exclusive), limit)
 
     def root(self) -> bytes:
-        """The state root: 32 bytes."""
+        """Return the state root: 32 bytes."""
         with self._owned() as tables:
             return tables.root()
 
     def table_root(self, table: int) -> bytes:
-        """The root of one table: 32 bytes, zeros if it is empty."""
+        """Return the root of one table: 32 bytes, zeros if it is empty."""
         with self._owned() as tables:
             return tables.table_root(tables.check_table(table))
 
     def prove(self, table: int, key: bytes) -> Proof:
-        """The proof that the key has its value, or that there is no such key."""
+        """Return a proof that the key has its value, or that there is no such key."""
         with self._owned() as tables:
             return tables.prove(*tables.check_key(table, key))
 
@@ -330,17 +332,26 @@ class Branch:
 
     @property
     def matches_left(self) -> int:
-        """The `matches` that the last `execute_plain` left unused: all, since this core leaves trading to the rules."""
+        """The part of its `matches` budget that the last `execute_plain` left unused.
+
+        This core uses none of it, since it leaves trading to the Python rules.
+        """
         return self._matches_left
 
     @property
     def rules_named(self) -> tuple[tuple[int, str], ...]:
-        """The index and the rule of each transaction that the last execute_plain refused by name. None here."""
+        """The (index, rule name) of each transaction that the last `execute_plain` refused by a named rule.
+
+        It is always empty in this core.
+        """
         return ()
 
     @property
     def calls_run(self) -> tuple[int, int, bytes, bytes]:
-        """The calls of programs that the last execute_plain ran: their number, gas, event bytes and records."""
+        """The number, gas, event bytes and records of the program calls in the last `execute_plain`.
+
+        This core runs none.
+        """
         return 0, 0, b"", b""
 
     def execute_plain(
@@ -367,12 +378,11 @@ class Branch:
         expired are the caller's to delete. `rules_version` is the block's; no transaction that needs more is decided.
 
         Given the block's time, the compiled core also handles standing offers, and assets with holder rules or
-        permissions, unless a market rule intervenes. This one leaves all of them to the rules.
+        permissions, unless a market rule intervenes. This core leaves them all to the Python rules.
 
         `surcharges` is 0 where there are none, 1 while their budget lasts and 2 once it is spent
         (market/execution/surcharges.py). No core decides a transaction that bears one. With 2 the compiled core also
-        answers
-        `block_full` where the rules would.
+        answers `block_full` where the rules would.
 
         `matches` is what is left of the block's budget for trading orders (`MatchBudget` in ledger/rule.py).
         With `gas` (`GasBudget.for_core` in ledger/gas.py) the compiled core also executes plain calls of programs.
@@ -416,10 +426,10 @@ class Branch:
             return columns.count
 
     def settle_due(self, height: int, time_ms: int, budget: int, rules_version: int = 1) -> tuple[int, bytes]:
-        """Runs the scheduled tasks that are due, from the first item of DUE on, up to one that it cannot decide or
-        until their cost reaches the budget; returns the cost and the movements, as `dealings_moved`.
+        """Run the due scheduled tasks in order, until one needs the Python rules or their cost reaches the budget.
 
-        This one leaves all of them to the rules, like everything that the market adds.
+        Return the cost, and the movements in the format of `dealings_moved`. This core runs none, and leaves all tasks
+        to the Python rules.
         """
         with self._owned():
             for name, value in (("height", height), ("time_ms", time_ms), ("budget", budget)):
@@ -430,10 +440,11 @@ class Branch:
     def record_holders(
         self, action: bytes, asset: bytes, ratio: tuple[int, int, int], after: bytes, limit: int
     ) -> tuple[int, bytes, int, int]:
-        """Records up to `limit` holders of an asset after an account (and customer), up to one with omnibus shares.
+        """Record the entitlements of up to `limit` holders of an asset, starting after an account (and customer).
 
-        `ratio` is numerator, denominator and rounding of an entitlement. Returns the number of holders, the last
-        account, the number of new rows, and the sum of their entitlements. This one leaves all holders to the rules.
+        It stops at a holder with omnibus shares. `ratio` is an entitlement's numerator, denominator and rounding.
+        Return the number of holders, the last account, the number of new rows, and the sum of their entitlements. This
+        core leaves all holders to the Python rules.
         """
         with self._owned():
             return 0, b"", 0, 0
@@ -448,10 +459,11 @@ class Branch:
         after: bytes,
         limit: int,
     ) -> tuple[int, bytes, int, bytes]:
-        """Credits up to `limit` holders of record with at most `funds` together, up to one with flags or customers.
+        """Credit up to `limit` holders of record, with at most `funds` in total.
 
-        Returns the number of holders, the last account, the sum, which the caller takes from the payer, and each
-        credited account with its amount. This one leaves all holders to the rules.
+        It stops at a holder with flags or customers. Return the number of holders, the last account, the total, and
+        each credited account with its amount. The caller takes the total from the payer. This core leaves all holders
+        to the Python rules.
         """
         with self._owned():
             return 0, b"", 0, b""
@@ -464,17 +476,19 @@ class Branch:
         after: bytes,
         limit: int,
     ) -> tuple[int, bytes, tuple[int, ...], bytes]:
-        """Converts up to `limit` holdings, up to one with encumbered units, omnibus shares or flags.
+        """Convert up to `limit` holdings into the outturns of a reorganisation.
 
-        An outturn is an asset, a ratio, and None for the whole part or a ratio for the remainder. The first replaces
-        the holding. Returns the number of holdings, the last account, the sums of the old units and of each outturn,
-        and each account with these amounts. This one leaves all holdings to the rules.
+        It stops at a holding with encumbered units, omnibus shares or flags. An outturn is an asset, a ratio, and None
+        for the whole part or a ratio for the remainder. The first outturn replaces the holding.
+
+        Return the number of holdings, the last account, the sums of the old units and of each outturn, and each account
+        with these amounts. This core leaves all holdings to the Python rules.
         """
         with self._owned():
             return 0, b"", (0, *(0 for _ in outturns)), b""
 
     def savepoint(self) -> Version:
-        """A version with the branch's present rows. The branch stays open."""
+        """Return a version with the branch's present rows. The branch stays open."""
         with self._owned() as tables:
             return Version(Tables(tables.widths, list(tables.tops), list(tables.counts)))
 
@@ -487,10 +501,10 @@ class Branch:
     def sweep(
         self, table: int, after: bytes, time_ms: int, before_ms: int, budget: int
     ) -> tuple[int, bytes, int, list[bytes]]:
-        """Continues a pass of the retention sweep after a key (empty: from the start), up to a row that it cannot
-        decide. Returns the cost, the last key that is done, the earliest end of a kept row, and the retired leaves.
+        """Continue the retention sweep of a table after a key, or from the start if the key is empty.
 
-        This one leaves all rows to the rules.
+        It stops at a row that needs the Python rules. Return the cost, the last key that is done, the earliest end time
+        of a kept row, and the retired leaves. This core leaves all rows to the Python rules.
         """
         with self._owned() as tables:
             _, after = tables.check_key(table, after) if after else tables.check_prefix(table, after)
@@ -499,10 +513,10 @@ class Branch:
         return 0, after, 2**64 - 1, []
 
     def index_instructions(self, before: Version, after: Version, asset_cursor: bytes = b"") -> bool:
-        """Updates the indexes of instructions by what differs between two versions. False: it is left to the caller.
+        """Update the instruction indexes from the changes between two versions. Return False if the caller must do it.
 
-        The indexes by asset take only the rows up to `asset_cursor`, a table and key. This one always leaves it
-        (market/features/indexes/maintenance.py).
+        The indexes by asset take only the rows up to `asset_cursor`, a table and key. This core always returns False
+        (see market/features/indexes/maintenance.py).
         """
         versions = _as_version(before), _as_version(after)
         as_bytes(asset_cursor, "asset_cursor")

@@ -70,18 +70,18 @@ def _fork_hash(bit: int, left: bytes, right: bytes) -> bytes:
 
 
 def _bit(key: bytes, bit: int) -> int:
-    """Bit 0 is the most significant bit of the first byte. Beyond the key's end every bit is 0."""
+    """Return one bit of a key. Bit 0 is the first byte's most significant bit, and bits beyond the key's end are 0."""
     return key[bit >> 3] >> (7 - (bit & 7)) & 1 if bit >> 3 < len(key) else 0
 
 
 def _first_difference(one: bytes, other: bytes) -> int | None:
-    """The number of the first bit in which two keys of one length differ."""
+    """Return the number of the first bit in which two keys of one length differ."""
     difference = int.from_bytes(one, "big") ^ int.from_bytes(other, "big")
     return 8 * len(one) - difference.bit_length() if difference else None
 
 
 def _nearest_leaf(node: Node, key: bytes) -> _Leaf:
-    """The leaf at which the path of `key` ends."""
+    """Return the leaf at which the path of `key` ends."""
     while isinstance(node, _Fork):
         node = node.right if _bit(key, node.bit) else node.left
     return node
@@ -104,7 +104,7 @@ def _rebuild(path: list[_Fork], key: bytes, node: Node | None) -> Node | None:
 
 
 def _leaves(node: Node | None) -> Iterator[_Leaf]:
-    """The leaves below, in the order of their keys."""
+    """Yield the leaves of a subtree, in key order."""
     waiting = [node] if node is not None else []
     while waiting:
         node = waiting.pop()
@@ -180,7 +180,7 @@ class Tables:
         return True
 
     def _prefix_path(self, table: int, prefix: bytes) -> tuple[list[_Fork], Node | None]:
-        """The forks above the subtree that holds exactly the keys with this prefix, and its top."""
+        """Return the inner nodes above the subtree of all keys with this prefix, and that subtree's root or None."""
         node = self.tops[table]
         path: list[_Fork] = []
         while isinstance(node, _Fork) and node.bit < 8 * len(prefix):
@@ -217,7 +217,7 @@ class Tables:
         return count
 
     def rest(self, table: int, prefix: bytes = b"", after: bytes | None = None) -> list[Node]:
-        """The subtrees that hold the keys with this prefix above `after`, those with the greatest keys first."""
+        """Return the subtrees that hold the keys with this prefix above `after`, those with the greatest keys first."""
         _, node = self._prefix_path(table, prefix)
         if node is None:
             return []
@@ -247,7 +247,7 @@ class Tables:
         return list(islice(self.rows(table, prefix, after), min(limit, self.counts[table])))
 
     def last_key(self, table: int) -> bytes:
-        """The greatest key; empty if there is none."""
+        """Return the greatest key of a table; empty if the table has no rows."""
         top = self.tops[table]
         return b"" if top is None else _nearest_leaf(top, b"\xff" * self.widths[table]).key
 

@@ -133,7 +133,7 @@ class Verdict(NamedTuple):
         return self.maker and 0 not in self.flags
 
     def __bool__(self) -> bool:
-        """The same as ``valid``. A plain tuple would be true after a forgery."""
+        """Return whether every signature is valid. A plain tuple would be true even after a forgery."""
         return self.valid
 
 

@@ -32,7 +32,7 @@ def verify_columns(columns: Columns) -> Verdict:
 
 
 def verify_all(columns: Iterable[Columns]) -> list[Verdict]:
-    """Verifies all signatures of several scanned columns: a verdict for each."""
+    """Verify all signatures of several scan results, and return a verdict for each."""
     return [verify_columns(item) for item in columns]
 
 

@@ -34,7 +34,7 @@ def _group(name: str, summary: str, *members: Entry, target: str = "", was: str 
 
 
 def _moved(name: str, summary: str, target: str, was: str = "") -> Entry:
-    """An entry that was at the top level, under the same name unless ``was`` gives another."""
+    """Return the entry of a command that used to be at the top level, under the name ``was`` or else the same name."""
     return Entry(name, summary, target, was=was or name)
 
 
@@ -475,7 +475,10 @@ SECTIONS: Final = {
         _BENCH,
     ),
 }
-"""The top level. Its help must fit 40 lines, so a new command usually belongs in a group."""
+"""The top-level commands, by section of the help.
+
+The help must fit 40 lines, so a new command usually joins a group.
+"""
 
 ROOT: Final = _group("p2pledger", "", *(entry for section in SECTIONS.values() for entry in section))
 
@@ -530,7 +533,7 @@ AFTER_REFUSAL: Final = {
     "trading_order_ended": "'p2pledger book order' shows how it ended",
     "retired": "Nothing can change it any more; 'p2pledger proof record' shows how it ended",
 }
-"""The next step after a refusal, by reason. Other reasons refer to the operation's reference."""
+"""The hint that is printed after a refusal, by reason. For other reasons it points to the operation's reference."""
 
 ABOUT_TASKS: Final = {
     "cover": "an instruction that is not covered in time is retried on each business day, until the date shown",
@@ -556,7 +559,7 @@ ABOUT_TASKS: Final = {
     ),
     "affirm": "'p2pledger instruction show ID' shows the legs, and their digest for 'instruction affirm --legs'",
 }
-"""The hint below a list of tasks that has one of these kinds."""
+"""The hint that is printed below a list of tasks, by the kind of task that it explains."""
 
 _LAST_FLAT_CODE: Final = 134
 """The operations up to this code were released as ``p2pledger market NAME``, before they had groups."""
@@ -564,7 +567,7 @@ _LAST_FLAT_CODE: Final = 134
 
 @cache
 def _operations() -> dict[str, list[tuple[Entry, str]]]:
-    """Return, by the path of each group, the commands of its operations and the name that each follows."""
+    """Return the operations' commands by group path, each with the name of the command listed before it."""
     from p2pledger.primitives.chain.transactions import all_operations
     from p2pledger.primitives.schema.forms import operation_name
 

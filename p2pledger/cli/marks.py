@@ -1,4 +1,4 @@
-"""The option ``--allow-stale``, and the marks of the stale answers that a command has used."""
+"""The option ``--allow-stale``, and the record of whether a command has used a stale answer."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ def allowing(is_allowed: bool) -> Iterator[None]:
 
 @contextmanager
 def marking(arguments: Mapping[str, Any]) -> Iterator[None]:
-    """Collect the marks of a command with these arguments.
+    """Track stale answers while a command with these arguments runs, and accept them if that is allowed.
 
-    A command that waits for a transaction goes on with a stale state, since the ledger validates what it sends.
+    A command that waits for a transaction always accepts a stale state, since the ledger validates what it sends.
     """
     sends = "timeout" in arguments and arguments.get("wait", True) and not arguments.get("simulate")
     token = _marks.set([])
@@ -46,7 +46,7 @@ def marking(arguments: Mapping[str, Any]) -> Iterator[None]:
 
 
 def note(mark: Staleness) -> None:
-    """Warn of the first stale answer of a command."""
+    """Record a command's first stale answer, and print a warning about it."""
     marks = _marks.get()
     if marks is not None and not marks:
         marks.append(mark)

@@ -82,7 +82,7 @@ class Common(Target):
 
 
 class Only:
-    """In ``Annotated[Group, Only(...)]``: the fields that are options, in their order. The others keep defaults."""
+    """Selects and orders a group's options, as in ``Annotated[Group, Only(...)]``. Other fields keep their defaults."""
 
     def __init__(self, *names: str) -> None:
         self.names = names

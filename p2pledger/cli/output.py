@@ -105,7 +105,7 @@ def say(sentence: str = "") -> None:
 
 
 def missing_text(line: ShortLine) -> str:
-    """Such as ``lacks 2,000,000.00 CNY@ICBC``."""
+    """Format a shortfall, such as ``lacks 2,000,000.00 CNY@ICBC``."""
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
@@ -113,7 +113,7 @@ def missing_text(line: ShortLine) -> str:
 
 
 def lacks_text(line: ShortLine) -> str:
-    """Such as ``broker-3 lacks 2,000,000.00 CNY@ICBC``."""
+    """Format a shortfall with its party, such as ``broker-3 lacks 2,000,000.00 CNY@ICBC``."""
     return f"{line.name} {missing_text(line)}"
 
 
@@ -146,12 +146,12 @@ def emit_error(code: str, what: str, where: str = "", why: str = "", hint: str =
 
 
 def counted(count: int, one: str, many: str = "") -> str:
-    """``1 batch``, ``2 batches``; the plural has an s more if it is not given."""
+    """Format a count with its noun, such as ``1 batch`` or ``2 batches``. The default plural adds an s."""
     return f"{count:,} {one if count == 1 else many or one + 's'}"
 
 
 def table(titles: Sequence[str], rows: Iterable[Sequence[object]], right: Sequence[str] = ()) -> str:
-    """A plain table; columns named in ``right`` are aligned to the right. A title may have several lines."""
+    """Format a plain-text table. Columns named in ``right`` are right-aligned. A title may have several lines."""
     heads = [str(title).split("\n") for title in titles]
     height = max(map(len, heads), default=1)
     # A short title stands on its column, not above the others.
@@ -202,7 +202,7 @@ def print_list(lines: Iterable[Line], *columns: Column[Line], is_quiet: bool = F
 
 
 def print_rows(titles: Sequence[str], rows: Iterable[Sequence[object]], *, is_quiet: bool = False) -> None:
-    """Like ``print_list``, for rows of cells."""
+    """Print rows of cells as a table, or with ``--csv`` as CSV, as ``print_list`` does."""
     print_list(rows, *((title, itemgetter(at)) for at, title in enumerate(titles)), is_quiet=is_quiet)
 
 
@@ -222,7 +222,7 @@ def print_csv(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> None:
 
 
 def one_format(as_json: bool, as_csv: bool) -> str:
-    """Return json, csv or table."""
+    """Return the chosen output format: json, csv or table. Raises InvalidInput if both flags are set."""
     if as_json and as_csv:
         raise InvalidInput("--json and --csv exclude each other", hint="Give one of them", code="usage")
     return "json" if as_json else "csv" if as_csv else "table"
@@ -239,7 +239,7 @@ def short_id(identifier: bytes, digits: int = 16) -> str:
 
 
 def list_command(function: Callable[..., None]) -> Callable[..., None]:
-    """Like ``command``, and adds ``--csv``. Only ``print_list`` then writes to stdout; all else goes to stderr."""
+    """Wrap a command as ``command`` does, and add ``--csv``. With that option, only ``print_list`` writes to stdout."""
     function = with_groups_expanded(function)
 
     @wraps(function)

@@ -22,7 +22,7 @@ from p2pledger.cli.usage import Commands, narrowed
 
 
 class Group(TyperGroup):
-    """A group of the table: the commands of its Typer, its further members, and former spellings, which are hidden."""
+    """A command group of ``layout.py``: its Typer's commands, its other members, and hidden former spellings."""
 
     entry = ROOT
 
@@ -31,7 +31,7 @@ class Group(TyperGroup):
         return next((path for path, entry in entries_below(operations=False) if entry is self.entry), "")
 
     def members(self) -> dict[str, Entry]:
-        """Below the top level, which has no operations, this imports all operations."""
+        """Return the group's entries by name. For any group but the top level, this imports all operations."""
         entries = members_of(self.entry, self.path) if self.path else self.entry.members or ()
         return {entry.name: entry for entry in entries}
 
@@ -54,7 +54,10 @@ class Group(TyperGroup):
         return self.commands.get(cmd_name)
 
     def _build(self, name: str) -> Any:
-        """Look among the operations last, so that other commands start without them."""
+        """Build the named command, or return None.
+
+        Operations are searched last, since importing them slows start-up.
+        """
         if entry := next((each for each in self.entry.members or () if each.name == name), None):
             return _command_of(entry)
         if self.entry.target and (own := _built(narrowed(_load(self.entry.target), [name])).commands.get(name)):

@@ -26,10 +26,10 @@ from p2pledger.primitives.policies import Policy
 
 _ISSUER: Final = "issuer"
 _START_MS: Final = 1_772_409_600_000
-"""2026-03-02, a Monday, at midnight UTC."""
+"""The genesis time: Monday 2026-03-02, at midnight UTC."""
 _ISSUE_BYTES: Final = 64
 _ENVELOPE_BYTES: Final = 256
-"""Upper bounds of an encoded ``Issue``, and of a transaction with one signature apart from its operations."""
+"""Upper bounds in bytes: of an encoded ``Issue``, and of a single-signature transaction without its operations."""
 
 
 class Sandbox(Chain):

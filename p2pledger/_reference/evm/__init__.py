@@ -18,7 +18,7 @@ def trace_program(
     observe: Callable[[Step], None] | None,
     keccak: Callable[[bytes], bytes] = keccak256,
 ) -> Result:
-    """As ``run_program``, and report the machine before each instruction.
+    """Run a call as ``run_program`` does, and report the machine's state before each instruction.
 
     This always runs in Python. A node passes the core's ``keccak``, because a call's gas buys megabytes of hashing.
     """

@@ -45,7 +45,10 @@ def check_account(account: AccountState) -> AccountState:
 
 
 def check_system_answer(answer: tuple[bool, int, bytes]) -> tuple[bool, int, bytes]:
-    """Any gas above ``MAX_GAS`` is out of gas, so it is reduced to fit 64 bits."""
+    """Check the host's answer to a system call, and return it with its gas capped to fit 64 bits.
+
+    The cap changes no outcome, since any gas above ``MAX_GAS`` is out of gas.
+    """
     has_succeeded, gas, output = answer
     _check_number(gas, "the gas of a system call")
     return bool(has_succeeded), min(gas, MAX_GAS + 1), check_bytes(output, "the output of a system call")

@@ -129,7 +129,7 @@ class Frame:
         self.gas -= gas
 
     def expand(self, *ranges: tuple[int, int], gas: int = 0) -> None:
-        """Charge some gas, and for the memory that these (offset, size) need. Only then allocate it."""
+        """Grow the memory to cover these (offset, size) ranges, after charging for the growth and the extra ``gas``."""
         present = len(self.memory) // 32
         needed = max(present, *(words(offset + size) if size else 0 for offset, size in ranges))
         self.charge(gas + _memory_gas(needed) - _memory_gas(present))
@@ -153,7 +153,9 @@ class Frame:
         return address
 
     def charge_code(self, address: bytes) -> None:
-        """On the ledger, charge by its size for loading and analysing a program's code, or for hashing it.
+        """Charge by its size for loading and analysing a program's code, or for hashing it.
+
+        This applies only on the ledger.
 
         At Ethereum's flat prices, these would be several times slower for their gas than any other instruction.
         """

@@ -107,7 +107,7 @@ def _sload(frame: Frame, key: int) -> int:
 
 
 def _sstore(frame: Frame, key: int, new: int) -> None:
-    """EIP-2200, with the costs of EIP-2929 and the refunds of EIP-3529."""
+    """Execute SSTORE by EIP-2200, with the costs of EIP-2929 and the refunds of EIP-3529."""
     if frame.gas <= _STIPEND:
         raise Halt(Status.OUT_OF_GAS)
     world, slot = frame.world, (frame.call.address, key)
@@ -163,7 +163,10 @@ def _end(status: Status, frame: Frame, offset: int = 0, size: int = 0) -> None:
 
 
 def _call(name: str, frame: Frame, gas: int, word: int, *operands: int) -> Call:
-    """The callee gets at most 63/64 of the remaining gas (EIP-150), and a stipend with any value."""
+    """Charge for a call instruction, and return the call to make.
+
+    The callee gets at most 63/64 of the remaining gas (EIP-150), plus a stipend if the call carries value.
+    """
     value, offset, size, output_at, output_size = operands if len(operands) == 5 else (0, *operands)
     own, target = frame.call, frame.access(word)
     creates_account = name == "CALL" and value and not frame.world.is_alive(target)

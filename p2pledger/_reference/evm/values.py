@@ -12,7 +12,10 @@ from typing import Final, NamedTuple, Protocol
 SYSTEM_ADDRESS: Final = (0x10000).to_bytes(20, "big")
 MAX_GAS: Final = 2**63 - 1
 MIN_SYSTEM_GAS: Final = 1_000
-"""A system call costs at least this, and 3 for each word of its data. With less gas, it does not reach the host."""
+"""The base gas of a system call, which also costs 3 for each word of its data.
+
+A call with less gas than that does not reach the host.
+"""
 
 
 class Status(IntEnum):
@@ -28,7 +31,7 @@ class Status(IntEnum):
     WRITE_IN_STATIC_CALL = 7
     RETURN_DATA_OUT_OF_BOUNDS = 8
     UNAVAILABLE = 9
-    """a precompile that does not exist here, or the system address through DELEGATECALL or CALLCODE"""
+    """The call went to an unsupported precompile, or to the system address through DELEGATECALL or CALLCODE."""
 
 
 class Environment(NamedTuple):
@@ -88,10 +91,13 @@ class Host(Protocol):
         """Return a storage value as it was before the call."""
 
     def system(self, call: SystemCall, /) -> tuple[bool, int, bytes]:
-        """Return (success, gas used, output). A failure has no effect; more gas than the call has is out of gas."""
+        """Execute a system call, and return (success, gas used, output).
+
+        A failed call must have no effect. Reporting more gas than the call has means that it ran out of gas.
+        """
 
     def undo(self, count: int, /) -> None:
-        """Undo all successful system calls but the first ``count`` of those that still stand."""
+        """Undo the successful system calls that are still in effect, except the first ``count``."""
 
 
 class Log(NamedTuple):
@@ -101,7 +107,7 @@ class Log(NamedTuple):
 
 
 class Result(NamedTuple):
-    """The end of the outermost frame, at ``pc``. Unless it has returned, there are no logs, changes or refund.
+    """The result of a call, which ended at ``pc``. It has logs, changes and a refund only if it returned normally.
 
     ``storage`` maps (address, key) to each changed value, and ``balances`` an address to each changed balance.
     """
@@ -117,7 +123,10 @@ class Result(NamedTuple):
 
 
 class Step(NamedTuple):
-    """The machine before an instruction, for a trace. ``address`` has the code, and ``stack`` ends with its top."""
+    """The machine's state before one instruction, for a trace.
+
+    ``address`` owns the code; the stack's top comes last.
+    """
 
     depth: int
     address: bytes

@@ -33,8 +33,8 @@ def open_transaction(
 ) -> None:
     """Prove who traded how much in a confidential transaction. Anyone who knows the genesis can verify the file.
 
-    Without --as, it proves only that the transaction settled. With it, the node that is asked learns the parties: name
-    your own or the keeper's with --node.
+    Without --as, it proves only that the transaction settled. With --as, the queried node learns who the parties are,
+    so use --node to choose your own node or the keeper's.
 
     \b
     Examples: p2pledger confidential open 3fa85f64 --as CSRC --out trade.opening

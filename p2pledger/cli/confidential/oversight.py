@@ -133,8 +133,8 @@ def enable(
 def replace_key(asset: AssetArgument, party: _Reader, sending: DraftSending) -> None:
     """Replace the key with which the keeper or the regulator reads new notes.
 
-    It derives from the party's present signing key. If that was stolen, replace it first, and keep its file for older
-    notes.
+    The new key is derived from the party's current signing key. If the signing key was stolen, replace that one first,
+    and keep its file to read older notes.
 
     \b
     Example: p2pledger confidential replace-key CND100000017@CSDC CSRC
@@ -195,7 +195,9 @@ def register(asset: AssetArgument, party: _Reader, common: Common) -> None:
 def freeze(
     asset: AssetArgument, owner: _Owner, approver: _Approver, document: _Document = None, *, sending: DraftSending
 ) -> None:
-    """Freeze an owner's present notes, without naming it on the ledger. Signed by the pool's regulator and another.
+    """Freeze an owner's present notes, without naming the owner on the ledger.
+
+    The pool's regulator and a second regulator sign.
 
     \b
     Example: p2pledger confidential freeze CND100000017@CSDC broker-1 --approver PBOC
@@ -223,7 +225,7 @@ def release(
     *,
     sending: DraftSending,
 ) -> None:
-    """Lift a freeze from an owner's notes. Signed by the pool's regulator and another.
+    """Lift a freeze from an owner's notes. The pool's regulator and a second regulator sign.
 
     \b
     Example: p2pledger confidential release CND100000017@CSDC broker-1 --approver PBOC
@@ -262,9 +264,9 @@ def claw_back(
     *,
     sending: DraftSending,
 ) -> None:
-    """Take units from an owner's notes, and pay them out in public. Signed by the pool's regulator and another.
+    """Take units from an owner's notes, and pay them out in public. The pool's regulator and a second one sign.
 
-    The rest of a note that is taken in part goes to the owner in public, which names it.
+    If only part of a note is taken, the rest is paid to its owner in public, which reveals the owner.
 
     \b
     Example: p2pledger confidential claw-back CND100000017@CSDC broker-1 broker-2 --approver PBOC --amount 40

@@ -29,7 +29,7 @@ AssetArgument = Annotated[str, typer.Argument(help="The asset, such as CND100000
 
 
 def is_confidential(confidential: bool, once: str, simulate: bool, max_fee: int | None, draft: Path | None) -> bool:
-    """Return ``confidential``. Raises InvalidInput for options that do not go with it, or without it."""
+    """Check the options that depend on ``--confidential``, and return that flag. Raises InvalidInput for a conflict."""
     from p2pledger.primitives.errors import InvalidInput
 
     if confidential and (simulate or max_fee is not None or draft is not None):
@@ -43,7 +43,7 @@ def is_confidential(confidential: bool, once: str, simulate: bool, max_fee: int 
 async def wallet_ledger(
     remote: Remote, parties: Sequence[str], assets: Sequence[str], node: str
 ) -> AsyncIterator[Ledger]:
-    """Connect to the own node, or else to that of an asset's keeper: no other node then sees when a party is active."""
+    """Connect to the party's own node, or else to an asset keeper's, so that no other node sees its activity."""
     from p2pledger.client.access.remote import open_wallet
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.primitives.names import account_named, asset_id, asset_text

@@ -16,7 +16,7 @@ __all__ = ["options_text", "proposal_text", "standing_text"]
 
 
 def standing_text(line: ProposalLine) -> str:
-    """Where a proposal stands, and what it waits for."""
+    """Describe a proposal's status, and the next step that it waits for."""
     text = f"{line.status} at height {line.decided_height}"
     if line.status is ProposalStatus.OPEN:
         text = f"open until {time_text(line.deadline_ms)}"

@@ -309,7 +309,10 @@ async def _confirm_risks(
 
 
 def _carried(told: ProposalStatement, vote: CastVote) -> Sequence[Option]:
-    """Return the option that would win with this vote, at once or at the deadline. An objection is never held up."""
+    """Return the option that would win with this vote, at once or at the deadline, so that its risks can be checked.
+
+    The result is empty for a vote against any change, which never needs a confirmation.
+    """
     from dataclasses import replace
 
     from p2pledger.market.features.governance.count import verdict_of

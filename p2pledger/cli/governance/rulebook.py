@@ -20,7 +20,7 @@ __all__ = ["rulebook"]
 
 _CELL_WIDTH: Final = 32
 _Sections: TypeAlias = dict[str, dict[str, dict[str, Any]]]
-"""section -> name -> facts."""
+"""A rulebook as nested dictionaries: the facts about each named entry of each section."""
 
 
 @command
@@ -95,7 +95,7 @@ def _section_text(section: str, entries: Mapping[str, Mapping[str, Any]]) -> str
 
 
 def _other(facts: Mapping[str, Any] | None, than: Mapping[str, Any] | None) -> str:
-    """The facts that differ."""
+    """Format the ``facts`` that differ from those in ``than``; "-" if ``facts`` is None."""
     if facts is None:
         return "-"
     differing = [(title, _text(fact)) for title, fact in facts.items() if than is None or than.get(title) != fact]

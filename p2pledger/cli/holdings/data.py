@@ -185,7 +185,10 @@ def export(
 
 
 def _provable(source: Source) -> Source:
-    """The state root after a block is signed with the next one, so the newest state cannot be proved."""
+    """Return the source, moved back by one block if it ends at the newest.
+
+    The newest state cannot be proved, because a block's state root is signed only with the next block.
+    """
     from p2pledger.oversight.data.source import Source
 
     engine, last = source.past.genesis.engine, source.selection.last
@@ -288,5 +291,5 @@ def _print(result: Result) -> None:
 
 
 def cell_text(value: Any) -> str:
-    """A value of a query's result, for a table."""
+    """Format a value of a query's result as a table cell."""
     return "" if value is None else value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)

@@ -20,7 +20,10 @@ from p2pledger.oversight.data.follow import Reached, Waiting, Written
 def report(
     start: Callable[..., Generator[Written | Reached | Waiting, None, None]], address: str, *, as_json: bool
 ) -> None:
-    """Run the export that ``start(stop=...)`` returns, and print a line for each event. ``address`` is its probe's."""
+    """Run the export that ``start(stop=...)`` returns, and print a line for each event.
+
+    ``address`` is where the health probe listens.
+    """
     runner, stop = Runner("export", address), threading.Event()
     height, fault, counts = -1, "", Counter[str]()
 

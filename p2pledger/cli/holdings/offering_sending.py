@@ -142,7 +142,9 @@ def leave(
         bool, typer.Option("--keep", help="After a stop: return nothing, and waive the repayment to the issuer.")
     ] = False,
 ) -> dict[str, Any]:
-    """Return the securities whose price is not released yet, and get that money back.
+    """Leave a campaign, and get back your money that is not yet released.
+
+    You return the securities that this money paid for.
 
     You may leave while a report is under vote. After a stop, this claims a repayment that was withheld.
 

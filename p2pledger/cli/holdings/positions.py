@@ -94,7 +94,7 @@ def holders(
     remote = Remote(query.directory)
 
     async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
-        """Asks only for the names on this page: there may be a million parties."""
+        """Fetch the holders, and look up only their names, since the ledger may have a million parties."""
         async with remote.connect(query.reader, query.node) as client:
             decimals = (await decimals_of(client, [named]))[named]
             if re.fullmatch("(?:[0-9a-f]{64})?", after):

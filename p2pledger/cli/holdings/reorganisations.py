@@ -1,4 +1,4 @@
-"""Show a reorganisation, and what announced ones would bring a party."""
+"""Show a reorganisation, and what a party would receive from the announced ones."""
 
 from __future__ import annotations
 

@@ -312,7 +312,7 @@ def resume(who: _Bank, asset: _Asset, wait_s: _Wait = 20.0, folder: _Folder = No
 
 @command
 def end(who: _Bank, asset: _Asset, folder: _Folder = None, *, common: Common) -> None:
-    """As the central bank, end the notes. While any are left, this stops issues and gives a year's notice.
+    """As the central bank, end the notes. If any are outstanding, this stops issuance and gives a year's notice.
 
     \b
     Example: p2pledger money rscoin end PBOC CNY@PBOC

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 __all__ = ["statement"]
 
 _PAGE: Final = 1_000
-"""The number of lines below one heading, and so in memory at once."""
+"""The number of lines after which the heading is repeated. Only so many are in memory at once."""
 _TITLES: Final = ("time", "what", "with", "for", "bucket", "amount", "balance")
 _COLUMNS: Final = (
     "account", "asset", "line", "time", "height", "what", "with", "for", "bucket", "amount", "balance", "transaction",
@@ -198,7 +198,7 @@ def _csv_rows(found: AccountStatement, called: dict[bytes, str]) -> Iterator[tup
 
 
 def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
-    """One object, written line by line."""
+    """Print the statement as one JSON object, streaming its lines."""
     from p2pledger.primitives.text.dates import time_text
 
     def plain(item: Any, **more: object) -> str:

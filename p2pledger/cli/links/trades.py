@@ -177,9 +177,9 @@ def refuse(
 async def _ledgers_of(
     linked: LinkedLedgers, terms: CrossTerms, who: str, accounts_of: Callable[[LedgerPart], Sequence[bytes]]
 ) -> list[str]:
-    """Return the connected ledgers of a trade on which ``who`` is among these accounts.
+    """Return the names of a trade's connected ledgers on which ``who`` is among the accounts of ``accounts_of``.
 
-    Without ``who``, those on which a party with a local key is, or else all.
+    Without ``who``, return the ledgers on which any of these accounts has a local key, or else all of them.
     """
     from p2pledger.services.relay.review import own_accounts
     from p2pledger.services.relay.views import hash_of

@@ -58,7 +58,7 @@ WorkloadOption = Annotated[
 
 
 def folder_of(kind: str, out: Path | None) -> Path:
-    """The folder that was named, else the next free one below ``p2pledger-bench``."""
+    """Return the result folder that the user named, or else the next unused one below ``p2pledger-bench``."""
     if out is not None:
         return out
     number = 1
@@ -68,7 +68,7 @@ def folder_of(kind: str, out: Path | None) -> Path:
 
 
 def read_network(path: Path) -> str:
-    """The text of a network.toml. InvalidInput if it cannot be read, or is none."""
+    """Return the text of a network manifest. Raises an error if the file cannot be read or is not a valid manifest."""
     from p2pledger.engine.network.topology import Topology
     from p2pledger.engine.storage.files import read_bounded
     from p2pledger.primitives.errors import InvalidInput

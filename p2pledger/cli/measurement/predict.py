@@ -151,7 +151,7 @@ def _ms(value: float | None) -> str:
 
 
 def _rate(value: int) -> str:
-    """Round to three digits; the model has no more."""
+    """Round a rate to three significant digits, since the model is no more precise."""
     return f"{round(value, 3 - len(str(value))):,}" if value else "-"
 
 

@@ -587,7 +587,7 @@ def _lines(outcome: Outcome) -> Iterator[str]:
 
 
 def _duration(seconds: float) -> str:
-    """``0.145 s``, or ``21 h 54 min``."""
+    """Format a duration, such as ``0.145 s`` or ``21 h 54 min``."""
     if seconds < 60:
         return f"{seconds:.3f} s"
     hours, rest_s = divmod(round(seconds), 3_600)
@@ -595,7 +595,7 @@ def _duration(seconds: float) -> str:
 
 
 def _range_of(text: str) -> range:
-    """``A..B``, both included."""
+    """Parse a range of the form ``A..B``, which includes both ends."""
     from p2pledger.primitives.errors import InvalidInput
 
     first, dots, last = text.partition("..")

@@ -22,7 +22,7 @@ def speed(
 ) -> None:
     """Measure trades across two linked clusters against local trades, under a light load and at a given rate.
 
-    Exit code 1 if the books differ, or the median trade takes more than eight local ones.
+    Exit code 1 if the books differ, or the median trade takes more than eight times as long as a local one.
 
     \b
     Example: p2pledger bench two-ledgers --rate 200 --seconds 30

@@ -162,7 +162,7 @@ class _Plan:
     scenario: str
     index: bool | None
     explorer_port: int | None
-    """None: no explorer."""
+    """The explorer's port; None to run no explorer."""
     overrides: dict[str, int]
     start: str
 
@@ -351,7 +351,7 @@ def _show(
 
 
 def _offset(ahead_ms: int) -> str:
-    """Such as "1 day 02:03:04 ahead of this machine's"."""
+    """Format a clock offset, such as "1 day 02:03:04 ahead of this machine's"."""
     seconds = abs(ahead_ms) // 1_000
     days, rest = divmod(seconds, 86_400)
     clock = f"{rest // 3_600:02}:{rest // 60 % 60:02}:{rest % 60:02}"

@@ -274,7 +274,7 @@ def _play_venues(
 
 
 def _world_before_s() -> float:
-    """The median time of a sale into the other register by custody transfer at T+1, modelled, in seconds."""
+    """Return the modelled median seconds that a sale into another register takes by custody transfer at T+1."""
     from p2pledger.lab.sim.baseline import custody_transfer, percentile, sales
 
     return float(percentile(custody_transfer(sales(1, 1_000)).times_s, 0.5))

@@ -130,7 +130,7 @@ def assemble(
 
 
 def write_new(path: Path, data: bytes) -> None:
-    """InvalidInput if the file exists with other contents."""
+    """Write a new file durably. Raises InvalidInput if it already exists with other contents."""
     from p2pledger.engine.storage.files import write_durably
     from p2pledger.primitives.errors import InvalidInput
 

@@ -128,7 +128,7 @@ def external(
 ) -> None:
     """Create a key file for an external signer.
 
-    The file has no secret: another program signs, such as the client of a signing service.
+    The file has no secret: an external command signs, such as the client of a signing service.
 
     \b
     Example: p2pledger keys external alice.json -- python -m p2pledger.engine.signers.example secret.json
@@ -166,7 +166,7 @@ def pkcs11(
 @app.command()
 @command
 def check(path: KeyArgument, as_json: JsonOption = False) -> None:
-    """Test a passphrase, a PIN or an external signer with a signature. A PIN that was rejected is tried once more."""
+    """Test a passphrase, a PIN or an external signer with a signature. A previously rejected PIN is tried again."""
     import os
 
     from p2pledger.client.access.keyfiles import KeyFile
@@ -194,7 +194,10 @@ def show(
 
 
 def token_of(module: str, token: str, excluded: dict[str, object]) -> Pkcs11Token | None:
-    """Return the token that the options name, if any. ``excluded`` are the options that contradict one."""
+    """Return the PKCS#11 token that the options name, or None.
+
+    Raises InvalidInput if an ``excluded`` option is also set.
+    """
     from p2pledger.primitives.errors import InvalidInput
 
     if not module and not token:

@@ -273,7 +273,7 @@ def invite(
     directory: InstitutionOption = DEFAULT_DIRECTORY,
     as_json: JsonOption = False,
 ) -> None:
-    """Write a network file with the current validators. The file admits no member. This also works on a cluster."""
+    """Write a network file with the current validators. It grants no membership. This also works on a cluster."""
     import trio
 
     from p2pledger.cluster.status import invitation

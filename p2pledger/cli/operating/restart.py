@@ -114,7 +114,7 @@ def propose(
 @app.command()
 @command
 def show(file: PlanArgument, directory: InstitutionOption = DEFAULT_DIRECTORY, as_json: JsonOption = False) -> None:
-    """Check a restart file, and show its validators and signers. It repeats the choice of the last block."""
+    """Check a restart file, and show its validators and signers. It also rechecks the choice of the last block."""
     from p2pledger.cluster import restarting
 
     plan = restarting.load_plan(file)

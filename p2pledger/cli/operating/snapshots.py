@@ -60,7 +60,7 @@ def restore(
 
     Everything after the snapshot is lost. A single node cannot be restored, because it would contradict its own votes.
     Nodes that were added later leave the cluster. It is refused if the network has nodes that the cluster does not run.
-    Connected programs should reconnect. The clocks get the snapshot's offset from the machine's clock, not its time.
+    Connected clients should reconnect. The clocks get the snapshot's offset from the machine's clock, not its time.
     Only a running cluster gets the snapshot's faults.
 
     \b

@@ -49,7 +49,10 @@ _OnlyOption = Annotated[str, typer.Option("--caller", metavar="WHO", help="Only 
 
 
 def _read(target: Target, who: str, ask: Callable[[Questions, Names], Awaitable[_T]], at: str = "") -> _T:
-    """Ask as ``who`` if its key is here. A caller whose key is elsewhere can be simulated all the same."""
+    """Run a query as ``who`` if its key is in the directory, and otherwise as the default reader.
+
+    A call can thus be simulated for a caller whose key is elsewhere.
+    """
     from p2pledger.client.access.remote import Remote
 
     return read_view(target.directory, target.node, ask, Remote(target.directory).if_here(who) if who else "", at=at)[0]

@@ -45,7 +45,7 @@ def now_ms(directory: Path) -> int:
 
 
 def arguments_of(entry: Entry, texts: Sequence[str]) -> dict[str, str]:
-    """Return the arguments by name. A text without ``NAME=`` is for the first parameter that has none yet."""
+    """Parse a function's arguments, and return them by name. One without ``NAME=`` fills the first unset parameter."""
     from p2pledger.client.programs.values import signature_text
 
     found, known = dict[str, str](), [each.name for each in entry.inputs]
@@ -103,7 +103,7 @@ def _say_failure(failure: Failure, rule: str) -> None:
 
 
 def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
-    """Print what a run does. Exit code 1 if it fails."""
+    """Print the result of a simulated call. Exit with code 1 if the call fails."""
     from p2pledger.cli.output import emit, say_refusal
     from p2pledger.client.programs.values import plain_value, value_text
     from p2pledger.primitives.reasons import Reason

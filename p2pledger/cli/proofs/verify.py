@@ -112,7 +112,10 @@ def verify(
 
 
 def known_genesis(text: str, directory: Path) -> Trusted:
-    """As ``known_hash``, but the directory's genesis itself, by which files from before a restart can be checked."""
+    """Return the trust anchor for a verification: the genesis hash in ``text``, or else the directory's genesis.
+
+    Unlike its hash alone, the genesis can also verify files from before a network restart.
+    """
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.engine.directory.config import GENESIS_FILE
 
@@ -120,7 +123,7 @@ def known_genesis(text: str, directory: Path) -> Trusted:
 
 
 def known_hash(text: str, directory: Path) -> bytes | None:
-    """The hash of the genesis that the user knows: as given, or of the cluster in the directory, if there is one."""
+    """Return the genesis hash in ``text``, or else that of the directory's genesis; None if there is neither."""
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.engine.directory.config import GENESIS_FILE
     from p2pledger.primitives.errors import InvalidInput

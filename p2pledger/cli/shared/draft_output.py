@@ -57,7 +57,7 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
 
 
 def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:
-    """Operations for JSON."""
+    """Convert operations to JSON values."""
     from p2pledger.primitives.notation.operations import operation_plain
     from p2pledger.primitives.schema.forms import operation_name
 

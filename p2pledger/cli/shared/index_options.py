@@ -67,9 +67,9 @@ def selected(
     must_be_current: bool = False,
     is_followed: bool = False,
 ) -> Iterator[tuple[Path, Source]]:
-    """The folder of the node, and the part of its index that the options name.
+    """Open a node's index, and yield the node's folder and the part of the index that the options select.
 
-    ``is_followed``: the caller goes on as blocks come, so the node need not be current now.
+    With ``is_followed`` the caller keeps reading new blocks, so the node need not be current now.
     """
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.remote import load_consortium
@@ -156,7 +156,7 @@ def _moment(past: Past, kind: str, number: int, register: bytes, final: int) -> 
 
 
 def emit_many(schema: str, values: dict[str, Any], name: str, items: Iterable[Any]) -> None:
-    """As ``emit``, with a last field that may be too long for memory."""
+    """Print one JSON object, streaming ``items`` as its last field so that they need not fit in memory."""
     sys.stdout.write(
         json.dumps({"schema": schema, **values, **stale_field(), name: []}, ensure_ascii=False).removesuffix("]}")
     )

@@ -32,7 +32,7 @@ def ends_earlier(past: Past, last: str) -> bool:
 
 
 def check_current(folder: Path, past: Past) -> None:
-    """Raise StaleAnswer if the node runs and is not current. The files of a stopped node are read with a mark."""
+    """Raise StaleAnswer if the node runs and is not current. If it is stopped, flag the answer as possibly stale."""
     import trio
 
     from p2pledger.client.api.client import Client

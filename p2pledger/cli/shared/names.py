@@ -20,7 +20,7 @@ __all__ = ["account_named_by", "keys_named", "known_names", "members_of"]
 
 
 def members_of(remote: Remote) -> Mapping[str, bytes]:
-    """The members of the genesis by name: they may have sessions, and their accounts are those of their names."""
+    """Return the account of each genesis member, by name."""
     return {member.name: member.account for member in remote.consortium.genesis.members}
 
 
@@ -42,7 +42,7 @@ async def known_names(
 
 
 def account_named_by(names: Names, who: str) -> bytes:
-    """The account of a party's name, or of hexadecimal digits."""
+    """Return the account that ``who`` identifies, as a party's name or in hexadecimal."""
     from p2pledger.primitives.notation.operations import value_of
     from p2pledger.primitives.schema.forms import Account
 

@@ -38,7 +38,7 @@ ToOption = Annotated[
 ]
 
 _PAGE: Final = 1_000
-"""The number of table lines below one heading, and so in memory at once."""
+"""The number of table lines after which the heading is repeated. Only so many are in memory at once."""
 _PATIENCE_S: Final = 10.0
 """How long to wait for an index that is starting or lagging."""
 
@@ -106,7 +106,7 @@ def opened(directory: Path, node: str, member: str, first: str, last: str) -> It
 
 
 def plain(value: Any, name: str = "") -> Any:
-    """A line or its field for JSON: amounts as strings, times and days in ISO 8601, assets by name."""
+    """Convert a report line or field to JSON values: amounts as strings, times and days in ISO 8601, assets by name."""
     if isinstance(value, str) or value is None:
         return value
     if isinstance(value, Decimal):
@@ -130,9 +130,10 @@ def print_lines(
     *,
     flags: Sequence[str] = (),
 ) -> None:
-    """Dataclasses of one kind as json, csv or table, as they come. ``hidden``: fields that a table leaves out.
+    """Print a stream of dataclasses of one ``kind`` as json, csv or a table.
 
-    ``flags``: fields whose texts true and false are truth values, which CSV does not mark as text.
+    A table leaves out the ``hidden`` fields. The ``flags`` are fields whose texts "true" and "false" are written to CSV
+    as booleans.
     """
     if form == "json":
         head = json.dumps({"schema": f"p2pledger.{schema}/1", **about, **stale_field()}, ensure_ascii=False)

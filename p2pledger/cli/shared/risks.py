@@ -16,7 +16,10 @@ AcceptRiskOption = Annotated[
 
 
 def confirm(risks: Sequence[str], *, is_accepted: bool, override: str = "pass --accept-risk") -> None:
-    """Raise InvalidInput ``risk_not_accepted`` if there are risks; only warn of those that are accepted."""
+    """Raise InvalidInput ``risk_not_accepted`` if there are risks.
+
+    If the user has accepted them, only print a warning.
+    """
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.text.display import visible
 

@@ -78,11 +78,11 @@ class Sending(Target):
 
 
 DirectSending = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json")]
-"""For a command that cannot write a draft."""
+"""The sending options of a command that cannot write a draft."""
 PlainSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json")]
-"""For a command that only sends and waits."""
+"""The sending options of a command that only sends and waits."""
 DraftSending = Annotated[Sending, Only("directory", "node", "timeout", "as_json", "draft")]
-"""For a command that sends and waits, or writes a draft."""
+"""The sending options of a command that sends and waits, or writes a draft."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -98,7 +98,7 @@ class Ending:
     rule: str
     is_simulated: bool = False
     seconds: float = 0.0
-    """From its submission until it was seen final."""
+    """The seconds from the transaction's submission until it was seen final."""
     short: tuple[ShortLine, ...] = ()
     """The shortfalls, if the transaction was refused for insufficient balances."""
     waits_for: tuple[str, ...] = ()
@@ -161,7 +161,7 @@ async def finish(
 async def ended(
     client: Client, transaction: Transaction, data: bytes, *, simulate: bool = False, timeout_s: float
 ) -> Ending:
-    """Like ``finish``, for ``data``, a transaction that others have already signed."""
+    """Send or simulate ``data``, a transaction that others have signed, and return its outcome as ``finish`` does."""
     import time
 
     from p2pledger.primitives.errors import P2PLedgerError

@@ -86,9 +86,9 @@ class Query(Common):
 
 
 CurrentQuery = Annotated[Query, Only("directory", "node", "as_json", "reader")]
-"""For a query about the newest state alone."""
+"""The options of a query that can read only the newest state."""
 PublicQuery = Annotated[Query, Only("directory", "node", "as_json", "at")]
-"""For a query that needs no reader, or that has an option of its own for one."""
+"""The options of a query that needs no reader, or that declares its own option for the reader."""
 
 
 @asynccontextmanager
@@ -114,14 +114,17 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
 
 
 def time_of(asked: Questions) -> dict[str, str]:
-    """For JSON, the time of the earlier state that is asked about; nothing for the newest one."""
+    """Return the JSON field ``time`` for a query about an earlier state; no field for the newest state."""
     from p2pledger.primitives.text.dates import time_text
 
     return {"time": time_text(moment.time_ms)} if (moment := _moment_of(asked)) else {}
 
 
 def _moment_of(asked: Questions) -> Moment | None:
-    """Return the earlier state about which an index answers. A query of the node does not load the index's client."""
+    """Return the earlier moment that a query is about, or None.
+
+    A query of the node avoids importing the index's client.
+    """
     from p2pledger.client.api.client import Client
 
     if isinstance(asked, Client):
@@ -140,10 +143,10 @@ def read_view(
     asset: bytes = b"",
     lists: str = "",
 ) -> tuple[_T, Names]:
-    """The answer of a node, or of its index ``at`` a height, time or day, and the names of whom it is about.
+    """Run the query ``ask`` on a node, or on its index ``at`` a height, time or day. Return the answer and the names.
 
-    ``lists`` names the records that the answer lists, if finished ones retire. The user is then told so, and also if
-    the answer is about a retired record.
+    ``lists`` names the kind of records that the answer lists, if finished ones retire from the state. The user is then
+    told so, and is also told if the answer is about a retired record.
     """
     import trio
 
@@ -187,7 +190,7 @@ async def _say_retirement(asked: Questions, lists: str) -> None:
 
 
 def line_of(directory: Path, node: str, kind: str, text: str, reader: str = "") -> IdentifierLine:
-    """Return the record, transaction or block of a kind that a prefix names, in a session of its own."""
+    """Look up the record, transaction or block of this ``kind`` by a prefix of its identifier, over a new session."""
     import trio
 
     from p2pledger.client.access.remote import Remote

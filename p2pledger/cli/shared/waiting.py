@@ -32,7 +32,7 @@ ALWAYS: Final[Mapping[str, str]] = {
     "issue_rscoin": "the central bank: its next period turns the money into a note",
     "close_pool": "any remaining holders: the pool closes once its last unit has left",
 }
-"""By the name of an operation that never has its whole effect alone: what it waits for."""
+"""The operations whose effect always waits for a further step, by name, each with a phrase for that step."""
 
 
 async def waits_for(client: Client, operations: Iterable[Operation]) -> tuple[str, ...]:
@@ -133,4 +133,4 @@ DEPENDS: Final[Mapping[str, Callable[[Client, Any], Awaitable[str]]]] = {
     "pay_across": _payment,
     "reveal_secret": _secret,
 }
-"""By the name of an operation that may wait: the function that asks the ledger, and returns a phrase or ""."""
+"""The operations whose effect may wait, by name. Each function asks the ledger, and returns a phrase or ""."""

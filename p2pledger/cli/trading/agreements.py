@@ -314,7 +314,7 @@ def _columns(names: Names) -> tuple[Column[ContractLine], ...]:
 def _contracts_of(
     who: str, query: Query, calendars: dict[str, BusinessDays] | None = None
 ) -> tuple[Viewed[Contracts], Names]:
-    """The contracts of a member. ``calendars`` is filled with those of the ledger."""
+    """Return a member's contracts, and fill ``calendars`` with the ledger's calendars."""
 
     async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
         if calendars is not None:

@@ -156,7 +156,7 @@ def orders(
     *,
     query: Query,
 ) -> None:
-    """List open trading orders: a party's, or all in a book by priority. Regulatory orders: 'account orders'.
+    """List open trading orders: a party's, or all in a book by priority. For regulatory orders, see 'account orders'.
 
     \b
     Example: p2pledger book orders broker-1
@@ -199,7 +199,7 @@ def _print_orders(lines: Sequence[TradingOrderLine], names: Names) -> None:
 
 
 def progress_text(line: TradingOrderLine) -> str:
-    """Such as ``open: 40 of 100 filled for 3,980.00 CNY@ICBC``."""
+    """Format a trading order's progress, such as ``open: 40 of 100 filled for 3,980.00 CNY@ICBC``."""
     from p2pledger.primitives.names import asset_text
 
     why = ": ".join(filter(None, (line.reason, line.rule)))

@@ -113,7 +113,7 @@ def _terms(auction: str, tick: str, lot: str, buy_lot: str, reference: str, pric
 
 
 def _check_outputs(outputs: Sequence[Path | None], inputs: Sequence[Path]) -> None:
-    """Refuse before the work begins. The records to compare with have the same columns, and must survive."""
+    """Raise InvalidInput if an output file cannot be written, or would overwrite an input or another output."""
     import os
 
     taken = [os.path.realpath(each) for each in inputs]

@@ -188,7 +188,7 @@ def phase(
 ) -> _Fields:
     """Move a book into another trading phase, until the next entry of its timetable.
 
-    The end of a call runs its auction, a close ends the day orders, and delisting ends all.
+    Ending a call phase runs its auction. Closing the book ends the day orders, and delisting it ends all orders.
     """
     return {"book": book, "phase": phase, "by": by}
 

@@ -393,7 +393,7 @@ def _moment(until: str) -> int:
 
 
 def values_of(assume: list[str] | None) -> dict[str, int]:
-    """The numbers of ``--assume CODE=VALUE``, by their codes."""
+    """Parse the values of ``--assume CODE=VALUE``, and return the numbers by code."""
     from p2pledger.market.contracts.decimals import number_of
     from p2pledger.primitives.errors import InvalidInput
 
@@ -449,7 +449,7 @@ def sheet_text(terms: Terms) -> str:
 
 
 def only_contract(file: Path, hint: str = "Compare files with one contract each") -> Filed:
-    """The contract of a file that has one."""
+    """Return the single contract in a file. Raises InvalidInput if the file holds none or several."""
     from p2pledger.primitives.errors import InvalidInput
 
     found: list[Filed] = []
@@ -472,9 +472,7 @@ def _parted(rows: Iterable[tuple[str, str, str]]) -> list[tuple[str, str]]:
 
 
 def _plain(event: Event, is_right: bool) -> dict[str, Any]:
-    """Return an event as JSON values under the standard's names. ``is_right``: the contract is one that is
-    exercised.
-    """
+    """Convert an event to JSON values under the ACTUS names. ``is_right`` marks a contract that is exercised."""
     from p2pledger.market.contracts.decimals import ONE
     from p2pledger.market.contracts.moments import moment_text
 

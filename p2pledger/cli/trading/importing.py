@@ -1,4 +1,4 @@
-"""``p2pledger import``."""
+"""p2pledger import: load parties, instruments, holdings and trades from a workbook or CSV files."""
 
 from __future__ import annotations
 
@@ -189,7 +189,7 @@ def _name(sheet: Sheet) -> str:
 
 
 def _print_unseen(sheet: Sheet, write: Callable[[str], None], heading: str = "") -> None:
-    """Name where the import differs from what a spreadsheet shows."""
+    """Print the places where the imported values differ from those that a spreadsheet displays."""
     for title, lines in (("left out", "; ".join(sheet.left_out)), ("hidden, but read", sheet.hidden_rows)):
         if lines:
             write(visible(f"{heading or f'{_name(sheet)}: '}{title}: {lines}"))

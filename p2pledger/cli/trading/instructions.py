@@ -101,7 +101,7 @@ def status_text(line: InstructionLine) -> str:
 
 
 def reason_text(code: str, why: str) -> str:
-    """Such as ``DMON: the amounts differ, 10,125.50 against 10,152.50``; empty where nothing is to be said."""
+    """Format a reason, such as ``DMON: the amounts differ, 10,125.50 against 10,152.50``; empty if there is none."""
     return ": ".join(filter(None, (code, why)))
 
 

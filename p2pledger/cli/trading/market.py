@@ -65,7 +65,7 @@ _FORMATS: Final = {
     "DATE": "written as 2026-03-02",
     "TIME": "written as 2026-03-02T10:00:00+08:00",
 }
-"""Explained once below the options, for the placeholders that a command uses."""
+"""The explanation of each placeholder. A command's help lists those that it uses, below its options."""
 
 _PLAIN_TRADE: Final = {"origin": "party", "tolerance": "0", "leg_count": "the number of legs given"}
 """The defaults of the command for ``instruct``, whose schema has none for these fields."""
@@ -124,8 +124,8 @@ def market() -> None:
 def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     """Return the command that sends an operation, with its fields as options.
 
-    A calendar may name its zone instead of its offsets from UTC, which are looked up here. ``whole_units`` is that
-    of ``Names``, and is off under the released spellings.
+    A calendar may name its time zone, whose offsets from UTC are then looked up here. ``whole_units`` is passed to
+    ``Names``; it is off for the former spellings of commands.
     """
     from p2pledger.client.api.zones import ZONED
     from p2pledger.primitives.notation.meanings import placeholder

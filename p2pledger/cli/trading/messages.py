@@ -53,7 +53,10 @@ class _Acting(Target):
 
 @dataclass(frozen=True, slots=True)
 class _Mailbox:
-    """The inbox as a member sees it, or as the operator does (no member)."""
+    """The message inbox as one member may see it.
+
+    With an empty ``member``, it is the operator's view of all messages.
+    """
 
     inbox: Inbox
     member: str

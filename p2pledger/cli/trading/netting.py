@@ -215,7 +215,7 @@ def losses(market: MarketArgument, who: WhoArgument, query: Query) -> None:
 
 
 async def _whole(cycle: int, page: Callable[[int, bytes], Awaitable[Viewed[_Paged]]]) -> Viewed[_Paged]:
-    """All pages of one cycle as one statement."""
+    """Fetch all pages about one netting cycle, and join them into one response."""
     answer = await page(cycle, b"")
     lines = list(answer.statement.lines)
     while answer.statement.next:

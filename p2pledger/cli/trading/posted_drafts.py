@@ -148,7 +148,10 @@ def sign_posted(
     path: Path | None,
     accept_risk: bool = False,
 ) -> None:
-    """Signs for each account in turn. With ``path`` the signature is left as a file for an account's key holders."""
+    """Sign a posted draft for each account in ``who``.
+
+    With ``path``, write a file for one account's key holders to sign.
+    """
     from p2pledger.primitives.errors import InvalidInput
 
     if not who or (path and len(who) > 1):

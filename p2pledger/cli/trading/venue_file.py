@@ -38,9 +38,9 @@ def apply(
 ) -> None:
     """Bring the venues of a file onto the ledger.
 
-    Every entry is checked first, and nothing is sent if one is bad (exit code 2). It sends what differs from the ledger
-    and can be signed here, and names the parties that must run it for the rest. Exit code 1 if the ledger refuses a
-    step. After a crash, run it again.
+    Every entry is checked first, and nothing is sent if one is bad (exit code 2). The command sends the changes that
+    local keys can sign, and names the parties that must run it for the other changes. Exit code 1 if the ledger refuses
+    a step. After a crash, run it again.
 
     \b
     Examples: p2pledger market venue apply venues.toml --dry-run

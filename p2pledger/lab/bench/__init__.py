@@ -1,4 +1,4 @@
-"""Measurements, each with the command that repeats it."""
+"""The benchmarks of ``p2pledger bench``."""
 
 from typing import TYPE_CHECKING
 

@@ -1,4 +1,4 @@
-"""Changes parameters of a running cluster by a vote: the only way to set those that no genesis has."""
+"""Changes parameters of a running cluster by a vote. Parameters that a genesis cannot hold can only be set this way."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def terms_to_vote(settings: Mapping[str, int], parameters: Parameters) -> dict[s
 
 
 async def vote(cluster: Cluster, changes: Mapping[str, int]) -> int:
-    """Propose and accept new values. Return the height of the last block under the old ones."""
+    """Propose new parameter values and vote them through. Return the height of the last block under the old values."""
     consortium, voters = cluster.consortium, cluster.nodes[: cluster.genesis.validator_set.quorum]
     option = Option("yes", tuple(SetParameter(name, value).encode() for name, value in changes.items()))
     proposal = Propose(consortium.account(voters[0]), os.urandom(16), "Capacity", (option,))
@@ -56,7 +56,7 @@ async def vote(cluster: Cluster, changes: Mapping[str, int]) -> int:
 
 
 async def put_in_force(cluster: Cluster, changes: Mapping[str, int]) -> None:
-    """Vote, and wait until a node reports the new values."""
+    """Change parameters by a vote, and wait until a node reports the new values."""
     await vote(cluster, changes)
     async with cluster.connect() as client:
         with trio.move_on_after(_PATIENCE_S):

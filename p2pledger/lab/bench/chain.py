@@ -1,4 +1,4 @@
-"""A ledger without a node, whose blocks are timed."""
+"""A ledger that runs without a node, for timing the execution of blocks."""
 
 from __future__ import annotations
 
@@ -75,7 +75,10 @@ class Chain:
         return self.signed_all((operation,), *signers)
 
     def signed_all(self, operations: Sequence[Operation], *signers: str) -> bytes:
-        """Return one transaction with all-zero signatures. Only the signers matter here."""
+        """Return one encoded transaction with all-zero signatures.
+
+        This ledger checks who signs, but not the signatures.
+        """
         self._salts += 1
         salt, payer = self._salts.to_bytes(16, "big"), account_named(signers[0])
         body = Transaction(self._spec.network_id, self._height + 100_000, salt, payer, tuple(operations)).encode()

@@ -54,7 +54,10 @@ _LOAD: Final = dict.fromkeys(("workload", "seconds", "warmup_s", "limit_s")) | {
     "through": NATIVE,
     "generators": 1,
 }
-"""The fields in which the plans must be equal, with their values in results that were stored without them."""
+"""The plan fields that define the load, and so must be equal in both results.
+
+Each maps to the value that is assumed for an older result without that field.
+"""
 _LATENCIES: Final = {"p50_ms": 0.50, "p99_ms": 0.99}
 _FAILED: Final = "failed_share"
 _EXPECTED: Final = "expected_share"
@@ -86,7 +89,10 @@ class Difference:
 
 @dataclass(frozen=True, slots=True)
 class Change:
-    """A setting, or a fact about the software or the machine, in which two results differ. None is the default."""
+    """A setting, or a fact about the software or the machine, in which two results differ.
+
+    A value of None stands for the setting's default.
+    """
 
     name: str
     before: Any
@@ -94,7 +100,7 @@ class Change:
 
 
 class _Figure(NamedTuple):
-    """A line without its verdict, and the figure's value in each round."""
+    """A figure that awaits the significance test: its output line, and its value in each run of both results."""
 
     line: Difference
     runs: Runs
@@ -209,7 +215,7 @@ def _loads(results: Results, kind: _Kind) -> dict[tuple[Any, ...], tuple[_Row, l
 def _entries(
     kind: _Kind, rows: tuple[_Row, _Row], runs: tuple[list[_Row], list[_Row]]
 ) -> Iterator[Difference | _Figure]:
-    """Yield the figures of one load that need the test, and a finished line for each of the others."""
+    """Yield the comparisons for one load: a ``_Figure`` if it needs the significance test, else a ``Difference``."""
     title, is_correct = _title(kind, *rows), [row["correct"] for row in rows]
     expected = [fmean(run[_EXPECTED] for run in side) for side in runs]
     if is_correct[0] != is_correct[1]:
@@ -267,7 +273,7 @@ def _verdicts(figures: Sequence[_Figure], tolerance: float) -> Iterator[Differen
 
 
 def _cost(figure: str, value: float) -> float:
-    """Return a positive number that is greater where the figure is worse."""
+    """Convert a figure's value to a positive number that grows as the value gets worse."""
     if figure == "sustained":
         return 1.0 if value else 2.0
     if figure == _FAILED:

@@ -68,7 +68,10 @@ def _seed(*words: object) -> bytes:
 
 
 class _Prover:
-    """The notes and legs of all trades. Leg ``2 n`` is the bond's of trade ``n``, and the next one the money's."""
+    """Builds the notes and legs of all trades.
+
+    For trade ``n``, leg ``2n`` moves the bond and leg ``2n + 1`` the money.
+    """
 
     def __init__(self) -> None:
         self.viewers = regulator, keeper = [ViewingKey.derive(_seed(name)) for name in (_REGULATOR, _KEEPER)]
@@ -81,7 +84,7 @@ class _Prover:
         return Contents(new_ticket(_seed(owner), account_named(owner), _seed(number)), _NOTE_UNITS, _seed("spent"))
 
     def entry(self, number: int) -> tuple[NoteLeg, Keypair]:
-        """Return the leg whose first output this leg spends, and that note's key."""
+        """Return the leg that creates the note spent by leg ``number``, and that note's key."""
         spent = self._spent(number)
         keypair = note_keypair(_seed(_SIDES[number % 2][1]), spent.ticket)
         return replace(self._entry, outputs=(seal(spent, self._keys), self._entry.outputs[1])), keypair
@@ -124,7 +127,7 @@ def _prepare(prover: _Prover, wanted: int, path: Path | None, say: Callable[[str
 
 
 class _Market:
-    """The two pools. The bond's keeper submits and pays for everything."""
+    """Sets up and checks the confidential pools of the bond and the money. The bond's keeper sends all transactions."""
 
     def __init__(self, cluster: Cluster, prover: _Prover) -> None:
         self._cluster, self._prover, self._salts = cluster, prover, count()

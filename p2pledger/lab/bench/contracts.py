@@ -1,4 +1,4 @@
-"""How fast contracts are projected, on one core: processor time, from terms to events."""
+"""Measures the processor time of projecting a contract's events from its terms, on one core."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class Projected:
 
 
 def measure(contracts: int) -> Iterator[Projected]:
-    """Projects that many contracts of each kind, one after the other."""
+    """Project ``contracts`` contracts of each kind, and yield the timing of each kind."""
     for kind, make in KINDS.items():
         all_terms = [make(number) for number in range(contracts)]
         started = time.process_time()

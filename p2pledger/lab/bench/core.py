@@ -105,7 +105,7 @@ class Amounts:
 
 
 Contender = tuple[str, int, Callable[[], Any]]
-"""A name, the items of one run, and the run."""
+"""One implementation to time: its name, the number of items that a call processes, and the function to call."""
 
 
 def describe() -> Environment:
@@ -169,9 +169,9 @@ def _at_levels(
     target: float | None = None,
     targets: dict[str, float] | None = None,
 ) -> Iterator[Figure]:
-    """Time all levels and the peers in the same rounds, and yield a figure per level.
+    """Time ``work`` at each CPU level, alternating with the peer libraries, and yield one figure per level.
 
-    ``target`` is for the best one.
+    ``target`` applies to the fastest level.
     """
     ours: list[Contender] = [(level, items, _at_level(level, work)) for level in levels]
     timings = _timings(rounds, [*ours, *peers])
@@ -289,7 +289,10 @@ def signatures(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
 
 
 def proofs(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
-    """Legs of confidential trades under the same two keys: a range proof and two validity proofs each."""
+    """Benchmark the verification of confidential legs.
+
+    Each has a range proof and two validity proofs, under the same two keys.
+    """
     legs = [_leg_proofs(number) for number in range(min(64, amounts.of(64, 4)))]
     # With its last scalar changed, a proof is still well formed, so only the equations find it.
     bad = [[(kind, data[:-32] + bytes(32)) for kind, data in leg] for leg in legs]
@@ -303,7 +306,7 @@ def proofs(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
 
 
 def block(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
-    """A block of transfers with one signature each, over a large state: scan, ids, Merkle root, execution, new root."""
+    """Benchmark a block of single-signature transfers over a large state, from scanning it to the new state root."""
     count = amounts.of(10_000)
     accounts = max(2, amounts.accounts)
     data, senders = _signed_batch(count, accounts)
@@ -479,7 +482,7 @@ def _verifiers(keys: bytes, both: bytes, messages: Sequence[bytes], count: int) 
 
 
 def _signed_batch(count: int, accounts: int) -> tuple[bytes, dict[int, bytes]]:
-    """A batch of transfers with real signatures, and the public keys of their senders by account."""
+    """Return a batch of transfers with real signatures, and the public keys of their senders by account."""
     from nacl.signing import SigningKey
 
     rng = random.Random(1)
@@ -522,7 +525,7 @@ def _filled(accounts: int, keys: dict[int, bytes], assets: Sequence[bytes] = (AS
 
 
 def _peer(name: str) -> str:
-    """The version of an installed package, or an empty string."""
+    """Return the version of an installed package, or an empty string."""
     from importlib.metadata import PackageNotFoundError, version
 
     try:

@@ -31,8 +31,9 @@ _NAMES: Final = {"csdc": ("depository", "issuer"), "icbc": ("bank",), "broker": 
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """The processor time for ``items`` in so many blocks: of the median and the longest block, per item, and in
-    total.
+    """The processor time of one phase, which handled ``items`` items in ``blocks`` blocks.
+
+    It is given for the median block, for the longest block, per item and in total.
     """
 
     what: str

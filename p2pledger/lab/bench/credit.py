@@ -22,7 +22,7 @@ __all__ = ["CreditDesk"]
 
 
 class CreditDesk(VenueDesk):
-    """Sets the limits in an opened world, signs the trades, and recounts what they freed."""
+    """Runs the workload *credit*: sets credit limits, signs trades, and checks that settling freed the limits."""
 
     @cached_property
     def _given(self) -> Counter[tuple[str, str]]:
@@ -49,13 +49,14 @@ class CreditDesk(VenueDesk):
         return Order(trade, identifier, self._valid_until, data)
 
     def count(self, trade: Trade) -> None:
-        """Note a settled trade for ``faults``."""
+        """Record a settled trade, for the final check in ``faults``."""
         self._given[trade.seller, trade.source] += trade.quantity
         self._given[trade.buyer, trade.money] += trade.price
 
     async def faults(self, settled: Iterable[Trade]) -> tuple[str, ...]:
-        """Return the faults: each limit and position must have freed exactly what its broker delivered, and be
-        unused.
+        """Return a message if any credit limit or committed position is wrong after the run.
+
+        Each must be unused, and must have freed exactly the amount that its broker delivered.
         """
         given = Counter({(account_named(name), asset_id(text)): units for (name, text), units in self._given.items()})
         for trade in settled:

@@ -64,9 +64,9 @@ class Cost:
 
 @dataclass(frozen=True, slots=True)
 class Day:
-    """The results of a day.
+    """The results of settling one trading day.
 
-    ``costs`` has the settlement methods that the ledger ran; the other ``ways`` are modelled.
+    ``ways`` has the figures by settlement method. The ledger ran the methods in ``costs``; the others are modelled.
     """
 
     members: int

@@ -39,10 +39,13 @@ COLUMNS: Final = (
     "cpu_per_trade_us", "index_cpu_per_trade_us", "generator_cpu_per_trade_us", "service_cpu_per_trade_us",
     "index_lag_s", "index_lag_max_s", "sustained", "why", "reasons",
 )  # fmt: skip
-"""Fields of a row, in their order."""
+"""The columns of a result row, in order."""
 _KIND_PERCENTILES: Final = (("p50_ms", 0.50), ("p99_ms", 0.99))
 _MAX_INDEX_LAG_S: Final = 3.0
-"""The largest lag of an index that keeps up: it lets up to 64 blocks gather, and needs nearly as long to write them."""
+"""The largest lag, in seconds, at which an index counts as keeping up.
+
+An index lets up to 64 blocks gather, and needs nearly as long again to write them.
+"""
 _MAX_BACKLOG_GROWTH: Final = 0.02
 """The largest backlog growth of a sustained run, as a share of the offered rate."""
 
@@ -56,7 +59,7 @@ class Settings:
     plan: Plan
 
     def plans(self) -> list[Plan]:
-        """The runs in order, alternating between the rows. Each round has its own seed."""
+        """Return the plans of all runs in order, alternating between the loads. Each round has its own seed."""
         return [
             replace(self.plan, arrivals=arrivals, seed=self.plan.seed + turn)
             for turn in range(self.runs)
@@ -95,7 +98,10 @@ def measure_finality(settings: Settings, folder: Path, progress: Progress) -> Re
 
 
 def finish(results: Results, more: Mapping[str, Any] | None = None) -> None:
-    """Complete a result with the rows and the summary of its runs, and ``more`` entries of the summary."""
+    """Compute the rows and the summary from the stored runs, and mark the result complete.
+
+    ``more`` extends the summary.
+    """
     runs = list(results.runs())
     rows = rows_of(runs)
     stages = [
@@ -115,7 +121,7 @@ def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
 
 
 def outcome_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """For each load, the transactions after the warm-up by outcome, and how many of the refusals were ``expected``."""
+    """Return the number of transactions after the warm-up, and of expected refusals, by load and outcome."""
     rows = []
     for group in _by_arrivals(runs):
         counts = {name: sum(run[name] for run in group) for name in ("committed", "timed_out", "unfinished")}
@@ -130,12 +136,12 @@ def outcome_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
 
 
 def total_by_reason(runs: Sequence[Mapping[str, Any]], name: str) -> dict[str, int]:
-    """Add up the ``rejected`` or ``expected`` of runs, the commonest reason first."""
+    """Sum the runs' ``rejected`` or ``expected`` counts by reason, the commonest reason first."""
     return dict(sum((Counter[str](run.get(name, {})) for run in runs), Counter[str]()).most_common())
 
 
 def kind_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """For each load of a mixed workload, the transactions that ended as expected, by kind of business."""
+    """Return the count and latency of the transactions that ended as expected, by load and kind of business."""
     rows = []
     for group in _by_arrivals(runs):
         latencies: dict[str, Histogram] = {}
@@ -154,7 +160,7 @@ def kind_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
 
 
 def broadcast_rows(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """The broadcast latency of batches and of blocks to each node, for each load whose runs were traced and correct.
+    """Return rows with the broadcast latency of batches and blocks to each node, for the traced and correct loads.
 
     The clock starts at the node that made the item, so a late generator does not invalidate these figures.
     """
@@ -236,7 +242,7 @@ def why_not_sustained(run: Mapping[str, Any]) -> list[str]:
 
 
 def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
-    """Blocks per second, cores of all validators, and the processor time of an average one per block and per trade.
+    """Return the block rate, the validators' cores, and one validator's processor time per block and per trade.
 
     A figure is None where its divisor is zero. Runs stored by 0.2.0 lack ``wall_s``: their processor time and blocks
     cover the whole run, whose length is taken from its series. Runs of ``bench load`` have no figures of the nodes.
@@ -261,5 +267,5 @@ def costs_of(run: Mapping[str, Any]) -> dict[str, float | None]:
 
 
 def _saturated(run: Mapping[str, Any], histogram: Histogram) -> bool:
-    """As ``Run.is_saturated``."""
+    """Return whether the load generator of a stored run lagged too much for its figures to describe the ledger."""
     return run["plan"].get("through", NATIVE) == NATIVE and bool(run["lag_p99_ms"] > lag_allowed_ms(histogram))

@@ -294,7 +294,10 @@ async def run_spread(plan: SpreadPlan, progress: Progress) -> SpreadRun:
 
 
 class _Payloads(Sequence[bytes]):
-    """Random payloads that are not all in memory: the number, then a window of one long string of random bytes."""
+    """Random payloads, built on demand to save memory.
+
+    Each is its number followed by a slice of shared random bytes.
+    """
 
     def __init__(self, count: int, size_bytes: int, seed: int) -> None:
         self._count = count

@@ -81,7 +81,7 @@ TEXTS: Final = frozenset(
 
 
 def heading(name: str) -> str:
-    """A column, or a figure, in words with its unit."""
+    """Return the heading for a field name, in words and with its unit."""
     what, _, where = name.partition(" in ")  # such as: bytes_per_trade in chain.log
     if where:
         return f"{heading(what)} in {where}"
@@ -111,7 +111,7 @@ def telling_columns(rows: Sequence[Mapping[str, Any]]) -> list[str]:
 
 
 def figure_text(row: Mapping[str, Any], name: str) -> str:
-    """One figure of a row."""
+    """Format one field of a result row for display."""
     value = row.get(name)
     if value is None:
         return "-"
@@ -123,14 +123,14 @@ def figure_text(row: Mapping[str, Any], name: str) -> str:
 
 
 def interval_text(row: Mapping[str, Any], name: str) -> str:
-    """The interval around a figure, such as ``4.86 to 6.76``; empty where it has none."""
+    """Format the confidence interval of a figure, such as ``4.86 to 6.76``; empty if it has none."""
     stem = name.removesuffix("_ms")
     low, high = row.get(f"{stem}_low_ms"), row.get(f"{stem}_high_ms")
     return "" if low is None or high is None else f"{_number(low, 3)} to {_number(high, 3)}"
 
 
 def cell_text(row: Mapping[str, Any], name: str) -> str:
-    """One figure of a row, with the interval around it where it has one."""
+    """Format one field of a result row, with its confidence interval if it has one."""
     around = interval_text(row, name)
     return f"{figure_text(row, name)} ({around})" if around else figure_text(row, name)
 

@@ -70,7 +70,7 @@ class Histogram:
             self.counts[bucket_of(max(0, microseconds))] += count
 
     def add_all(self, latencies_us: Iterable[int]) -> None:
-        """As ``add`` for each. Sorted values need one step for each bucket."""
+        """Count many latencies. Sorted values are faster, since they need only one step for each bucket."""
         ordered = sorted(latencies_us)
         start, end = 0, bisect_right(ordered, self.limit_us)
         self.over += len(ordered) - end

@@ -35,7 +35,7 @@ _ISSUER: Final = account_named("csdc")
 _CLAIMS_END_DAYS: Final = 40
 """The days after which the rows of a dividend's holders are deleted."""
 _INDEXED_TOGETHER: Final = 50
-"""Blocks in one write, about as many as an index joins when it is behind."""
+"""The number of blocks that are indexed in one write. A lagging index writes about as many at once."""
 
 
 class _Ledger(Chain):
@@ -84,7 +84,7 @@ class _Ledger(Chain):
 
 
 def measure(holders: int, actions: Sequence[Action], *, has_index: bool = False) -> Iterator[Phase]:
-    """Carry out the actions one after another. Raises P2PLedgerError ``wrong_holdings``."""
+    """Run and time the corporate actions in order. Raises P2PLedgerError ``wrong_holdings`` if a recount fails."""
     register = Register(sha256(f"holder {number}".encode()).digest() for number in range(holders))
     ledger, day = _Ledger(register), START_MS // DAY_MS
     with ExitStack() as stack:

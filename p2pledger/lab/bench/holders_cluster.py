@@ -61,10 +61,11 @@ class Latency:
 
 @dataclass(frozen=True, slots=True)
 class ActionRun:
-    """One action, after which all ``holders`` had exactly what they should. ``seconds`` is its time on the ledger.
+    """The result of one corporate action whose holdings were verified. ``seconds`` is its duration on the ledger.
 
-    With other trades: their latency ``before`` and ``during`` it, and all processor time of one validator meanwhile.
-    With a restart: the holders that were done when the validators were killed, and the time until they were back.
+    A run with other trades has their latency ``before`` and ``during`` the action, and one validator's processor time.
+    A run with a restart has the number of holders that were done when the validators were killed (``killed_after``),
+    and the time until the validators were back.
     """
 
     action: str
@@ -118,7 +119,7 @@ async def measure(
 
 
 class _Market:
-    """The issuer's dealings with the cluster. Its key also signs for all holders."""
+    """Sends the issuer's transactions to the cluster. The issuer's key also signs for all holders."""
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._key, self._salts = cluster, cluster.consortium.keypair(_ISSUER), count()

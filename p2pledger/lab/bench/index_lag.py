@@ -60,5 +60,5 @@ async def sample_lags(client: Client, index: Index, opened_s: float, seconds: fl
 
 
 def final_lag_s(samples: Sequence[Sequence[float]], seconds: float) -> float:
-    """The median lag in the last tenth of the window. Samples vary, as the index writes many blocks at once."""
+    """Return the index's median lag in the last tenth of the run. Samples vary, as it writes many blocks at once."""
     return median(lag for at_s, lag in samples if at_s >= 0.9 * seconds)

@@ -43,7 +43,7 @@ _WITHIN_S: Final = 300.0
 
 @dataclass(frozen=True, slots=True)
 class _Prepared:
-    """An instruction that everybody has affirmed, and what it moves."""
+    """The identifier and the trades of an instruction that all parties have affirmed."""
 
     id: bytes
     trades: tuple[Trade, ...]
@@ -111,7 +111,7 @@ class ThousandLegs:
         return transactions, _Prepared(first.id, tuple(trades))
 
     def _signed(self, operations: Sequence[Operation], *signers: str) -> tuple[bytes, bytes]:
-        """The bytes of a transaction, and its id."""
+        """Return the bytes of a transaction, and its id."""
         transaction = Transaction(
             self._cluster.genesis.network_id,
             self._valid_until,

@@ -150,7 +150,7 @@ class _Place:
         self.numbers: dict[str, int] = {}
         self.delays_ms: dict[int, list[float]] = {}
         self.flood: dict[int, list[tuple[float, int]]] = {}
-        """Number of the sender -> (seconds, bytes) of each frame."""
+        """The frames received in a bandwidth test, by the sender's number, as (arrival time in seconds, bytes)."""
         self.news = trio.Event()
         self.sessions = Sessions(
             LocalEnd(bytes(32), self.keypair, VALIDATOR, name),
@@ -181,7 +181,7 @@ class _Place:
         self.news = trio.Event()
 
     def send(self, target: str, kind: int, number: int, size_bytes: int) -> None:
-        """One frame of this many bytes with its header. P2PLedgerError if it does not fit into the queue."""
+        """Send a frame of ``size_bytes``, header included. Raises P2PLedgerError if the session cannot take it."""
         head = _HEAD.pack(kind, number, _now_ns())
         if not self.sessions.send(self.numbers[target], head.ljust(size_bytes - HEADER_BYTES, b"\0")):
             raise P2PLedgerError(f"the session from {self.name} to {target} has ended", code="link_failed")
@@ -256,7 +256,7 @@ async def _rate_mbit(places: Sequence[_Place], source: _Place, targets: Sequence
 
 
 def _floods(topology: Topology, names: Sequence[str]) -> list[tuple[str, tuple[str, ...], float, bool]]:
-    """(source, targets, megabits a second by the manifest, whether it is checked) of each flood."""
+    """Return the bandwidth tests to run, as (source, targets, expected megabits per second, whether it is checked)."""
     floods: list[tuple[str, tuple[str, ...], float, bool]] = []
     for source in names:
         others = [name for name in names if name != source and not topology.is_cut(source, name)]
@@ -327,7 +327,7 @@ exec "$@"
 
 
 async def _probe(what: str, amount: float, topology: Topology | None) -> float:
-    """One figure between two nodes: a delay in milliseconds, or a rate in megabits a second."""
+    """Measure one link between two nodes: its delay in milliseconds, or its rate in megabits per second."""
     async with _places(("A", "B"), topology) as places:
         if what == "delay":
             return statistics.median((await _delays(places, _SAMPLES))["A", "B"])
@@ -335,7 +335,10 @@ async def _probe(what: str, amount: float, topology: Topology | None) -> float:
 
 
 def kernel_figures() -> tuple[KernelFigure, ...]:
-    """A delay by netem and a rate by tbf, each beside ours; skipped with the reason where the kernel refuses."""
+    """Compare our link shaping with the kernel's, for a delay (netem) and a rate (tbf).
+
+    If the kernel refuses, the figure is marked as skipped, with the reason.
+    """
     figures = []
     for what, unit, amount, discipline, line in (
         ("delay", "ms", _KERNEL_DELAY_MS, f"netem delay {_KERNEL_DELAY_MS}ms", f"latency_ms = {_KERNEL_DELAY_MS}"),

@@ -60,7 +60,7 @@ def describe_machine(folder: Path) -> Machine:
 
 
 def busy_cores(seconds: float = 0.3) -> float:
-    """Return how many of this process's cores other processes use while it sleeps."""
+    """Sleep briefly, and return how many of this process's cores other processes used meanwhile."""
     mine = {f"cpu{number}" for number in os.sched_getaffinity(0)}
 
     def ticks() -> tuple[int, int]:
@@ -110,7 +110,7 @@ def cpu_model() -> str:
 
 
 def commit_of() -> str:
-    """The commit of the sources, with a plus sign where they were changed since; empty if they are not in git."""
+    """Return the git commit of the sources, with a plus sign if they are modified; empty if they are not in git."""
     here = Path(__file__).resolve().parent
     try:
         told = subprocess.run(

@@ -52,7 +52,10 @@ Mix = tuple[str, Callable[[], Outcome]]
 
 
 class Market:
-    """256 brokers who hold two shares; the holders of one of them need a claim. ``count`` transactions in a block."""
+    """A ledger for timing blocks of ``count`` transactions between 256 brokers.
+
+    The brokers hold two shares, one of which requires its holders to have a claim.
+    """
 
     def __init__(self, count: int) -> None:
         self.count = count
@@ -97,7 +100,7 @@ class Market:
             yield name, self._execution(chosen)
 
     def settlements(self, count: int) -> Callable[[], None]:
-        """``count`` trades of two legs, from the instructions of both sides to their settlement on the next day."""
+        """Return a function that instructs ``count`` two-leg trades from both sides, and settles them a day later."""
         dice = random.Random(2)
         pairs = [dice.sample(self._names, 2) for _ in range(count)]
         sides = [self._side(seller, buyer, at) for at in (0, 1) for seller, buyer in pairs]

@@ -70,7 +70,7 @@ _SETTLED_AT_ONCE: Final = 16
 _ASKED_AT_ONCE: Final = 16
 _LOOK_EVERY_S: Final = 0.25
 _Group = tuple[Sequence[str], list[Operation]]
-"""Signers, and operations that they sign."""
+"""The names of some signers, and the operations that they sign."""
 
 
 class MarketDesk(OrderFlowDesk):
@@ -89,10 +89,10 @@ class MarketDesk(OrderFlowDesk):
         self._members = {account_named(name): name for name in keys}
         self._issues: list[Issue] = []
         self._shares: defaultdict[tuple[bytes, bytes], Counter[bytes]] = defaultdict(Counter)
-        """By omnibus account and asset, the units of each customer."""
+        """The expected units of each customer, by omnibus account and asset."""
         self._unmatched: dict[str, Instruct] = {}
         self._matched: dict[str, list[Instruct]] = {kind: [] for kind in TWO_SIDED}
-        """One side of each matched instruction that waits for its broker."""
+        """The matched instructions that a broker has yet to settle, by kind of business. Each is given by one side."""
         self._supplied: list[Instruct] = []
         self._supplied_sellers: set[bytes] = set()
         self._first_sides: set[str] = set()
@@ -220,7 +220,7 @@ class MarketDesk(OrderFlowDesk):
             yield Order(NO_TRADE, identifier, self._valid_until, data, (), message.kind, message.expected)
 
     def ended(self, ended: Ended) -> None:
-        """Note the instructions of which both sides are final."""
+        """Take note of finished orders, and queue an instruction for settlement once both its sides are final."""
         for flight, code in zip(ended.flights, ended.codes, strict=True):
             if not code and (matched := self._matched.get(flight.order.kind)) is not None:
                 [side] = SignedTransaction.decode(flight.order.data).transaction.operations
@@ -333,7 +333,7 @@ class MarketDesk(OrderFlowDesk):
 
 
 async def _statuses(client: Client, sides: Sequence[Instruct]) -> list[Settlement]:
-    """Return the status of each matched instruction, which the principal one of its two rows has."""
+    """Return the settlement status of each matched instruction, read from the principal row of the pair."""
     statuses = [Settlement.PENDING] * len(sides)
 
     async def ask(first: int) -> None:

@@ -51,7 +51,7 @@ class _Part:
         return part
 
     def schedule(self) -> dict[str, Any]:
-        """Return the values in which all generators must agree, by their names for people."""
+        """Return the settings on which all generators must agree, keyed by their names in error messages."""
         plan = self.results.arguments["plan"]
         return {
             "the number of generators": self.load["generators"],
@@ -162,7 +162,10 @@ def _joined(parts: Sequence[_Part], at: int) -> dict[str, Any]:
 
 
 def _added(series: Iterable[Sequence[Sequence[float]]]) -> list[list[float]]:
-    """Add series of (seconds, due, final) at the times of the longest. Each contributes its latest point."""
+    """Sum several time series of (seconds, orders due, orders final).
+
+    The sum has the times of the longest series. At each time, every series contributes its latest point.
+    """
     all_series = list(series)
     total = [[point[0], 0, 0] for point in max(all_series, key=len)]
     for points in all_series:

@@ -41,7 +41,7 @@ class NettingDesk(VenueDesk):
         return Order(trade, identifier, self._valid_until, data)
 
     async def close_cycles(self, ended: trio.Event) -> None:
-        """Closes one cycle after another, and a last one when the load has ended."""
+        """Close one netting cycle after another, and a last one after ``ended`` is set."""
         async with self._cluster.connect(VENUE.name) as client:
             for number in count(1):
                 with trio.move_on_after(_OPEN_S):
@@ -59,10 +59,10 @@ class NettingDesk(VenueDesk):
                     return
 
     def count(self, trade: Trade) -> None:
-        """Note an entered trade for ``faults``."""
+        """Record an entered trade, for the final check in ``faults``."""
         self._entered += 1
 
     async def faults(self, entered: Iterable[Trade]) -> tuple[str, ...]:
-        """Return the faults, if the cycles have not settled all trades."""
+        """Return a message unless the netting cycles have settled exactly the trades that were entered."""
         wanted = self._entered + sum(1 for _ in entered)
         return (f"cycles settled {self._settled:,} of {wanted:,} trades",) if self._settled != wanted else ()

@@ -78,15 +78,21 @@ class OrderFlowDesk(VenueDesk):
         return Order(NO_TRADE, identifier, self._valid_until, data)
 
     def _holder(self, account: bytes) -> str:
-        """The name of an account in the books."""
+        """Return the name under which the independent books keep an account."""
         return self._brokers[account]
 
     def _enter(self, operations: Sequence[Operation], books: Books) -> bool:
-        """Enter a transaction's business outside the order books. Return whether it is a message of the load."""
+        """Book a transaction's operations other than trading orders, and return whether it counts as part of the load.
+
+        This is a hook for subclasses.
+        """
         return False
 
     async def recount(self, client: Client, books: Books, heights: range, committed: int) -> list[str]:
-        """Enter the trades of these blocks into ``books``. Return what else differs from the ledger."""
+        """Match the orders of these blocks again, and enter the trades into ``books``.
+
+        Return a message for each difference from the ledger, apart from the holdings.
+        """
         recount, trades, messages, faults = Recount(self._money), Counter[str](), -self._opening_orders, []
         for height in heights:
             for signed, code in await transactions_of(client, client.genesis, await client.block(height)):

@@ -21,7 +21,7 @@ _LEFT, _TOP, _BOTTOM = 64, 16, 44
 _NAME_GAP: Final = 26
 """The gap between the plot and its labels, for the leader lines."""
 _LETTER, _LETTERS, _TEXT_LINE = 7.6, (8, 32), 15
-"""Width of a letter; fewest and most letters for which the names have room; height of a line of text."""
+"""Label metrics: a letter's width, the fewest and most letters that get room, and the height of a text line."""
 _COLOURS: Final = 6
 _MOST_POINTS: Final = 400
 _MARKS: Final = ("circle", "square", "diamond", "cross", "triangle", "bar")
@@ -103,7 +103,7 @@ def plot(
 
 
 def bars(title: str, x_name: str, parts: Sequence[str], rows: Sequence[tuple[str, Sequence[float]]]) -> str:
-    """One figure with a stacked horizontal bar for each row: its name, and the length of each of the ``parts``.
+    """Return an SVG figure with a stacked horizontal bar for each row. A row is a name and one length per part.
 
     The legend names the parts in the order in which they are stacked, so colour is not needed to tell them apart.
     """

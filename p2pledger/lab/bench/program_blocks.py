@@ -79,7 +79,10 @@ class _Ledger(Chain):
         return self._run(calls, ("returned", "reverted"))
 
     def deploy_all(self, creation: bytes, limits: list[int]) -> tuple[list[int], float]:
-        """Like ``call``, with deployments."""
+        """Execute one block with a deployment for each gas limit.
+
+        Return the gas of each deployment, and the seconds.
+        """
         salts = [next(self._program_salts).to_bytes(16, "big") for _ in limits]
         deployments = [
             DeployProgram(_BROKER, salt, "Slow", creation, limit, _ALLOWANCES, slots=1)

@@ -60,7 +60,7 @@ class ProgramDesk(VenueDesk):
         return Order(trade, identifier, self._valid_until, signed)
 
     def count(self, trade: Trade) -> None:
-        """Note a final payment for ``faults``."""
+        """Record a final payment, for the check in ``faults``."""
         self._received[trade.buyer] += trade.quantity
 
     async def faults(self, settled: Iterable[Trade]) -> tuple[str, ...]:

@@ -39,12 +39,16 @@ _SAME_SIZE: Final = 1.2
 
 @dataclass(frozen=True, slots=True)
 class BlockTimes:
-    """One block: the bytes of its batches, when it was made, and for each clock the milliseconds to each share.
+    """The propagation times of one block. ``size_bytes`` is the total size of its batches.
 
-    ``times_ms["data"][67]``; a share that was not reached is missing. ``informed``: (milliseconds, share of the weight
-    that has executed it from then on), ascending; it ends below 1 where somebody never did.
-    ``broadcast_us["batch"][node]``: for each batch that another node made, the time until this node had validated it,
-    or None if it never did; ``broadcast_us["block"]`` has the same for the block itself.
+    ``times_ms[clock][percent]`` is the time until that percentage of the voting weight reached a stage, such as
+    ``times_ms["data"][67]``. A percentage that was never reached is missing.
+
+    ``informed`` lists ascending (milliseconds, share of the weight that has executed the block). It ends below 1 if
+    some node never did.
+
+    ``broadcast_us["batch"][node]`` has, for each batch that another node made, the time until this node had validated
+    it, or None if it never did. ``broadcast_us["block"]`` has the same for the block itself.
     """
 
     size_bytes: int
@@ -71,7 +75,7 @@ class BlockTimes:
 
 
 def distinct_shares(weights: Mapping[str, int]) -> tuple[int, ...]:
-    """Return the ``SHARES`` that need distinct weights."""
+    """Return the percentages in ``SHARES``, without those that need the same voting weight as another."""
     total = sum(weights.values())
     found: dict[int, int] = {}
     for share in SHARES:
@@ -85,7 +89,10 @@ def _needed(total: int, share: int) -> int:
 
 
 def block_times(timelines: Timelines, weights: Mapping[str, int]) -> list[BlockTimes]:
-    """The times of each block that became final somewhere, in the order of their making. ``weights`` by node name."""
+    """Return the propagation times of each block that some node finalised, oldest first.
+
+    ``weights`` is by node name.
+    """
     found = []
     for block in timelines.blocks:
         made = [time_us for name in weights if (time_us := timelines.first(name, Stage.MADE, block)) is not None]
@@ -116,7 +123,7 @@ def block_times(timelines: Timelines, weights: Mapping[str, int]) -> list[BlockT
 
 
 def _broadcast_us(timelines: Timelines, name: str, items: Sequence[bytes]) -> list[int | None]:
-    """The time from the making of each item until the node had validated it, leaving out the node's own items.
+    """Return the microseconds from the creation of each item until the node had validated it, except for its own.
 
     Execution also counts as validation: a node that fetches a block late executes it without marking it as checked.
     """
@@ -132,7 +139,10 @@ def _broadcast_us(timelines: Timelines, name: str, items: Sequence[bytes]) -> li
 def _informed(
     timelines: Timelines, weights: Mapping[str, int], block: bytes, made_us: int
 ) -> tuple[tuple[float, float], ...]:
-    """Return the weight that builds on a block, over time: its producer at once, others once they have executed it."""
+    """Return (milliseconds, share of the voting weight that can build on the block), ascending.
+
+    The producer counts at once, and other nodes once they have executed the block.
+    """
     producer = timelines.made_by.get(block)
     known = []
     for name, weight in weights.items():
@@ -147,7 +157,7 @@ def _informed(
 
 
 def _all_checked(timelines: Timelines, name: str, batches: Sequence[bytes]) -> int | None:
-    """Return when a node had validated the last of the batches. Its own count from their creation."""
+    """Return when a node had validated all the batches, or None. A batch that it made counts from its creation."""
     latest = 0
     for batch in batches:
         stage = Stage.MADE if timelines.made_by.get(batch) == name else Stage.CHECKED
@@ -175,7 +185,7 @@ def _shares(weights: Mapping[str, int], start_us: int, reached: Mapping[str, int
 
 @dataclass(frozen=True, slots=True)
 class Fit:
-    """Times over size: ``floor_ms`` up to ``knee_bytes``, the line from there on to ``to_bytes``."""
+    """A fit of time to block size: constant at ``floor_ms`` up to ``knee_bytes``, then linear to ``to_bytes``."""
 
     quantile: float
     floor_ms: float
@@ -235,7 +245,7 @@ def fit_times(points: Sequence[tuple[float, float]], quantile: float = 0.5) -> F
 
 
 def _groups(points: Iterable[tuple[float, float]]) -> list[tuple[float, list[float]]]:
-    """Points by size, ascending; sizes within a fifth of the first of a group belong to it."""
+    """Group (size, time) points by size, ascending. A group takes the sizes up to a fifth above its smallest."""
     groups: list[tuple[float, list[float]]] = []
     for size, ms in sorted(points):
         if groups and size <= _SAME_SIZE * groups[-1][0]:

@@ -26,7 +26,10 @@ _PLEDGED_EVERY: Final = 100
 
 
 class Action(StrEnum):
-    """A dividend of 0.375 a share; a split of 2 for 1; a reverse split of 1 for 7, with fractions paid at 86.15."""
+    """A corporate action to measure.
+
+    The dividend is 0.375 a share, the split is 2 for 1, and the reverse split is 1 for 7 with fractions paid at 86.15.
+    """
 
     DIVIDEND = "dividend"
     SPLIT = "split"
@@ -34,7 +37,10 @@ class Action(StrEnum):
 
 
 class Register:
-    """Each holder's free and locked shares and cents. Every hundredth has pledged half of its shares."""
+    """The expected free and locked shares and cents of each holder.
+
+    Every hundredth holder has pledged half its shares.
+    """
 
     def __init__(self, accounts: Iterable[bytes]) -> None:
         rng = random.Random("p2pledger bench register")
@@ -51,7 +57,10 @@ class Register:
     def announce(
         self, action: Action, issuer: bytes, day: int
     ) -> tuple[AnnounceAction | AnnounceReorganisation, list[Operation]]:
-        """Return the terms for this record date, and the operations of the issuer. Expect the action's result."""
+        """Return an action's announcement for this record date, and all operations that the issuer must send.
+
+        This also updates the expected holdings to those after the action.
+        """
         salt = day.to_bytes(16, "big")
         if action is Action.DIVIDEND:
             due = [(free + locked) * 375 // 10 for _, free, locked in self.holdings()]

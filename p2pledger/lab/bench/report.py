@@ -28,7 +28,7 @@ __all__ = ["PLOTS", "page", "write_report"]
 _MOST_COLUMNS: Final = 10
 """The most columns that fit on a page."""
 _SENTENCES: Final = ("faults", "why")
-"""Columns that say in a sentence what was wrong."""
+"""The columns that hold a sentence about a failure, instead of a figure."""
 _STYLE: Final = """
 :root { color-scheme: light dark; --ink: #1b1b1b; --paper: #ffffff; --faint: #d9d9d9;
   --c0: #0b5fa5; --c1: #b3480b; --c2: #2d7a33; --c3: #7a3fa0; --c4: #8a6d00; --c5: #555555; --c6: #0a8080; }
@@ -76,7 +76,7 @@ def write_report(results: Results) -> Path:
 
 
 def page(results: Results) -> str:
-    """The whole page."""
+    """Return the HTML report of a result."""
     partial = (
         ""
         if results.status == "complete"
@@ -107,7 +107,7 @@ def page(results: Results) -> str:
 
 
 def standalone_svg(figure: str) -> str:
-    """A figure of ``plots.py`` as an SVG file, with its title and with the page's light colours written out."""
+    """Convert a figure of ``plots.py`` to a standalone SVG file, with its title and the light theme's colours."""
     found = re.search(r'<svg viewBox="0 0 (\d+) (\d+)" role="img" aria-label="([^"]*)">(.*)</svg>', figure)
     if found is None:
         raise InvalidInput("the figure has nothing to draw", code="no_results")
@@ -123,7 +123,7 @@ def standalone_svg(figure: str) -> str:
 
 
 def _table(rows: Sequence[Mapping[str, Any]]) -> str:
-    """Rows with their columns in words, below each figure its interval.
+    """Render result rows as an HTML table, with each confidence interval below its figure.
 
     A table with few rows and many columns is transposed, and a sentence is shown below its row.
     """
@@ -208,7 +208,7 @@ def _finality_plots(results: Results, runs: Sequence[Mapping[str, Any]]) -> Iter
 
 
 def stages_plot(title: str, rows: Sequence[Mapping[str, Any]]) -> str:
-    """A stacked bar for each row of ``stages.stage_rows``."""
+    """Plot the latency stages as a stacked bar for each row of ``stages.stage_rows``."""
     lengths = [(row["arrivals"], [row[f"{name}_ms"] for name in STAGES]) for row in rows]
     return bars(title, "milliseconds", STAGES, lengths)
 

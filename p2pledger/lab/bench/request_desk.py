@@ -74,7 +74,10 @@ class WorkloadLedger(Ledger):
 
 
 class RequestDesk:
-    """The requests of one run. While they are taken, the caller keeps ``height`` at the ledger's final height."""
+    """Prepares and signs the requests of one run of a user's workload.
+
+    While taking requests, the caller must keep ``height`` at the ledger's final height.
+    """
 
     def __init__(self, name: str, script: Script, setup: Setup) -> None:
         assert isinstance(setup.ledger, WorkloadLedger)

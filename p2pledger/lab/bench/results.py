@@ -108,7 +108,7 @@ class Results:
             (self.folder / _MANIFEST).unlink()
 
     def runs(self) -> Iterator[dict[str, Any]]:
-        """All runs in the order in which they ended."""
+        """Yield all runs in the order in which they ended."""
         for path in sorted((self.folder / _RUNS).glob("*.json")):
             try:
                 yield json_of(read_bounded(path), str(path), "run of a measurement", code="no_results")

@@ -29,11 +29,12 @@ def fresh_run(
     command: Sequence[str] = _WORKER,
     stop_within_s: float = _END_WITHIN_S,
 ) -> dict[str, Any]:
-    """The values of one run (``Run.values``). P2PLedgerError as the run raised it, or where its process just ended.
+    """Run a plan in a fresh process, and return the run's values (``Run.values``).
 
-    An interruption is passed on, and waits until the run's cluster is down. So does the end of ``within_s``: what has
-    not ended by then is interrupted, and raises with the code ``overdue``; it is killed if it has not stopped
-    ``stop_within_s`` later. ``command`` starts the process that gets the plan on its input.
+    Raises the run's P2PLedgerError, or a new one if the process ends without a result. An interruption is passed on to
+    the process, and this waits until the run's cluster is down. After ``within_s`` the run is interrupted in the same
+    way, and the error has the code ``overdue``; the process is killed if it has not stopped ``stop_within_s`` later.
+    ``command`` starts the process, which gets the plan on its standard input.
     """
     if command is _WORKER:  # Its options depend on the working folder of this moment.
         command = module_command("p2pledger.lab.bench.worker")

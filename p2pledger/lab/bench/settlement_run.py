@@ -83,7 +83,7 @@ _Task = Callable[..., Awaitable[None]]
 _Desk = CreditDesk | NettingDesk | ProgramDesk
 _DESKS: Final[Mapping[str, type[_Desk]]] = {CREDIT: CreditDesk, NETTING: NettingDesk, PROGRAMS: ProgramDesk}
 _SAMPLE_S: Final = 0.25
-"""Time between two points of the series."""
+"""The seconds between two samples of the backlog."""
 SLOT_S: Final = 0.001
 """The shortest slot. Orders that fall due in one slot are sent together."""
 _OPEN_WITHIN_S: Final = 120.0
@@ -97,7 +97,7 @@ _LAG_SHARE: Final = 0.05
 it so that they share a message, whose cost does not depend on its size.
 """
 IN_MEMORY: Final = 100_000
-"""Signed orders that wait in memory. Further ones wait in a file."""
+"""The most signed orders that wait in memory. Further ones wait in a file."""
 NATIVE: Final = "native"
 LIBRARY: Final = "library"
 _INTERFACES: Final = {LIBRARY: library, "fix": fix, "http": web, "http-lists": web_lists, "http-drafts": web_drafts}
@@ -174,7 +174,7 @@ class Plan:
         return self
 
     def check_window(self) -> None:
-        """The part of ``check`` that does not concern the cluster."""
+        """Run the checks of ``check`` that do not concern the cluster."""
         if not 0 <= self.warmup_s < self.seconds:
             why = f"--seconds is {self.seconds:g}, and --warmup is {self.warmup_s:g}"
             raise InvalidInput("the window must be longer than the warm-up", why=why, code="usage")
@@ -546,9 +546,9 @@ def _final_s(plan: Plan) -> float:
 
 
 def _entered(orders: Iterator[Order], books: Books) -> Iterator[Order]:
-    """Enter each order in the books when it is signed, mostly before the window.
+    """Pass the orders through, booking the trades of each as it is signed, which is mostly before the measurement.
 
-    Those that do not settle are reversed.
+    Trades that do not settle are reversed later.
     """
     for order in orders:
         for trade in (order.trade, *order.more):
@@ -562,7 +562,7 @@ def _reverse(order: Order, books: Books) -> None:
 
 
 class _Waits:
-    """The longest wait that began in each slot, as ``failed_slots`` takes them."""
+    """Records the longest client wait that began in each consensus slot, as input for ``failed_slots``."""
 
     def __init__(self, genesis: Genesis, load: Generator, warmup_s: float) -> None:
         self._load, self._warmup_s = load, warmup_s
@@ -652,7 +652,7 @@ async def _measure_index(
 
 
 async def measure_cores(processes: Mapping[str, int], plan: Plan, load: Generator, cores: dict[str, float]) -> None:
-    """Read the processor time of other processes than the nodes, at the same moments."""
+    """Measure how many cores each of ``processes`` uses after the warm-up, and store the figures in ``cores``."""
     await load.opened.wait()
     await trio.sleep_until(load.started_s + plan.warmup_s)
     before, begun_s = {name: usage_of(pid).cpu_s for name, pid in processes.items() if pid}, trio.current_time()

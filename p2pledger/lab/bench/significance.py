@@ -27,7 +27,7 @@ from math import ceil, comb, log, sqrt
 from typing import Final
 
 Runs = tuple[Sequence[float], Sequence[float]]
-"""One positive figure of each run, before and after."""
+"""The values of one figure in each run: those before a change, and those after it. All must be positive."""
 
 TOLERANCE: Final = 0.05
 """The tolerance for results that were measured in alternating runs."""

@@ -121,9 +121,10 @@ def _short() -> Iterator[SlowProgram]:
 
 
 def slow_programs(asset: bytes, bank: bytes, large: Sequence[bytes]) -> list[SlowProgram]:
-    """Return the slow programs.
+    """Return the programs that are slowest for their gas.
 
-    Each holds ``asset``. ``bank`` has published a price, and the programs ``large`` have ``LARGE_CODE``.
+    They assume that each holds ``asset``, that ``bank`` has published a price, and that the programs ``large`` have
+    ``LARGE_CODE``.
     """
     return [*_arithmetic(), *_memory(), *_host(asset, bank, large), *_short()]
 

@@ -50,7 +50,7 @@ Breakdown = dict[str, dict[str, float]]
 
 @dataclass(slots=True)
 class _Record:
-    """One order's submission. ``sent_s`` is the first on Trio's clock, and ``node`` the receiver of the last."""
+    """The timing of one order. ``sent_s`` is its first submission on Trio's clock; ``node`` received its last one."""
 
     sent_s: float | None = None
     node: str = ""
@@ -115,7 +115,7 @@ class Journey:
 
 
 def sample(latencies_s: Mapping[int, float]) -> list[tuple[str, int]]:
-    """The trades to look up, as (group, number), evenly spread over the ranks of each group."""
+    """Choose the trades to look up, as (group, trade number), evenly spread over each group's range of latencies."""
     ranked = sorted(latencies_s, key=latencies_s.__getitem__)
     chosen: list[tuple[str, int]] = []
     for group, (low, high) in GROUPS.items() if ranked else ():
@@ -154,7 +154,7 @@ async def find_journeys(
 
 
 def stages_us(journey: Journey, timelines: Timelines, weights: Mapping[str, int]) -> list[int] | None:
-    """The length of each of ``STAGES``; None if the traces do not reach to this trade's end."""
+    """Return how long a trade spent in each of ``STAGES``; None if the traces stop before the trade ended."""
     node, batch, block = journey.node, journey.batch, journey.block
     batched, proposed = (timelines.first(timelines.made_by.get(item, ""), Stage.MADE, item) for item in (batch, block))
     executed, final = (timelines.first(node, stage, block) for stage in (Stage.EXECUTED, Stage.FINAL))
@@ -177,7 +177,7 @@ def _quorum_voted_us(timelines: Timelines, weights: Mapping[str, int], block: by
 
 
 def read_breakdown(journeys: Sequence[Journey], directory: Path, weights: Mapping[str, int]) -> Breakdown:
-    """The stages of one run, from the directory of its cluster. The nodes must have ended, to flush their traces."""
+    """Read one run's latency stages from its cluster's directory. The nodes must have ended, to flush their traces."""
     if not journeys:
         return {}
     items = {item for journey in journeys for item in (journey.batch, journey.block)}
@@ -190,7 +190,7 @@ def read_breakdown(journeys: Sequence[Journey], directory: Path, weights: Mappin
 
 
 def merge(breakdowns: Iterable[Breakdown]) -> Breakdown:
-    """The means over all trades of several breakdowns."""
+    """Combine several breakdowns into one, with the means over all their trades."""
     parts = list(breakdowns)
     merged: Breakdown = {}
     for group in GROUPS:
@@ -203,7 +203,7 @@ def merge(breakdowns: Iterable[Breakdown]) -> Breakdown:
 
 
 def stage_rows(arrivals: str, runs: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """One row for each group, over the stored runs of one load."""
+    """Return the mean stage times of one load's stored runs, in one row for each latency group."""
     return [
         {
             "arrivals": arrivals,

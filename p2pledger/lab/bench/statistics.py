@@ -43,7 +43,7 @@ class Interval:
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """``intercept + slope * x``."""
+    """The straight line ``intercept + slope * x``."""
 
     intercept: float
     slope: float
@@ -79,7 +79,7 @@ def _at(ordered: Sequence[float], share: float) -> float:
 
 
 def least_squares(points: Sequence[tuple[float, float]]) -> Line:
-    """The line of least squares; flat where all points have one x. InvalidInput without points."""
+    """Fit a line by least squares. It is flat if all points have the same x. Raises InvalidInput without points."""
     if not points:
         raise InvalidInput("fitting a line needs at least one point", code="no_samples")
     n = len(points)
@@ -165,7 +165,7 @@ def failure_bound(failures: int, trials: int, confidence: float = 0.95) -> float
 
 
 def _at_most(failures: int, trials: int, chance: float) -> float:
-    """The chance of at most so many failures: the binomial distribution."""
+    """Return the binomial probability of at most this many failures."""
     if chance <= 0:
         return 1.0
     if chance >= 1:

@@ -105,7 +105,7 @@ def measure_storage(settings: Settings, folder: Path, progress: Progress) -> Res
 
 
 def rows_of(runs: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """One row for each figure: the median of the runs."""
+    """Return one row for each figure, with its median over the runs."""
     faults = "; ".join(sorted({fault for run in runs for fault in run["faults"]}))
     names = [name for name in runs[0] if name not in ("plan", "faults")]
     return [
@@ -246,5 +246,5 @@ async def _settle(cluster: Cluster, plan: StoragePlan, progress: Progress) -> No
 
 
 def _weigh(cluster: Cluster, directory: Path) -> dict[str, int]:
-    """Bytes on disk of the first node, by file; snapshots together."""
+    """Return the first node's bytes on disk, by file. All snapshots count as one entry."""
     return bytes_on_disk(node_directory(directory, cluster.nodes[0]))

@@ -22,7 +22,7 @@ def histogram_of(run: Mapping[str, Any]) -> Histogram:
 
 
 def percentile_columns(histograms: Sequence[Histogram]) -> dict[str, Any]:
-    """Median and 99th percentile of all runs together, and the interval of each from drawing whole runs.
+    """Return the median and 99th percentile of all runs together, each with a bootstrap interval over whole runs.
 
     All are None if no run has a latency, as when every transaction was refused.
     """

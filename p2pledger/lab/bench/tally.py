@@ -16,7 +16,7 @@ _MAX_LAG_US: Final = 3_600_000_000
 _expected_of: Final = attrgetter("order.expected")
 _TITLES: Final = {int(reason): reason.title for reason in Reason}
 _OF_OVERLOAD: Final = frozenset({Reason.BUSY, Reason.NOT_READY, Reason.BLOCK_FULL, Reason.UNKNOWN_TRADING_ORDER})
-"""The refusals that overload causes: of a shed order, and of the cancellation of a shed order."""
+"""The refusals that overload causes: an order was shed, or a cancellation names an order that was shed."""
 
 
 def _title(code: int) -> str:

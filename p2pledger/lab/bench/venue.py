@@ -1,4 +1,4 @@
-"""What the workloads *credit* and *netting* share: a venue that instructs the trades of all brokers."""
+"""The code that the workloads *credit* and *netting* share: a venue that instructs the trades of all brokers."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ WITHIN_S: Final = 300.0
 
 
 class VenueDesk:
-    """Signs for the venue, in an opened world."""
+    """Signs the venue's transactions, on a ledger whose assets and holdings are already set up."""
 
     def __init__(self, cluster: Cluster, world: World, valid_until: int) -> None:
         self._cluster, self._world, self._valid_until = cluster, world, valid_until
@@ -67,7 +67,7 @@ class VenueDesk:
         return Instruct(VENUE_ACCOUNT, salt, Origin.VENUE, b"", "", self._day, self._day, CALENDAR, 0, 2, legs)
 
     def _signed(self, operations: Sequence[Operation], *signers: str) -> tuple[bytes, bytes]:
-        """The id of a transaction, and its bytes."""
+        """Return the id of a transaction, and its bytes."""
         genesis, salt = self._cluster.genesis, next(self._salts).to_bytes(16, "big")
         payer, fee = account_named(signers[0]), genesis.parameters.least_fee * len(operations)
         transaction = Transaction(genesis.network_id, self._valid_until, salt, payer, tuple(operations), fee)

@@ -54,7 +54,10 @@ _PLENTY: Final = 10**16
 
 
 def workload(name: str, count: int, seed: int, *, money_register: str) -> TradeSource:
-    """The workload of a name, with ``count`` trades. InvalidInput for an unknown name, with the nearest one."""
+    """Return the named workload with ``count`` trades.
+
+    Raises InvalidInput for an unknown name, suggesting the nearest.
+    """
     kind, colon, rest = name.partition(":")
     if kind == "tape" and colon:
         return tape_source(
@@ -136,7 +139,7 @@ WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] =
     "hot-account": _hot_account,
     "cross": _cross,
 }
-"""Endless trades by the name of the workload."""
+"""The generator of an endless stream of trades, for each workload name."""
 
 
 def _from_file(path: Path, count: int) -> TradeSource:

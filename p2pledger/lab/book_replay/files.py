@@ -31,7 +31,10 @@ _RANGE: Final = re.compile(r"(\d{1,18})(?:-(\d{1,18}))?", re.ASCII)
 
 @dataclass(frozen=True, slots=True)
 class Row:
-    """One input. The ``quantity`` of a cancellation is the rest that the file expects, or None."""
+    """One row of the order file.
+
+    For a cancellation, ``quantity`` is the unfilled rest that the file expects, or None.
+    """
 
     number: int
     action: Action

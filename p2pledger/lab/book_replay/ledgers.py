@@ -40,14 +40,14 @@ if TYPE_CHECKING:
 
 VENUE: Final = "venue"
 TRADERS: Final = {Side.BUY: "buyers", Side.SELL: "sellers"}
-"""One party enters all bids and another all asks, so no party ever meets itself."""
+"""The trader for each side. One party enters all bids and another all asks, so no party trades with itself."""
 _MEMBERS: Final = (MemberPlan(VENUE, ("venue",)), *(MemberPlan(name, ("broker",)) for name in TRADERS.values()))
 _PATIENCE_S: Final = 120.0
 _POLL_S: Final = 0.01
 
 
 class OrderEvent(NamedTuple):
-    """One side of a fill, or a cancellation with the rest that it removed. A cancellation has no ``liquidity``."""
+    """One side of a fill, or a cancellation with the quantity that it removed. A cancellation has no ``liquidity``."""
 
     height: int
     order: bytes
@@ -61,7 +61,7 @@ class ReplayLedger(Protocol):
         """Execute one transaction, and send it again while it is deferred."""
 
     async def depth(self, book: bytes, levels: int) -> BookDepth:
-        """Wait until a book has finished its work, and return it."""
+        """Wait until an order book has finished matching, and return its depth."""
 
     async def events(self) -> list[OrderEvent]:
         """Return the fills and the owners' cancellations, in order. The two sides of a fill are neighbours."""
@@ -186,7 +186,7 @@ class ClusterLedger:
 
 @asynccontextmanager
 async def new_ledger(validators: int, security_decimals: int) -> AsyncIterator[ReplayLedger]:
-    """Yield an empty ledger: on so many validators, or without a network if there are none."""
+    """Yield an empty ledger: a cluster with this many validators, or an in-process ledger if the number is 0."""
     if not validators:
         yield LocalLedger(security_decimals)
         return

@@ -70,7 +70,7 @@ class Trade:
 
 @dataclass(frozen=True, slots=True)
 class Objection:
-    """A row that the ledger has refused; or, with the reason ``other_rest``, has applied with another result."""
+    """A row that the ledger refused, or applied with another result than the file expects (reason ``other_rest``)."""
 
     row: int
     action: str
@@ -188,9 +188,9 @@ class _Sender:
         return books
 
     def _next_rows(self, done: int, size: int, stops: set[int]) -> Sequence[Row]:
-        """Return the rows of the next transaction.
+        """Return the rows to send in the next transaction.
 
-        A fill-or-kill order must be its first, since earlier rows could always use up the block's matches.
+        A fill-or-kill order always starts a new transaction, since earlier rows could use up the block's matches.
         """
         rows = self._rows[done : done + size]
         for count in range(1, len(rows)):

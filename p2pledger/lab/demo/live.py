@@ -11,7 +11,7 @@ from typing import Protocol, TextIO
 __all__ = ["EXPLORER", "LiveView", "NodeView", "PlainView", "Snapshot", "View", "view_for"]
 
 EXPLORER = "explorer: "
-"""The prefix of the line that stays visible."""
+"""The prefix of the message with the explorer's address, which the live display keeps on screen."""
 
 
 @dataclass(frozen=True, slots=True)

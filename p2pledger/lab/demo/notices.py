@@ -14,7 +14,7 @@ from p2pledger.primitives.chain.messages import ProgressStatus
 __all__ = ["Notices"]
 
 _FINDINGS: Final = 10
-"""Most findings that are kept."""
+"""The most violations that are kept."""
 
 
 class Notices:
@@ -55,7 +55,7 @@ class Notices:
             )
 
     def applied_again(self) -> int:
-        """Reverted trades that were settled in the end."""
+        """Return the number of reverted trades that settled in the end."""
         return sum(1 for identifier in self.reverted if identifier in self._settled)
 
     def _found(self, sentence: str) -> None:

@@ -161,7 +161,7 @@ async def play(scenario: Scenario, view: View, *, directory: Path | None = None,
 async def played(
     scenario: Scenario, view: View, *, directory: Path | None = None, explorer: bool = False
 ) -> AsyncIterator[PlayReport]:
-    """Like ``play``, but the cluster and its explorer keep running inside the block."""
+    """Play a scenario, and yield its report while the cluster and its explorer still run."""
     began_s = time.monotonic()
     view.say(f"{scenario.title}: {len(scenario.steps)} steps, seed {scenario.seed}")
     view.say(f"starting {scenario.validators} validators")
@@ -201,7 +201,7 @@ class _Player:
     height: int = 0
     """The height of the last step. No query reads an older state."""
     advanced_height: int = 0
-    """The height after the last clock change. Unlike a transaction's, its state may stay uncertified while idle."""
+    """The height after the last clock change. An idle network may never certify the state at this height."""
     ahead_ms: int = 0
     """How far the clocks of the nodes were set ahead."""
     saved: dict[str, str] = field(default_factory=dict)
@@ -306,8 +306,10 @@ class _Player:
         return _expected_of(act), told, outcome.code, ok, rule, sentence
 
     async def _names(self, client: Client, operation: str, given: Mapping[str, Any]) -> Names:
-        """The accounts by name, and the decimals of the assets that are named. Unknown assets have none: their amounts
-        are taken as smallest units, so that a step may name an asset that does not exist and be refused."""
+        """Return the resolver of account names and asset decimals for one operation.
+
+        Unknown assets get no decimals, so that a step may name an asset that does not exist and be refused.
+        """
         unknown = assets_named(operation, given) - self.decimals.keys()
         if unknown:
             self.decimals.update(await decimals_of(client, None))
@@ -359,7 +361,7 @@ class _Player:
         return expanded(text, self.saved, self.clock, self._now_ms, self.scenario.seed)
 
     def _expanded(self, value: Any) -> Any:
-        """A field with all of its expressions replaced."""
+        """Return a field's value with all expressions in braces replaced."""
         if isinstance(value, str):
             return self._text(value)
         if isinstance(value, list):
@@ -570,7 +572,7 @@ def _alike(found: str, wanted: str) -> bool:
 
 
 def _number(text: str) -> str:
-    """A decimal number in one form; empty for other texts."""
+    """Normalise a decimal number for comparison; return "" for any other text."""
     plain = text.replace(",", "")
     if not re.fullmatch(r"\d+(\.\d+)?", plain):
         return ""

@@ -15,7 +15,7 @@ SCHEMA: Final = "p2pledger.demo/1"
 
 @dataclass(frozen=True, slots=True)
 class Check:
-    """One thing that must hold, and what was found."""
+    """One of the final checks of a run: its name, whether it passed, and the details."""
 
     name: str
     passed: bool
@@ -74,7 +74,7 @@ class Report:
     engine: str = "simplex"
     profile: str = "consortium"
     blocks_by_proposer: Mapping[str, int] = field(default_factory=dict)
-    """Final blocks of the window by the node that wrote them."""
+    """The number of final blocks in the measurement window, by the node that proposed them."""
     reorganisations: int = 0
     """The number of reorganisations at the node that remembers the most."""
     deepest: int = 0
@@ -90,7 +90,7 @@ class Report:
         return all(check.passed for check in self.checks)
 
     def values(self) -> dict[str, Any]:
-        """The JSON object."""
+        """Return the report as a JSON object."""
         values = asdict(self)
         compiled, level = values.pop("core_compiled"), values.pop("core_level")
         return {
@@ -115,7 +115,7 @@ class Report:
         return text
 
     def lines(self) -> list[str]:
-        """The report for people, without colours."""
+        """Return the report as lines of text, without colours."""
         rejected = ", ".join(f"{reason} {count:,}" for reason, count in self.rejected.items()) or "none"
         latency = self.finality_ms
         rejected_count = sum(self.rejected.values())

@@ -113,7 +113,10 @@ class _Story(Story):
         self._saw("the wallets hold", "370.00 + 30.00 + 200.00", " + ".join(map(str, balances)))
 
     async def _spend_twice(self) -> int:
-        """Show each of two spends of a note to one honest mintette and to the last two. Return the receipts."""
+        """Attempt a double spend, and return how many of the two payments get a receipt.
+
+        Each payment goes to a different honest mintette, and to the last two mintettes.
+        """
         party = self.parties[_CHEAT]
         period, receipts = party.period_of(await party.scheme()), 0
         async with committee_of(period, party.keypair) as committee:

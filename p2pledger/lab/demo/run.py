@@ -57,16 +57,16 @@ from p2pledger.primitives.errors import InvalidInput
 __all__ = ["Settings", "run_demo"]
 
 _BROKERS: Final = 16
-"""Brokers that trade."""
+"""The number of brokers that trade."""
 _MAX_SECONDS: Final = 1e6
 _PATIENCE_S: Final = 30.0
-"""Time after which a client gives a trade up."""
+"""The seconds after which a client stops waiting for a trade."""
 _AGREE_WITHIN_S: Final = 60.0
 """Longest wait until all nodes agree at the end."""
 _LEAST_AWAY_S: Final = 2.0
 """Shortest time for which a killed node stays away."""
 _LEAST_CUT_S: Final = 4.0
-"""Shortest partition."""
+"""The shortest duration of a partition, in seconds."""
 _REFRESH_S: Final = 0.25
 """The time between two updates of the display."""
 
@@ -203,7 +203,10 @@ class _Run:
         self._decimals = {asset: decimals for asset, decimals, _ in source.world.moneys}
         self.height = 0
         self.not_counted: dict[str, NodeStats] = {}
-        """Each node's usage before the window, minus the total usage of its processes that were killed during it."""
+        """The offset to subtract from each node's usage counters, so that they cover only the measurement window.
+
+        It is the usage before the window, minus the total usage of the node's processes that were killed during it.
+        """
         self.victim = ""
         self.killed = False
         self.restarted = trio.Event()
@@ -296,7 +299,7 @@ class _Run:
             self.height = (await client.status()).final_height
 
     async def _kill_and_restart(self, expected_s: float) -> None:
-        """The last validator dies at a third of the window and comes back at two thirds, at least 2 s later."""
+        """Kill the last validator at a third of the window. Restart it at two thirds, and at least 2 s later."""
         await self.load.opened.wait()
         self.victim = self.cluster.nodes[-1]
         await trio.sleep_until(self.load.started_s + expected_s / 3)
@@ -314,7 +317,7 @@ class _Run:
         self.view.say(f"{self.victim} has caught up")
 
     async def _cut_and_heal(self, expected_s: float) -> None:
-        """The network is cut at a third of the window and healed at two thirds, or some seconds later."""
+        """Partition the network at a third of the window. Heal it at two thirds, or some seconds later."""
         await self.load.opened.wait()
         await trio.sleep_until(self.load.started_s + expected_s / 3)
         self.partition = await cut_and_heal(self.cluster, self.settings.cut_s, self.view)

@@ -113,7 +113,7 @@ LOOKS: Final[Mapping[str, tuple[str, ...]]] = {
     **{name: (view.arguments[0].name,) for name, view in VIEW_LOOKS.items()},
     "cap_table": ("company",),
 }
-"""Names that each kind of look needs (``of``); asset and amount of a permission may be left out."""
+"""The arguments that each kind of ``look`` step needs in ``of``. A permission's asset and amount are optional."""
 _MAY_LACK: Final = {("permission", "asset"), ("permission", "amount")}
 
 
@@ -128,7 +128,10 @@ class Call:
 
 @dataclass(frozen=True, slots=True)
 class Act:
-    """One transaction. ``sign`` are names of members; ``rule`` is empty where any will do."""
+    """A step that sends one transaction.
+
+    ``sign`` names the signing members. ``rule`` is the rule that is expected to refuse it; empty accepts any rule.
+    """
 
     by: str
     sign: tuple[str, ...]
@@ -189,9 +192,9 @@ class Clock:
 
     @property
     def noon_offset(self) -> int:
-        """Minutes from UTC, plus 1440, of a place where it was noon (within the minute) when the run began.
+        """The UTC offset of a place where it was noon when the run began, in minutes plus 1440.
 
-        It is the same day there as in UTC.
+        That place has the same date as UTC.
         """
         return NO_OFFSET + 720 - (self.today.hour * 60 + self.today.minute)
 
@@ -254,7 +257,9 @@ def names_in(text: str) -> list[str]:
 
 
 def find_scenario(name: str) -> Path:
-    """The file of a scenario: a path to it, or its name. InvalidInput, with a suggestion, where there is none.
+    """Return the file of a scenario, given its path or its name.
+
+    Raises InvalidInput, with a suggestion, if none exists.
 
     Names are looked for in the folder ``scenarios`` here, and among those that come with the package.
     """

@@ -17,7 +17,10 @@ __all__ = ["Books"]
 
 
 class Books:
-    """Holdings by (asset, holder); units issued, and net units that crossed into it, by asset; all by name."""
+    """An independent record of holdings, for checking the ledger. Assets and holders are given by name.
+
+    ``holdings`` is by (asset, holder). ``issued`` and ``crossed``, the net inflow from other registers, are by asset.
+    """
 
     def __init__(self, world: World) -> None:
         self.holdings: Counter[tuple[str, str]] = Counter()
@@ -36,7 +39,7 @@ class Books:
         self.holdings[asset, target] += units
 
     def cross(self, source: str, target: str, holder: str, units: int) -> None:
-        """A holder moves units from one register's asset to the other's."""
+        """Move a holder's units from the asset in one register to the same security in another register."""
         for asset, change in ((source, -units), (target, units)):
             self.holdings[asset, holder] += change
             self.crossed[asset] += change
@@ -94,7 +97,7 @@ class Books:
 
 
 def _by_instrument(units: Mapping[str, int]) -> Counter[str]:
-    """Units by asset, added up over all registers."""
+    """Return the units of each instrument, summed over all registers."""
     sums: Counter[str] = Counter()
     for asset, count in units.items():
         sums[asset.partition("@")[0]] += count

@@ -29,7 +29,7 @@ _ASK_AGAIN_S: Final = 0.2
 
 @dataclass(frozen=True, slots=True)
 class Standing:
-    """A height that a node has made final, its block there and the root of the state after it."""
+    """A node's position in the chain: a final height, the block at that height, and the state root after it."""
 
     height: int
     block: bytes
@@ -94,7 +94,7 @@ async def proposers(client: Client, names: Mapping[bytes, str], first: int, last
 
 
 async def forks_of(cluster: Cluster) -> dict[str, tuple[ForkLine, ...]]:
-    """The last reorganisations of each node that answers."""
+    """Return the last reorganisations of each node that answers."""
     forks = {}
     for name in cluster.nodes:
         try:

@@ -16,7 +16,7 @@ from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset
 __all__ = ["LOOKUPS_AT_ONCE", "holdings_of", "look_up", "open_world", "supply_of"]
 
 LOOKUPS_AT_ONCE: Final = 1_000
-"""Most lines that a node is asked for at once."""
+"""The most items that one query asks a node for."""
 
 
 async def open_world(cluster: Cluster, world: World, *, timeout_s: float) -> None:

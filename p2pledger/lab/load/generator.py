@@ -125,14 +125,17 @@ class Session(Protocol):
     """
 
     async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
-        """One code per transaction, and after how many milliseconds to retry those that are busy."""
+        """Submit transactions.
+
+        Return an admission code for each, and the milliseconds to wait before retrying busy ones.
+        """
 
     async def next_outcomes(self) -> Sequence[Outcome]:
         """Waits for final outcomes of what this session submitted."""
 
 
 Connect = Callable[[int], AbstractAsyncContextManager[Session]]
-"""Opens a session with the node of an index; P2PLedgerError or OSError if it cannot be had now."""
+"""A function that opens a session with the node of this index. It raises P2PLedgerError or OSError on failure."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +161,7 @@ class LoadResult:
 
 
 def percentile(ordered: Sequence[float], share: float) -> float:
-    """The smallest sample that at least this share of all samples does not exceed (nearest rank); 0 for none."""
+    """Return the nearest-rank percentile of the samples; 0 if there are none."""
     if not ordered:
         return 0.0
     rank = max(1, -(-len(ordered) * share // 1))
@@ -196,7 +199,10 @@ class _Backlog:
         """The order numbers, as a heap."""
         self.is_filled = trio.Event()
         self.sheds = False
-        """Whether the node has lacked capacity, so that orders that would be too late make way for younger ones."""
+        """Whether the node has been overloaded.
+
+        Orders that would be too late are then dropped in favour of newer ones.
+        """
 
     def add(self, numbers: Iterable[int], *, sheds: bool = False) -> None:
         self.sheds |= sheds
@@ -284,7 +290,7 @@ class Generator:
         self._next_due_s = next(self._moments, inf)
 
     def _begin_records(self) -> None:
-        """A hook for ``Load``, which starts its per-order records here."""
+        """Start the per-order records. This is a hook for the subclass ``Load``."""
 
     # --- signing ----------------------------------------------------------------------------------------------------
 
@@ -362,7 +368,7 @@ class Generator:
             slot, slot_ends_s = slot + 1, now + self.slot_s
 
     def due_by(self, elapsed_s: float) -> int:
-        """How many of the signed orders have fallen due so long after the opening of the window."""
+        """Return how many signed orders are due by this time, in seconds after the opening of the window."""
         return self.sent + sum(1 for _ in takewhile(lambda flight: flight.due_s <= elapsed_s, self._waiting))
 
     async def _give_up(self) -> None:
@@ -397,7 +403,7 @@ class Generator:
         self.on_forgotten(flight)
 
     def _note_state(self, numbers: Sequence[int], state: State) -> None:
-        """A hook for ``Load``, which records each order's state here."""
+        """Record a change of the orders' state. This is a hook for the subclass ``Load``."""
 
     def _count_ended(self, count: int) -> None:
         self.pending -= count
@@ -411,7 +417,7 @@ class Generator:
         self._seen((outcome.id,), (outcome.code,), outcome.height)
 
     def _seen_all(self, outcomes: Outcomes) -> None:
-        """Like ``seen_final``, for many trades at once."""
+        """Record that a client has seen several trades final. A repetition changes nothing."""
         ids = [identifier for (identifier,) in iter_unpack("32s", outcomes.ids)]
         self._seen(ids, [code for code, _ in iter_unpack(">HH", outcomes.codes)], outcomes.height)
 
@@ -614,15 +620,15 @@ class Load(Generator):
         return self.moments[-1] * self.count / max(1, self.count - 1) if self.count else 0.0
 
     def due_s(self, number: int) -> float:
-        """When a trade is due, on Trio's clock."""
+        """Return the time at which a trade is due, on Trio's clock."""
         return self.started_s + self.moments[number]
 
     def title_of(self, number: int) -> str:
-        """Why an order was rejected."""
+        """Return the name of the reason for which an order was rejected."""
         return Reason(self.codes[number]).title
 
     def result(self) -> LoadResult:
-        """The tally. submitted = committed + rejected + timed_out + unfinished."""
+        """Return the run's counts and latencies. submitted = committed + rejected + timed_out + unfinished."""
         tally = Counter(self.states[: self.sent])
         rejected = Counter(self.title_of(i) for i in range(self.sent) if self.states[i] == State.REJECTED)
         return LoadResult(

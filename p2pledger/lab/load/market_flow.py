@@ -32,7 +32,7 @@ from p2pledger.primitives.text.rates import read_rate
 MIX: Final[Mapping[str, int]] = {
     "orders": 60, "instructions": 20, "netted": 8, "omnibus": 5, "cross": 3, "refusals": 2, "fails": 1, "repos": 1,
 }  # fmt: skip
-"""The items of each kind among a hundred."""
+"""The number of items of each kind of business in a hundred."""
 TWO_SIDED: Final = ("instructions", "fails")
 TRANSACTIONS_PER_ROUND: Final = sum(MIX.values()) + sum(MIX[kind] for kind in TWO_SIDED)
 INVESTORS: Final = 100_000
@@ -46,7 +46,7 @@ COLLATERAL_PRICE: Final = 100
 _FROZEN_EVERY: Final = 1_000
 _CUSTOMER_EVERY: Final = 20
 _SHORT_UNITS: Final = 10**7
-"""Far more than an investor buys of one security."""
+"""The quantity of a short sale. It is far more than an investor ever buys of one security."""
 _REPO_RATE: Final = read_rate("2%")
 
 
@@ -138,12 +138,15 @@ class MarketFlow:
         return next(self._numbers).to_bytes(16, "big")
 
     def _size(self) -> tuple[int, int]:
-        """A quantity, and the money for all of it."""
+        """Draw a trade's quantity and its total price."""
         quantity = self._random.randint(1, 50) * LOT
         return quantity, quantity * self._random.randint(500, 20_000)
 
     def _buyer(self, seller: Investor) -> Investor:
-        """An investor of another broker. It never sells this security, so no purchase funds a frozen sale."""
+        """Draw a buyer at another broker.
+
+        The buyer never sells this security, so no purchase can fund a frozen sale.
+        """
         while True:
             buyer = self._random.choice(self._people.investors)
             if buyer.broker != seller.broker and buyer.security != seller.security:
@@ -159,7 +162,7 @@ class MarketFlow:
         return self._both_sides("instructions", GROSS_CALENDAR, seller, buyer, legs)
 
     def _fail(self) -> list[Message]:
-        """A short sale, which fails until the seller's broker supplies the units.
+        """Generate a short sale, which fails until the seller's broker supplies the units.
 
         It is in the netted market, whose next cycle tries it; the gross market would try it only once a day. A cycle
         takes what a short seller has, so the security is none that the seller needs for other sales.
@@ -233,7 +236,7 @@ class MarketFlow:
         return Message("refusals", (order,), (seller.broker,), int(Reason.BAD_TRADING_ORDER))
 
     def _repo(self) -> list[Message]:
-        """An overnight repo, for nine tenths of its collateral's price."""
+        """Generate an overnight repo, for nine tenths of its collateral's price."""
         pair, units = next(self._repo_pairs), self._size()[0]
         seller, buyer = map(account_named, pair)
         bond, cash = self._random.choice(self._people.bonds), units * COLLATERAL_PRICE * 90

@@ -24,7 +24,7 @@ from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTrading
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 TICK: Final = PRICE_SCALE // 100
-"""One smallest unit of a money with two decimals."""
+"""The price step: the smallest unit of a currency with two decimals."""
 LOT: Final = 100
 _NEAR_TICKS: Final = 5
 _FAR_TICKS: Final = 200
@@ -32,7 +32,7 @@ _LOTS: Final = (1,) * 17 + (2, 2, 5)
 
 
 class OrderFlow:
-    """Messages of ``accounts`` in ``books``. Equal seeds give equal messages.
+    """Generates trading orders and cancellations by ``accounts`` in ``books``. Equal seeds give equal messages.
 
     ``sides`` names the buyers and the sellers of a book, instead of halves of ``accounts``.
     """
@@ -53,7 +53,12 @@ class OrderFlow:
         self._far: deque[tuple[bytes, bytes]] = deque()
 
     def opening(self, orders: int) -> list[EnterTradingOrder]:
-        """Return the orders that rest before the flow begins. Cancellations follow so many orders behind."""
+        """Return the orders that rest in the books before the flow begins.
+
+        Cancellations take the oldest order first, so they lag the new orders by this many.
+
+        The flow's first cancellations remove them.
+        """
         return [self._order(is_far=True) for _ in range(orders)]
 
     def messages(self) -> Iterator[EnterTradingOrder | CancelTradingOrder]:

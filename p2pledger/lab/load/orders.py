@@ -53,7 +53,7 @@ class OrderDesk:
         return asset
 
     def sign(self, trade: Trade, valid_until: int) -> Order:
-        """The order of a trade; the same trade and ``valid_until`` give the same identifier."""
+        """Sign a trade, and return it as an order. The same trade and ``valid_until`` give the same identifier."""
         seller, buyer = self._accounts[trade.seller], self._accounts[trade.buyer]
         signers = {trade.seller, trade.buyer}
         operations: tuple[Operation, ...]

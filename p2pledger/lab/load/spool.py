@@ -33,7 +33,10 @@ _values: Final = attrgetter(*(field.name for field in fields(Trade)))
 
 
 class Spool(Iterator[Order]):
-    """The next ``count`` orders of ``source``, which signs them, in their order. It must be closed."""
+    """An iterator over the next ``count`` orders of ``source``, signed in advance and kept in a file.
+
+    It must be closed.
+    """
 
     def __init__(self, source: Iterator[Order], count: int, folder: Path) -> None:
         self._source = source
@@ -48,7 +51,10 @@ class Spool(Iterator[Order]):
         self._file.close()
 
     async def prepare(self, seconds: float, *, ahead: int, cpu_s: Callable[[], float] = time.thread_time) -> None:
-        """Sign beforehand. The first ``ahead`` orders are taken before the window, the others within ``seconds``."""
+        """Sign orders before the measurement, until the rest can be signed cheaply during its ``seconds``.
+
+        At least the first ``ahead`` orders are signed, since they are taken before the measurement begins.
+        """
         began_s = cpu_s()
         while self._unsigned:
             self._sign(_BLOCK_ORDERS)

@@ -53,13 +53,13 @@ class Bar:
     decimals: int = _DECIMALS
 
     def to_decimals(self, decimals: int) -> Bar:
-        """The same bar with prices in smaller units."""
+        """Return the same bar with its prices in smaller units."""
         more = 10 ** (decimals - self.decimals)
         return replace(self, lowest=self.lowest * more, highest=self.highest * more, decimals=decimals)
 
 
 def read_bars(folder: Path) -> Iterator[Bar]:
-    """All bars of the *.csv.gz and *.csv files of a folder, in the order of file names and lines.
+    """Yield all bars of the *.csv.gz and *.csv files of a folder, in the order of file names and lines.
 
     The tables are read as people save them (``text/saved_tables.py``). InvalidInput names the file and line of
     anything that is no bar.
@@ -129,7 +129,10 @@ def _bar(cells: Mapping[str, str]) -> Bar:
 
 
 def expand(bar: Bar, dice: random.Random) -> list[tuple[int, int]]:
-    """(quantity, price per unit) of each trade. Quantities are positive and add up to the bar's volume."""
+    """Split a bar into trades, as (quantity, price per unit).
+
+    Quantities are positive and add up to the bar's volume.
+    """
     count = min(bar.trades, bar.volume)
     if count == 0:
         return []
@@ -151,7 +154,7 @@ def expand(bar: Bar, dice: random.Random) -> list[tuple[int, int]]:
 def tape_source(
     folder: Path, *, brokers: tuple[str, ...], money_register: str, register: str, seed: int, limit: int
 ) -> TradeSource:
-    """The first ``limit`` trades of the tape, each between two brokers, in one register against money at the bank.
+    """Return the tape's first ``limit`` trades, each between two brokers, in one register against bank money.
 
     InvalidInput for a tape in which nothing was traded.
     """
@@ -188,7 +191,7 @@ def tape_source(
 
 
 def bars_of(folder: Path, limit: int) -> tuple[list[Bar], int]:
-    """Return the bars that hold the first ``limit`` trades, and the number of their trades that have no unit."""
+    """Return the bars that hold the first ``limit`` trades, and the number of trades omitted for lack of volume."""
     bars: list[Bar] = []
     count = skipped = 0
     for bar in read_bars(folder):

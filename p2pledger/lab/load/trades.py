@@ -45,7 +45,7 @@ class Trade:
 
     @classmethod
     def plain(cls, seller: str, buyer: str, asset: str, quantity: int, money: str, *, price: int) -> Trade:
-        """A trade in one register, as a function for ``p2pledger bench`` gives it. Its number is set later."""
+        """Return a trade within one register, for use in a custom benchmark workload. Its number is assigned later."""
         return cls(0, seller, buyer, asset, asset, quantity, money, price)
 
     @property
@@ -60,9 +60,9 @@ class World:
     brokers: tuple[str, ...]
     instruments: tuple[Instrument, ...]
     moneys: tuple[tuple[str, int, str], ...]
-    """(asset, decimals, name)"""
+    """The currencies, as (asset, decimals, name)."""
     opening: dict[str, int]
-    """asset -> units that each broker is given."""
+    """The units that each broker gets at the start, by asset."""
 
     @property
     def assets_count(self) -> int:
@@ -84,7 +84,7 @@ class TradeSource:
 
 
 def isin_of(prefix: str) -> str:
-    """The ISIN with this 11-character beginning: its check digit by the Luhn sum (ISO 6166) is appended."""
+    """Return the ISIN that begins with these 11 characters, by appending its Luhn check digit (ISO 6166)."""
     digits = "".join(str(int(character, 36)) for character in prefix)
     total = 0
     for position, digit in enumerate(reversed(digits)):
@@ -101,7 +101,7 @@ _PLENTY_MONEY = 10**16
 
 
 def generated_world(money_register: str, brokers: tuple[str, ...]) -> World:
-    """Shares that only CSDC keeps, bonds that both depositories keep, and one currency at the cash bank."""
+    """Return the default market: shares kept by CSDC, bonds kept by both depositories, and one currency at the bank."""
     shares = [Instrument(isin_of(f"CNE{i + 1:08d}"), f"Share {i + 1}", ("CSDC",)) for i in range(_SHARES)]
     bonds = [
         Instrument(isin_of(f"CND{i + 1:08d}"), f"Government bond {i + 1}", ("CCDC", "CSDC")) for i in range(_BONDS)
@@ -113,7 +113,7 @@ def generated_world(money_register: str, brokers: tuple[str, ...]) -> World:
 
 
 def generated_trades(world: World, seed: int, count: int) -> Iterator[Trade]:
-    """``count`` trades; equal seeds give equal trades. About one in twelve is a cross trade."""
+    """Generate ``count`` trades. Equal seeds give equal trades. About one in twelve crosses between registers."""
     dice = random.Random(f"p2pledger demo {seed}")
     money = world.moneys[0][0]
     shares = [item for item in world.instruments if len(item.registers) == 1]

@@ -36,9 +36,9 @@ from p2pledger.primitives.reasons import Reason, sentence_of
 __all__ = ["Request", "Setup"]
 
 _TEST_CURRENCY: Final = "XTS"
-"""ISO 4217 reserves this code for tests."""
+"""The code of the test currency. ISO 4217 reserves it for tests."""
 _TEST_ISIN: Final = isin_of("ZZ000000000")
-"""No country has this prefix."""
+"""The ISIN of the test security. No country has its prefix."""
 _MAX_ACCOUNTS: Final = 1_000_000
 _OPENED_AT_ONCE: Final = 1_000
 _TIMEOUT_S: Final = 120.0

@@ -38,7 +38,7 @@ class Assumption:
     """Whether a block is final some messages after it was made, and not only ``depth`` blocks later."""
 
     def adversaries(self, weight: int) -> int:
-        """The greatest whole weight that is less than the share: floor((weight * numerator - 1) / denominator)."""
+        """Return the greatest whole weight that an adversary may hold, out of this total weight."""
         numerator, denominator = self.share
         return (weight * numerator - 1) // denominator
 

@@ -113,7 +113,7 @@ class Sale:
     target: str
     quantity: int
     price: int
-    """the money for all of it, in fen"""
+    """The total price, in fen."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,7 +135,7 @@ class Calendar:
         return day
 
     def business_day_of(self, time_s: int) -> date:
-        """The day on which a request is taken up; at the cut-off's second it is in time."""
+        """Return the business day on which a request is processed. A request in the cut-off's own second is in time."""
         local = datetime.fromtimestamp(time_s, UTC) + _UTC_OFFSET
         second = local.hour * 3_600 + local.minute * 60 + local.second
         day = local.date()
@@ -144,13 +144,13 @@ class Calendar:
 
     @staticmethod
     def moment_s(day: date, second: int) -> int:
-        """Unix time of a second of a day, by local time."""
+        """Return the Unix time of a given second of a local day."""
         midnight = datetime(day.year, day.month, day.day, tzinfo=UTC) - _UTC_OFFSET
         return int(midnight.timestamp()) + second
 
 
 def sales(seed: int, number: int, calendar: Calendar | None = None) -> list[Sale]:
-    """``number`` sales in the market hours (09:30 to 16:30) of five business days; equal seeds give equal sales."""
+    """Generate ``number`` sales in the market hours (09:30 to 16:30) of five business days, from a seed."""
     chance, calendar = stream(seed, "baseline"), calendar or Calendar()
     days = [_FIRST_DAY if calendar.is_business_day(_FIRST_DAY) else calendar.next_business_day(_FIRST_DAY)]
     while len(days) < DAYS:
@@ -170,7 +170,7 @@ def sales(seed: int, number: int, calendar: Calendar | None = None) -> list[Sale
 
 
 def opening_holdings() -> Counter[tuple[str, str]]:
-    """What everybody holds before the first sale: (asset, holder) -> units."""
+    """Return the units that are held before the first sale, by (asset, holder)."""
     held: Counter[tuple[str, str]] = Counter()
     for broker in BROKERS:
         held[CASH, broker] = _FEN
@@ -226,7 +226,7 @@ class Baseline:
 
     @property
     def same_holdings(self) -> bool:
-        """Whether everybody holds the same at the end of both."""
+        """Whether custody transfer and the ledger end with the same holdings."""
         return self.before.holdings == self.ledger.holdings
 
     @property
@@ -237,7 +237,7 @@ class Baseline:
 
 
 def percentile(times_s: Sequence[float], share: float) -> float:
-    """The nearest-rank percentile; 0 where there are no times."""
+    """Return the nearest-rank percentile; 0 where there are no times."""
     ordered = sorted(times_s)
     return ordered[max(0, ceil(share * len(ordered)) - 1)] if ordered else 0.0
 
@@ -266,12 +266,12 @@ class _OldRegister:
 
 
 def custody_transfer(trades: Iterable[Sale], calendar: Calendar | None = None) -> Before:
-    """The sales by custody transfer between two registers at T + 1."""
+    """Model the settlement of the sales by custody transfer between two registers at T+1."""
     calendar, opening = calendar or Calendar(), opening_holdings()
     registers = {name: _OldRegister(name, opening) for name in REGISTERS}
     money = Counter({holder: units for (asset, holder), units in opening.items() if asset == CASH})
     events: list[tuple[int, int, str, Sale]] = []
-    """(time, rank within a second, what, sale): a day's requests, then its bookings out; bookings in come at opening"""
+    """A heap of bookings out of and into the registers, as (time, rank within that second, direction, sale)."""
     for sale in trades:
         day = calendar.business_day_of(sale.time_s)
         heapq.heappush(events, (calendar.moment_s(day, calendar.close_s), sale.number, "out", sale))

@@ -71,7 +71,10 @@ _PLENTY: Final = 10_000_000
 
 @dataclass(frozen=True, slots=True)
 class Cue:
-    """An event at a time of the ledger: a transaction, drawn from the state, or an outage. Time 0 is the opening."""
+    """A planned event at a ledger time: a transaction that is built from the current state, or an outage.
+
+    A time of 0 marks the opening of the market.
+    """
 
     time_ms: int
     operations: Callable[[Books], Sequence[Operation]] = lambda _: ()
@@ -118,7 +121,7 @@ class Plan:
         self._send(0, rules, price, *self._mandates(self._chance.choice((10, _PLENTY))), *self._funds(self._dealers))
 
     def _trades(self) -> None:
-        """A chain of two sales. The first seller is short, and the last buyer may be."""
+        """Plan a chain of two sales. The first seller lacks units, and the last buyer may lack money."""
         chance = self._chance
         seller, middle, buyer, holder = chance.sample(self._dealers, 4)
         pairs, settle_day = ((seller, middle), (middle, buyer)), self._day + chance.choice((0, 0, 0, 1))
@@ -139,7 +142,7 @@ class Plan:
             self._drain(self._at(2, 12), _CASH, [seller])  # Its market claim stays owed.
 
     def _income(self) -> None:
-        """Interest or a dividend with day 0 as its record date, which the issuer may not fund in full."""
+        """Plan interest or a dividend with day 0 as its record date, which the issuer may not fund in full."""
         chance, day = self._chance, self._day
         kind = chance.choice((ActionKind.INTEREST, ActionKind.DIVIDEND))
         action = AnnounceAction(_ISSUER, chance.randbytes(16), kind, _SECURITY, 4, _CASH, 70, day, day + 2, _MARKET)
@@ -148,7 +151,7 @@ class Plan:
         self._send(0, FundAction(action.id, _CASH, funded))
 
     def _loans(self) -> None:
-        """Two dealers lend to each other for three days, and one or both run out of money."""
+        """Plan three-day loans between two dealers in both directions. One or both dealers run out of money."""
         chance, day = self._chance, self._day
         pair = chance.sample(self._dealers, 2)
         loans = []
@@ -172,7 +175,7 @@ class Plan:
             self.cues.append(Cue(self._at(chance.choice((4, 4, 35)), 12), act))
 
     def _clawback(self) -> None:
-        """A clawback of locked units is renewed as it expires, while expiring offers fill the queue before it."""
+        """Plan a clawback of locked units that is renewed as it expires, while expiring offers fill the task queue."""
         chance, expires_ms = self._chance, self._at(0, 12) - 1
         holder, controller, target = chance.sample(self._dealers, 3)
         authorities = account_named("regulator"), account_named("court")
@@ -185,7 +188,7 @@ class Plan:
         self.cues.insert(0, Cue(expires_ms + 1, lambda _: [Release(holder, _SEIZED, 300, controller), renewed]))
 
     def _exchange(self) -> None:
-        """A call whose auction takes several blocks, and continuous trading during the outage or before it."""
+        """Plan an auction that takes several blocks, and continuous trading during or before the outage."""
         chance, venue = self._chance, account_named("venue")
         book = SetBook(
             venue, "LISTED", _LISTED, _BOOK_CASH, PRICE_SCALE, 1, auction_rule=chance.choice(list(AuctionRule))
@@ -210,14 +213,14 @@ class Plan:
         self._send(self._at(36, 12), SetBookPhase(venue, book.id, BookPhase.DELISTED))
 
     def _split(self) -> None:
-        """The listed security is split under its resting orders, with cash for fractions."""
+        """Plan a split of the listed security while orders rest in its book, with cash for fractions."""
         outturn = Outturn(_LISTED, self._chance.choice((2, 9)) * PRICE_SCALE, 7, 50 * PRICE_SCALE)
         terms = ReorganisationKind.SPLIT, _LISTED, self._day + 3, (outturn,)
         split = AnnounceReorganisation(_ISSUER, self._chance.randbytes(16), *terms, money=_BOOK_CASH)
         self._send(self._at(3, 12), split, Issue(_BOOK_CASH, _ISSUER, 1_000))
 
     def _disturb(self) -> None:
-        """An outage over a cut-off, and a day that is closed or made a holiday, perhaps only for a while."""
+        """Plan an outage over a cut-off, and a day that is closed or made a holiday, perhaps only for a while."""
         chance = self._chance
         if chance.randrange(3):
             start_ms = self._at(chance.randrange(3), chance.choice((20, 21.25, 21.5)))
@@ -231,7 +234,7 @@ class Plan:
             self._send(min(start_ms + chance.choice((2, 13, 24)) * _HOUR_MS, self._at(days, 23.5)), undo)
 
     def _close(self) -> None:
-        """After the issuer's grace period everybody gets money, and the ledger gets time to finish its tasks."""
+        """Plan the end: after the issuer's grace period everybody gets money, and the ledger finishes its tasks."""
         self._send(self._at(36, 12), *self._mandates(_PLENTY), *self._funds([*self._dealers, _ISSUER]))
         self.cues += [Cue(self._at(38, 12)), Cue(self._at(70, 12))]
 

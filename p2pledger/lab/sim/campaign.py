@@ -27,7 +27,7 @@ _TELL_EVERY_S: Final = 0.5
 _COLLECT_EVERY: Final = 16
 
 _Answer: TypeAlias = tuple[tuple[Violation, ...], float, *tuple[str, ...]]
-"""The violations of a seed, its simulated seconds, and then the names that it reached."""
+"""A worker's result for one seed: the violations, the simulated seconds, and the names of the cases covered."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,8 @@ class Report:
     elapsed_s: float = 0.0
     interrupted: bool = False
     reached: Counter[str] = field(default_factory=Counter)
-    """For each name of ``Evidence.reached``, the number of seeds that reached it."""
+    """The coverage of the campaign: for each case named in ``Evidence.reached``, the number of seeds that reached it.
+    """
 
     @property
     def progress(self) -> Progress:

@@ -42,7 +42,7 @@ _FINALISE = 3
 
 
 def _fate_of(pages: int, chance: random.Random) -> str:
-    """Return what a crash leaves of a transaction of this many pages: ``whole``, or the kind of damage."""
+    """Draw the effect of a crash on a write of this many pages: ``whole``, or the kind of damage."""
     kind = chance.choice(("whole", "lost", "torn", "reordered"))
     if kind == "torn":
         return f"torn in page {1 + chance.randrange(pages)} of {pages}"
@@ -101,11 +101,11 @@ class Disk:
         return None if record is None else record.codes
 
     def has_vote(self, data: bytes) -> bool:
-        """Whether exactly this vote is durable."""
+        """Return whether exactly this vote is durable."""
         return any(vote.data == data for vote in reversed(self._votes.values()))
 
     def has_seal(self, epoch: int, slot: int, block: bytes) -> bool:
-        """Whether the seal record of the node's own block is durable."""
+        """Return whether the seal record of the node's own block is durable."""
         record = self._votes.get((epoch, slot, SEAL_KIND))
         return record is not None and record.block == block
 
@@ -119,7 +119,7 @@ class Disk:
         return len(self._finals)
 
     def final_id(self, height: int) -> bytes:
-        """The id of the final block of a height that is there."""
+        """Return the id of the final block at a height. The disk must have that block."""
         return self._finals[height - 1]
 
     # Writing

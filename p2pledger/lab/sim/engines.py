@@ -72,7 +72,7 @@ class EngineRun:
 
 
 def trades(seed: int, number: int) -> Iterator[Trade]:
-    """``number`` trades; equal seeds give equal trades."""
+    """Generate ``number`` trades. Equal seeds give equal trades."""
     chance = stream(seed, "workload")
     brokers = [f"broker-{index}" for index in range(BROKERS)]
     for _ in range(number):
@@ -127,7 +127,7 @@ class _Workload(Market):
 
 
 def run_engine(engine: str, seed: int, number: int) -> EngineRun:
-    """The workload in a world under one engine."""
+    """Simulate the workload under one consensus engine, and return the result."""
     began_s = time.perf_counter()
     is_chain = engine != "simplex"
     opening_s = _OPENING_S_OF_CHAINS if is_chain else _OPENING_S

@@ -75,7 +75,7 @@ class Notice:
 
 @dataclass(frozen=True, slots=True)
 class ProgressNotice:
-    """An honest node told a client how far its transaction is: status 1 pending, 2 reverted, 3 confirmed."""
+    """A status update that an honest node sent to a client: 1 pending, 2 reverted or 3 confirmed."""
 
     time_us: int
     node: str
@@ -85,7 +85,7 @@ class ProgressNotice:
     status: int
     height: int
     outcome: bytes
-    """4 bytes: code and operation"""
+    """The receipt's code and operation index, in 4 bytes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,7 +115,7 @@ class BlockChanges:
     rows: tuple[tuple[int, bytes, bytes | None], ...]
     root: bytes
     codes: bytes = b""
-    """4 bytes per transaction"""
+    """The receipt codes, in 4 bytes per transaction."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +131,7 @@ class ClockReading:
 
 @dataclass(frozen=True, slots=True)
 class StoreContents:
-    """The rows in a node's files. ``snapshots`` says of each height whether its file is whole."""
+    """The contents of a node's files. ``snapshots`` says for each snapshot's height whether its file is intact."""
 
     finals: dict[int, bytes]
     blocks: dict[bytes, bytes]
@@ -149,7 +149,7 @@ class StoreContents:
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """The final blocks, open blocks, open batches and votes that a store had acknowledged, and what its start found."""
+    """One restart of a node: the records that its store had acknowledged, and the contents ``found`` afterwards."""
 
     node: str
     finals: dict[int, bytes]
@@ -186,9 +186,9 @@ class Evidence:
     blocks: dict[bytes, bytes] = field(default_factory=dict)
     batches: dict[bytes, bytes] = field(default_factory=dict)
     certificates: dict[bytes, str] = field(default_factory=dict)
-    """certificate (canonical bytes) -> the first honest node that kept it"""
+    """For each encoded certificate, the first honest node that stored it."""
     receipts: list[tuple[str, int, bytes]] = field(default_factory=list)
-    """(node, height, 4 bytes per transaction)"""
+    """The stored receipts, as (node, height, 4 bytes per transaction)."""
     states: list[StateRows] = field(default_factory=list)
     queues: dict[str, QueuePeak] = field(default_factory=dict)
     asked: Counter[tuple[str, int, bytes]] = field(default_factory=Counter)
@@ -198,25 +198,28 @@ class Evidence:
     unsettled: list[tuple[str, bytes, str]] = field(default_factory=list)
     """(client, transaction, last status) of the orders that got none."""
     heights: dict[str, int] = field(default_factory=dict)
-    """final height of each honest node when the time for catching up was over"""
+    """The final height of each honest node, when the time for catching up was over."""
     idle_frames: int = 0
-    """frames that honest nodes sent while there was nothing to do"""
+    """The number of frames that honest nodes sent while there was nothing to do."""
     has_villains: bool = False
     idle_timers: int = 0
     idle_s: int = 0
     breaches: list[tuple[str, str, str]] = field(default_factory=list)
     """(checker, node, sentence) of the violations that the simulation itself detects, such as an exception."""
     business: set[bytes] = field(default_factory=set)
-    """the transactions of the market business (``p2pledger.lab.sim.business``)"""
+    """The transactions that belong to the market business (``p2pledger.lab.sim.business``)."""
     changes: list[BlockChanges] = field(default_factory=list)
     """The changes of each final block; empty under rules version 1."""
     is_business_over: bool = False
     hearsay: list[tuple[bytes, int]] = field(default_factory=list)
-    """(transaction, height) of what Byzantine nodes reported to clients as final"""
+    """The (transaction, height) pairs that Byzantine nodes reported to clients as final."""
     reached: Counter[str] = field(default_factory=Counter)
     """How often the run reached each "fault: KIND", "recovery: PATH", "operation: NAME" and so on."""
     is_modelled: bool = True
-    """False: the business may use any operation, so the reference ledger follows only the seats and the rules."""
+    """Whether the reference ledger models the run's operations.
+
+    If not, it follows only the validators and the rules version.
+    """
     readings: list[ClockReading] = field(default_factory=list)
     restarts: list[Restart] = field(default_factory=list)
     audits: list[StoreAudit] = field(default_factory=list)

@@ -64,4 +64,4 @@ PLANTS: Final[Mapping[str, Plant]] = MappingProxyType(
         )
     }
 )
-"""name -> fault"""
+"""The faults that can be injected, by name."""

@@ -54,7 +54,7 @@ class Delay:
     spread_us: int = 0
 
     def draw(self, chance: random.Random) -> int:
-        """The delay of one frame."""
+        """Draw the delay of one frame, in microseconds."""
         if self.kind == "constant":
             return self.mean_us
         if self.kind == "uniform":
@@ -71,7 +71,7 @@ class Cut:
     direction: str = "both"
 
     def stops(self, source: str, target: str) -> bool:
-        """Whether a frame from source to target is held back."""
+        """Return whether a frame from source to target is held back."""
         leaves = source in self.side
         if leaves == (target in self.side):
             return False
@@ -80,7 +80,9 @@ class Cut:
 
 @dataclass(slots=True)
 class Weather:
-    """The state of all links. ``delays`` and ``rates`` by pair of names in order; ``slow`` by name.
+    """The conditions on all simulated links.
+
+    ``delays`` and ``rates`` are keyed by sorted pairs of names, ``slow`` by name.
 
     Rates are bytes per millisecond.
     """
@@ -101,11 +103,11 @@ class Weather:
     """The nodes that no partition cuts off. A Byzantine node is most dangerous if it reaches both sides."""
     topology: Topology = field(default_factory=Topology)
     places: Mapping[str, str] = field(default_factory=dict)
-    """Simulated name -> name in the manifest, for the nodes that the manifest covers."""
+    """The manifest's name for each simulated node that the manifest covers."""
     _uplinks: dict[str, Uplink] = field(default_factory=dict)
 
     def lane(self, source: str, target: str) -> Lane:
-        """One direction of a new session."""
+        """Create one direction of a new session, shaped by the manifest if it covers both nodes."""
         if source not in self.places or target not in self.places:
             return Lane()
         place = self.places[source]
@@ -127,24 +129,24 @@ class Weather:
         return lane.take(size_bytes, passage.departure_us, passage.arrival_us + more_us)
 
     def is_cut(self, source: str, target: str) -> bool:
-        """Whether a frame on this way is held back."""
+        """Return whether a partition holds back frames from the source to the target."""
         if not self.cuts or source in self.bridges or target in self.bridges:
             return False
         return any(cut.stops(source, target) for cut in self.cuts.values())
 
     def is_apart(self, one: str, other: str) -> bool:
-        """Whether no session can begin between these two."""
+        """Return whether a partition or the manifest keeps two nodes from opening a session."""
         if one in self.places and other in self.places:
             if self.topology.is_cut(self.places[one], self.places[other]):
                 return True
         return bool(self.cuts) and (self.is_cut(one, other) or self.is_cut(other, one))
 
     def is_across(self, cut: Cut, one: str, other: str) -> bool:
-        """Whether a cut lies between two places, in any direction."""
+        """Return whether a partition separates two endpoints, in either direction."""
         return (one in cut.side) != (other in cut.side) and one not in self.bridges and other not in self.bridges
 
     def latency(self, one: str, other: str) -> int:
-        """Mean one-way delay in microseconds."""
+        """Return the mean one-way delay between two endpoints, in microseconds."""
         if one in self.places and other in self.places:
             shape = self.topology.shape(self.places[one], self.places[other])
             return (shape.latency_us + shape.jitter_us // 2) * self.stretch
@@ -154,7 +156,7 @@ class Weather:
         return self.delays.get((one, other) if one < other else (other, one), self.default)
 
     def sending_us(self, source: str, target: str, size_bytes: int) -> int:
-        """How long the bytes of a frame occupy the sender's line."""
+        """Return the microseconds that sending a frame of this size takes on the link."""
         rate = self.bytes_per_ms
         if self.rates:
             rate = self.rates.get((source, target) if source < target else (target, source), rate)

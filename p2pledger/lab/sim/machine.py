@@ -83,7 +83,7 @@ _TIMER_RESOLUTION_US = 100
 _PROPOSAL, _VOTE, _BLOCK = 12, 13, 17
 """Types of the messages that carry a node's own votes and blocks (docs/reference/protocol/network.md)."""
 _EPOCH, _VIEW, _PROPOSER = 2, 3, 7
-"""Places in a header."""
+"""The positions of these fields in a block header."""
 _SEALING = ("pos", "dpos", "poa")
 """The engines under which a producer may seal only one block in a slot."""
 
@@ -163,7 +163,7 @@ class Machine:
     is_honest: bool = True
     skew_ms: int = 0
     drift_ppm: int = 0
-    """How much faster than the world's its clock runs, in parts per million."""
+    """How much faster than simulated time this machine's clock runs, in parts per million."""
     hashes_per_s: int = 1_000
     """The machine's modelled hash rate for proof of work."""
     sends_early: bool = False
@@ -207,10 +207,10 @@ class Machine:
     _timer_ms: int | None = None
     """The time at which the timer fires, by the machine's own clock."""
     wire_version: int = 2
-    """The newest version of the protocol that it speaks."""
+    """The newest version of the wire protocol that this machine speaks."""
     _clock_error_ms: int = 0
     _told_error_ms: int = 0
-    """The error of the clock as the peer has read it last."""
+    """The error of the Unix clock at the peer's last reading of it, in milliseconds."""
 
     def __post_init__(self) -> None:
         self._chance = stream(self.world.seed, "machine", self.name)
@@ -233,13 +233,13 @@ class Machine:
         return time_us + time_us * self.drift_ppm // 1_000_000
 
     def move_clock(self, by_ms: int) -> None:
-        """Set the clock forward. A timer keeps its time on the clock."""
+        """Set the clock forward. A pending timer keeps its clock time, and so fires sooner."""
         self.skew_ms += by_ms
         if self.is_up:
             self._obey(SetTimer(self._timer_ms))
 
     def set_clock_error(self, error_ms: int) -> None:
-        """Set the machine's Unix time so far ahead of its steady clock. Simplex only."""
+        """Put the machine's Unix time ``error_ms`` ahead of its steady clock. Simplex only."""
         self._clock_error_ms = error_ms
         self._happen(ClockSet(error_ms))
 
@@ -291,7 +291,7 @@ class Machine:
                 self._end_sync()
 
     def wipe(self) -> None:
-        """The disk of a machine that is down is replaced by an empty one."""
+        """Replace the disk with an empty one. The machine must be down."""
         self.disk.wipe()
 
     def _doom(self, delay_us: int) -> None:
@@ -690,7 +690,7 @@ class Machine:
 
 
 def digest_of(header: bytes) -> bytes:
-    """The identifier of a block."""
+    """Return the identifier of a block."""
     return sha256(b"p2pl.bl1" + header).digest()
 
 

@@ -61,7 +61,10 @@ _FAR: Final = 5_000
 
 @dataclass(frozen=True, slots=True)
 class Order:
-    """Bytes for a node. ``stage`` 0 defines, 1 issues, 2 trades, 3 is market business. Garbage has no ``id``."""
+    """The bytes that a simulated client submits. ``id`` is empty if they are garbage.
+
+    ``stage`` is 0 for defining assets, 1 for issuing them, 2 for trading, and 3 for market business.
+    """
 
     data: bytes
     id: bytes
@@ -185,7 +188,7 @@ class Market:
         return order
 
     def openings(self) -> list[Order]:
-        """The orders that must be final before anybody trades."""
+        """Return the set-up orders, which must be final before anybody trades."""
         depository, bank = self._accounts["depository"], self._accounts["bank"]
         define_bond = Define(BOND, 0, 0, depository, "Bond of 2020")
         define_cash = Define(CASH, 1, 2, bank, "Euro")
@@ -199,7 +202,7 @@ class Market:
         ]
 
     def order(self) -> Order:
-        """One more order, drawn from the stream."""
+        """Draw the next order from the seeded stream."""
         chance = self._chance
         one, other = chance.sample(self.brokers, 2)
         source, target = self._accounts[one], self._accounts[other]

@@ -129,7 +129,7 @@ class Model:
         self.honest = tuple(node for node in range(nodes) if node not in faulty)
         self.quorum = 2 * nodes // 3 + 1 - (without is Rule.QUORUM)
         self.missing = self.quorum - len(faulty)
-        """Honest votes that make a certificate."""
+        """The number of honest votes that a certificate needs, in addition to those of all faulty validators."""
         if self.missing < 1:
             raise ValueError("the faulty validators form a quorum by themselves")
         if condensed and not in_order:
@@ -157,23 +157,29 @@ class Model:
         return (view - 1) * _VIEW_BITS
 
     def pack(self, words: list[int], parents: int) -> int:
-        """The integer of a state."""
+        """Encode a state as one integer."""
         state = parents
         for word in reversed(words):
             state = state << self._word_bits | word
         return state
 
     def words(self, state: int) -> list[int]:
-        """The votes of each honest validator, in the order of ``honest`` as long as nothing was merged."""
+        """Return the votes of each honest validator as a bit set.
+
+        The order is that of ``honest``, unless states were merged.
+        """
         return [state >> at & self._word for at in range(0, self._parents_at, self._word_bits)]
 
     def parent_of(self, parents: int, block: int) -> int | None:
-        """The parent (0 is the genesis) of block number 1, 2, ... (1A, 1B, ...); None while it is not proposed."""
+        """Return the parent of a block, or None if it is not proposed.
+
+        Number 0 is the genesis, 1 is 1A, 2 is 1B, and so on.
+        """
         code = parents >> ((block - 1) * self._parent_bits) & self._parent
         return code - 1 if code else None
 
     def certificates(self, words: list[int]) -> int:
-        """Which certificates exist, in the form of a word: bits that enough honest words share."""
+        """Return the existing certificates as a bit set: the votes that enough honest validators have cast."""
         least = [self._all_votes] + [0] * self.missing
         for word in words:
             for count in range(self.missing, 0, -1):
@@ -213,9 +219,9 @@ class Model:
     # --- moves ------------------------------------------------------------------------------------------------------
 
     def moves(self, state: int, *, alike: bool = True) -> list[tuple[Step, int]]:
-        """Every honest vote that may be cast next, and the state after it (not merged).
+        """Return each honest vote that may be cast next, with the state after it, before merging by symmetry.
 
-        Without ``alike``, of neighbours whose words are equal only the first one moves.
+        If ``alike`` is False, only the first of neighbouring validators with equal votes moves.
         """
         words, parents = self.words(state), state >> self._parents_at
         certified = self.certificates(words)
@@ -251,14 +257,14 @@ class Model:
         return [(step, self._after(words, parents, certified, step)) for step in steps]
 
     def _newest(self, words: list[int]) -> int:
-        """The newest view in which anybody has voted; 1 if nobody has."""
+        """Return the newest view in which anybody has voted; 1 if nobody has."""
         union = 0
         for word in words:
             union |= word
         return max(1, -(-(union & self._all_votes).bit_length() // _VIEW_BITS))
 
     def _permitted(self, certified: int, parents: int, view: int) -> list[int]:
-        """The numbers of the blocks on which a block of ``view`` may stand; 0 is the genesis."""
+        """Return the numbers of the blocks that may be the parent of a block of ``view``; 0 is the genesis."""
         found: list[int] = []
         for below in range(view - 1, 0, -1):
             held = certified >> self._at(below)
@@ -273,7 +279,7 @@ class Model:
         return [*found, 0]
 
     def _after(self, words: list[int], parents: int, certified: int, step: Step) -> int:
-        """The state after a step."""
+        """Return the state after a step."""
         at = self._at(step.view)
         words = list(words)
         if self._in_order and not any(word >> at & _VOTES for word in words):
@@ -301,7 +307,7 @@ class Model:
         return self.certificates(self.words(state)), state >> self._parents_at
 
     def broken(self, certified: int, parents: int) -> tuple[str, ...]:
-        """Which of ``PROPERTIES`` do not hold where these certificates exist."""
+        """Return the ``PROPERTIES`` that are violated, given these certificates and these parents of blocks."""
         notarised: list[int] = []
         final: list[int] = []
         found: set[str] = set()
@@ -329,7 +335,7 @@ class Model:
         return tuple(name for name in PROPERTIES if name in found)
 
     def _ancestry(self, parents: int, block: int) -> list[int]:
-        """A block and all below it, down to the genesis."""
+        """Return a block and all its ancestors, down to the genesis."""
         found = [block]
         while found[-1]:
             parent = self.parent_of(parents, found[-1])
@@ -340,7 +346,7 @@ class Model:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """A property that does not hold, and a shortest run to where it breaks: one line a step."""
+    """A violated property, with a shortest counterexample in one line per step."""
 
     property: str
     votes: int
@@ -423,7 +429,7 @@ def block_name(number: int) -> str:
 
 
 def describe(model: Model, state: int, step: Step, after: int) -> Iterator[str]:
-    """One vote in words, and which certificates exist since."""
+    """Yield sentences that describe one vote, and the certificates that it completes."""
     name = block_name(2 * step.view - 1 + step.block)
     voter = f"node-{model.honest[step.place]}"
     leader = step.view % model.nodes
@@ -450,5 +456,8 @@ def describe(model: Model, state: int, step: Step, after: int) -> Iterator[str]:
 
 
 def choices(nodes: int, faulty: int) -> list[tuple[int, ...]]:
-    """Every choice of that many faulty validators: they lead different views, so each is a search of its own."""
+    """Return every way to choose ``faulty`` of the validators.
+
+    Each needs its own search, as they lead different views.
+    """
     return list(combinations(range(nodes), faulty))

@@ -51,12 +51,18 @@ Small ones wrap the ring, fill it and checkpoint within seconds.
 _SCRUB_US: Final = 150_000_000
 """Time for the last scrub pass to begin, and for a failed repair to be tried again."""
 _LOOK_S: Final = 30.0
-"""How often a scrubber looks for the reports of other processes. There are none, and idle hours must be cheap."""
+"""The seconds between a scrubber's checks for damage reports from other processes.
+
+It is long, because the simulation has no such reports and idle hours must be cheap.
+"""
 _START_US: Final = 5_000_000
 
 
 class RealStorage:
-    """Replaces the honest machines of a world that has not begun. They can run within ``mounted``."""
+    """Replaces a simulation's honest machines, before it starts, with machines that use real files.
+
+    They can run only inside ``mounted``.
+    """
 
     def __init__(self, world: World, scenario: Scenario) -> None:
         self._world, self._chance = world, stream(scenario.seed, "real storage")
@@ -89,7 +95,7 @@ class RealStorage:
 
     @contextmanager
     def mounted(self) -> Iterator[None]:
-        """Put the simulator under the server's code. Afterwards the nodes and their files are gone."""
+        """Run the server's code on simulated time and disks during the ``with`` block, then delete the nodes' files."""
         import_module("p2pledger.engine.server.state_sync")  # The server loads it on demand.
         machines = self._machines.values()
         with ExitStack() as stack:
@@ -195,7 +201,7 @@ class RealStorage:
         return any(results)
 
     def _is_decisive(self, machine: StoredMachine) -> bool:
-        """Whether a machine may form a quorum with faulty validators alone.
+        """Return whether a machine may form a quorum with faulty validators alone.
 
         Then no other honest node checks or stores its blocks.
         """

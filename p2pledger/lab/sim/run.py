@@ -72,7 +72,7 @@ class Outcome:
     orders: tuple[tuple[str, int], ...]
     """The number of finished orders by reason, as sorted pairs."""
     reached: tuple[tuple[str, int], ...] = ()
-    """``Evidence.reached``, by name"""
+    """How often the run reached each named case (``Evidence.reached``), as sorted pairs."""
 
 
 class Run:
@@ -88,14 +88,16 @@ class Run:
         traces: bool = False,
         business: Callable[[Run], Business] | None = None,
     ) -> None:
-        """``market`` makes the genesis and the orders; the one of all campaigns if none is given.
+        """Set up the simulation of a scenario.
 
-        ``topology`` says what lies between the nodes, which take the places of its nodes in their order; those for
-        whom there is no place get its default. InvalidInput if the engine does not bear such delays.
+        ``market`` makes the genesis and the orders; by default it is the one that campaigns use. ``business`` makes a
+        supplier of further transactions, which starts after the market's set-up orders.
 
-        ``traces``: the peers mark how far batches and blocks have come (``world.timelines``). It changes nothing.
+        ``topology`` describes the links. The simulated nodes take the places of its nodes in order, and any further
+        ones get its default link. Raises InvalidInput if its delays exceed the engine's assumptions.
 
-        ``business`` makes a supplier of further transactions, which starts after the market's openings.
+        With ``traces``, the peers record the progress of batches and blocks (``world.timelines``), which does not
+        affect the run.
         """
         self.scenario = scenario
         self._topology = topology
@@ -409,7 +411,7 @@ class Run:
         return evidence
 
     def _may_idle(self) -> bool:
-        """Whether the network is to be watched while idle. Business that stays open may have tasks in that time."""
+        """Return whether the idle check can run. It cannot if open business has a scheduled task in the idle period."""
         business, idle_s = self._business, self.scenario.idle_s
         if business is None or self.evidence.is_modelled or (work_ms := next_work_ms(business.state)) is None:
             return idle_s > 0

@@ -47,7 +47,7 @@ _running: Final = _Running()
 
 
 class Cancelled(BaseException):
-    """As ``trio.Cancelled``."""
+    """The simulator's replacement for ``trio.Cancelled``."""
 
 
 def _schedule() -> Schedule:
@@ -65,7 +65,7 @@ def current_time() -> float:
 
 
 class CancelScope:
-    """As ``trio.CancelScope``."""
+    """The simulator's replacement for ``trio.CancelScope``."""
 
     def __init__(self, *, deadline: float = math.inf, shield: bool = False) -> None:
         self.deadline, self.shield = deadline, shield
@@ -108,7 +108,7 @@ class _Task:
 
 
 class Process:
-    """The tasks of one run of a node. ``failed`` gets the error of a task, which ends all the others."""
+    """The tasks of one simulated node process. If a task raises, ``failed`` gets the error and the other tasks end."""
 
     def __init__(self, chance: random.Random, failed: Callable[[Exception], None]) -> None:
         self.chance, self._failed = chance, failed
@@ -185,7 +185,7 @@ async def sleep(duration_s: float) -> None:
 
 
 class Event:
-    """As ``trio.Event``."""
+    """The simulator's replacement for ``trio.Event``."""
 
     def __init__(self) -> None:
         self._is_set = False
@@ -205,7 +205,7 @@ class Event:
 
 
 class Lock:
-    """As ``trio.Lock``."""
+    """The simulator's replacement for ``trio.Lock``."""
 
     _is_held = False
 
@@ -218,7 +218,7 @@ class Lock:
 
 
 class Nursery:
-    """As ``trio.Nursery``, except that the error of a child ends the whole process."""
+    """The simulator's replacement for ``trio.Nursery``. An error in a child task ends the whole process."""
 
     def __init__(self, cancel_scope: CancelScope) -> None:
         self.cancel_scope = cancel_scope
@@ -247,7 +247,7 @@ async def open_nursery() -> AsyncIterator[Nursery]:
 
 
 async def run_in_thread(work: Callable[..., _T], *arguments: object, **_options: object) -> _T:
-    """As ``trio.to_thread.run_sync``. The thread is never abandoned."""
+    """Run a function in a thread, in place of ``trio.to_thread.run_sync``. The thread is never abandoned."""
     task, schedule = _task(), _schedule()
     check_cancelled()
     with CancelScope(shield=True):
@@ -312,7 +312,7 @@ _TIME: Final = SimpleNamespace(
 
 
 class StandIn:
-    """Has the attributes of ``simulated`` in the simulator's threads, and those of ``real`` in all others."""
+    """A proxy that forwards attributes to ``simulated`` in the simulator's threads, and to ``real`` in all others."""
 
     def __init__(self, real: object, simulated: object) -> None:
         self.real, self._simulated = real, simulated
@@ -334,7 +334,7 @@ def replaced(owner: ModuleType, name: str, value: object) -> Iterator[None]:
 
 @contextmanager
 def installed(schedule: Schedule, *others: StandIn) -> Iterator[None]:
-    """Put the stand-ins into the server's modules that are loaded."""
+    """Temporarily replace ``trio``, ``time`` and ``others`` with simulated versions in the server's loaded modules."""
     stand_ins = {id(each.real): each for each in (StandIn(trio, _TRIO), StandIn(time, _TIME), *others)}
     with ExitStack() as stack:
         for module in [module for name, module in list(sys.modules.items()) if name.startswith(_PACKAGES)]:

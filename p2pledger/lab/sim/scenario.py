@@ -48,7 +48,7 @@ FAULTS: Final = (
 LOSES_SEAT: Final = ("wipe", "leave", *LOSES_VOTES)
 """The faults after which a validator never votes again."""
 ROUTINGS: Final = {"by distance": None, "wire version 1": None, **{routing.value: routing for routing in Routing}}
-"""Where a node sends its votes, and the argument ``routing`` of its peer."""
+"""The ways in which a node can route its votes, by name. Each maps to the ``routing`` argument of the node's peer."""
 _SIZES: Final = (4, 4, 4, 4, 4, 4, 5, 7, 3, 1)
 _LATENCIES_US: Final = (200, 200, 2_000, 10_000, 40_000)
 _SKEWS_MS: Final = (0, 0, 0, 150, 700)
@@ -120,9 +120,9 @@ class Scenario:
     drift_ppm: tuple[int, ...] = ()
     """How much faster than simulated time each clock runs; empty means no drift."""
     interval_ms: int = _INTERVAL_MS
-    """How often a block of a chain engine should come."""
+    """The target block interval of a chain engine."""
     turn_us: int = 0
-    """How long the nodes gather events for one turn, at most (``p2pledger.lab.sim.world``); 0: each is a turn."""
+    """The longest time for which a node gathers events before handling them together; 0 handles each event alone."""
     depth: int = _DEPTH
     """``finality_depth`` of the genesis."""
     idle_s: int = 7_200
@@ -141,11 +141,11 @@ class Scenario:
     business: bool = False
     """Days of market business (``lab.sim.business``) run beside the orders."""
     routing: tuple[str, ...] = ()
-    """For each node, one of ``ROUTINGS``; none: all nodes are "by distance"."""
+    """The vote routing of each node, as a key of ``ROUTINGS``. If empty, all nodes use "by distance"."""
     real_storage: bool = False
     """The nodes run the server's storage code on real files."""
     rules: int | None = None
-    """The rules version of the genesis; None: see ``rules_version``."""
+    """The rules version of the genesis; None selects the default of ``rules_version``."""
 
     @property
     def rules_version(self) -> int:
@@ -189,10 +189,10 @@ class Scenario:
         real_storage: bool = False,
         rules: int | None = None,
     ) -> Scenario:
-        """The scenario of a seed. ``seconds`` None: as long as is usual for the engine.
+        """Draw the scenario of a seed. If ``seconds`` is None, it has the engine's usual length.
 
-        ``business`` None: every seventh seed has market business, where that is possible. InvalidInput if it is asked
-        for and not possible, or if the checkers do not know the ``rules`` version.
+        If ``business`` is None, every seventh seed has market business, where that is possible. Raises InvalidInput if
+        business is requested but not possible, or if the checkers do not know the ``rules`` version.
         """
         _check_rules(rules, engine)
         is_possible = engine in _BUSINESS_SECONDS and not beyond and not plant and rules in (None, NEWEST_RULES)
@@ -291,7 +291,7 @@ def _bound_s(engine: str, *, beyond: bool, is_planted: bool) -> int:
 
 
 def twin_of(name: str) -> str:
-    """The second machine with the key of a node."""
+    """Return the name of a node's twin: a second machine that runs with the same key."""
     return f"{name}-twin"
 
 

@@ -44,7 +44,7 @@ USUAL: Final = (
     "recovery: snapshot",
     "recovery: pruned",
 )
-"""The cases that ten seeds on real storage reach."""
+"""The recovery paths and other cases that a campaign of ten seeds on real storage is expected to cover."""
 EXPECTED: Final = (
     *USUAL,
     *(f"fault: {kind}" for kind in STORAGE_FAULTS),
@@ -60,13 +60,19 @@ EXPECTED: Final = (
     "recovery: chain.db rebuilt",
     "recovery: observer without votes",
 )
-"""The cases that a few hundred seeds reach. A recovery with the name of an event is counted when a node logs it."""
+"""The cases that a campaign of a few hundred seeds is expected to cover.
+
+A recovery that is named after a log event is counted when a node logs that event.
+"""
 
 
 def draw_storage_faults(
     honest: Sequence[str], spare: int, healed_us: int, chance: random.Random
 ) -> Iterator[tuple[str, int, int, tuple[str, ...], int]]:
-    """Yield the fields of each ``Fault``. ``spare`` more validators may lose their votes."""
+    """Draw storage faults, and yield the fields of each ``Fault``.
+
+    At most ``spare`` of them destroy a validator's votes.
+    """
     once: set[str] = set()
     for _ in range(3 + chance.randrange(8)):
         kind, places, amount = chance.choice(_KINDS), (chance.choice(honest),), chance.randrange(2)

@@ -60,7 +60,10 @@ _ONLY_AFTER_DAMAGE: Final = (
 
 
 class Acknowledged(Disk):
-    """The records whose commit has returned. The node never reads them: they are what its files must hold."""
+    """The records that the real store has acknowledged, and that its files must therefore hold.
+
+    The node never reads this copy.
+    """
 
     def __init__(self, commit: Callable[[Sequence[Record]], None], blocks: Mapping[bytes, bytes]) -> None:
         """Start empty. ``blocks`` has the blocks of all nodes, by id."""
@@ -77,7 +80,10 @@ class Acknowledged(Disk):
         return super().end_sync()
 
     def abandon(self) -> None:
-        """Drop what is not acknowledged. The files may have kept it, and with it the permission to forget."""
+        """Drop the unacknowledged records after a crash.
+
+        Deletions among them still apply, since the files may have kept them.
+        """
         for record in self._syncing:
             if isinstance(record, ForgetRecord):
                 self._forget(record)
@@ -87,7 +93,10 @@ class Acknowledged(Disk):
         self._clear_chain()
 
     def excuse_chain(self, height: int) -> None:
-        """Damaged pages may have lost any row. The store goes on from this height, and must fill its holes later."""
+        """Stop expecting the blocks above this height, because damaged pages may have lost any row.
+
+        The store continues from this height, and must fill its gaps later.
+        """
         del self._finals[height:]
         self._open_blocks, self._open_batches, self._excused = {}, {}, height
 
@@ -122,14 +131,17 @@ class Acknowledged(Disk):
 
 @dataclass(eq=False, kw_only=True)
 class StoredMachine(Machine):
-    """``config`` names the directory of ``volume``, which holds a node that has never run."""
+    """A simulated machine that runs the server's storage code on real files.
+
+    ``config`` names the directory of ``volume``, which must hold a node that has never run.
+    """
 
     config: ServerConfig
     volume: Volume
     disk: Acknowledged = field(init=False)
     node: OpenNode | None = None
     damaged: set[str] = field(default_factory=set)
-    """What has been damaged here: ``row``, ``snapshot``, ``page`` or ``vote``."""
+    """The kinds of damage injected into this machine: ``row``, ``snapshot``, ``page`` or ``vote``."""
     _process: runtime.Process | None = None
     _error: P2PLedgerError | None = None
     """The error with which the process is ending; None if it was told to stop."""
@@ -215,9 +227,9 @@ class StoredMachine(Machine):
         self._begin()
 
     def _restart_when_caught_up(self) -> None:
-        """Restart the node once it has caught up.
+        """Restart the node once it has caught up, as an operator would.
 
-        Its warning asks for that when ``chain.db`` is older than its pruned votes.
+        A node's warning asks for this restart when ``chain.db`` is older than its pruned votes.
         """
 
         def look(node: OpenNode) -> None:
@@ -233,7 +245,7 @@ class StoredMachine(Machine):
         self.world.after(_RESTART_US, self.start)
 
     def _later(self, delay_us: int, action: Callable[[OpenNode], None]) -> None:
-        """Act unless the process has ended by then."""
+        """Run an action after a delay, unless the node's process has ended by then."""
         incarnation = self.incarnation
 
         def act() -> None:

@@ -14,7 +14,7 @@ from p2pledger.lab.sim.volume import Volume
 
 _PAGE_BYTES: Final = 4_096
 _FILE_HEADER_BYTES: Final = 100
-"""A file with another header counts as foreign, and is refused."""
+"""The size of SQLite's file header. A file with a changed header counts as foreign, and is refused."""
 _LINK_BYTES: Final = 4
 """The size of the next-page number at the start of an overflow page."""
 

@@ -62,7 +62,7 @@ _TURN_US: Final = 5_000
 _WORKERS: Final = 2
 """The number of workers. It and ``_TURN_US`` mirror the limits of ``server/driver.py``."""
 _SLICE_US: Final = 3_000
-"""Time for which a thread keeps a core that another one wants."""
+"""The time slice in microseconds: how long a thread keeps a core that another thread wants."""
 _TRANSFER_EVERY_US: Final = 200_000
 _TIMER_RESOLUTION_US: Final = 100
 _REDIAL_US: Final = 1_000_000
@@ -110,7 +110,7 @@ class Usage:
     sent_bytes: float = 0.0
     """The bytes sent to other validators."""
     batches: float = 0.0
-    """Stored batches, of all makers."""
+    """The number of batches stored, whichever validator made them."""
 
 
 class Cores:
@@ -173,7 +173,10 @@ class TimedValidator:
         self.identity = Identity(keypair.public_key, VALIDATOR, name, network.wire_version)
         self.usage = Usage()
         self.tamper: Callable[[bytes], bytes | None] | None = None
-        """Makes this validator faulty: it replaces each payload for another validator, or drops it by None."""
+        """An optional filter that makes this validator faulty.
+
+        It returns each outgoing payload's replacement, or None to drop it.
+        """
         self.on_commit: Callable[[Sequence[Record]], None] = lambda records: None
         self._network = network
         self._cores = cores
@@ -375,7 +378,7 @@ class TimedValidator:
         waiting.clear()
 
     def _write_delayed(self, arrive: _Action) -> None:
-        """A local cluster has no real distance: the sender holds each write back, and needs a core to release it."""
+        """Queue a write that a shaped link has delayed. In a local cluster, the sender needs a core to release it."""
         self._delayed.append(arrive)
         self._wake()
 

@@ -29,7 +29,10 @@ _DELAYS_MS: Final[dict[int, int]] = {
     DueKind.COLLECT_DEBTS: 2**62,
     DueKind.COLLECT_PENALTIES: 2**62,
 }
-"""How long a task may wait for the next stop of the clocks without causing an outage. Each stop costs blocks."""
+"""How late a scheduled task of each kind may run without counting as an outage, in milliseconds.
+
+Letting tasks wait saves stops of the clocks, each of which costs blocks.
+"""
 
 
 class Business(ABC):
@@ -73,7 +76,10 @@ class Business(ABC):
 
 
 class Timekeeper(Business):
-    """Works through the cues. ``submit`` hands in a transaction, whose outcome must be reported to ``ended``."""
+    """Plays the planned events (cues) in order, and moves the clocks between them.
+
+    ``submit`` sends a transaction, whose outcome must be reported to ``ended``.
+    """
 
     def __init__(self, world: World, cues: Iterable[Cue], submit: Callable[[Sequence[Operation]], None]) -> None:
         super().__init__(world)

@@ -17,7 +17,7 @@ __all__ = ["Trace"]
 
 
 class Trace:
-    """``record`` takes every delivered event; ``hash`` is the digest so far, ``events`` their number."""
+    """A rolling hash of a run's events. ``hash`` is the digest so far, and ``events`` counts them."""
 
     def __init__(self, transcript: TextIO | None = None) -> None:
         self._rolling = sha256()
@@ -38,7 +38,7 @@ class Trace:
 
 
 def _described(payload: bytes) -> str:
-    """A message in a few words."""
+    """Describe a message in a few words, for the transcript."""
     try:
         message = decode_message(payload)
         if isinstance(message, VoteMessage):

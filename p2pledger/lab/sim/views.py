@@ -108,7 +108,10 @@ class _Seat:
 
 
 class _Mesh:
-    """The clock and all links. One delay for each message, none for what a node says to itself."""
+    """The simulated clock and the links between all engines.
+
+    Every message takes the same delay, except one to itself.
+    """
 
     def __init__(self, validators: int, delay_ms: int) -> None:
         keypairs = [Keypair.from_seed(sha256(index.to_bytes(8, "big")).digest()) for index in range(validators)]
@@ -238,7 +241,7 @@ def measure_views(validators: int, views: int, *, delay_ms: int = 10) -> Views:
 
 
 def _certificate_us(certificate: Certificate, validators: Validators) -> tuple[float, float]:
-    """Microseconds to check the signatures of a certificate at once, and one by one; the median of some rounds."""
+    """Return the median microseconds to verify a certificate's signatures as a batch, and one by one."""
     votes = [
         Vote(certificate.epoch, certificate.view, VoteKind.FINALISE, certificate.block, signer, signature)
         for signer, signature in certificate.signatures

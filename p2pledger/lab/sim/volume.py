@@ -24,7 +24,7 @@ from typing import Final
 
 _SECTOR_BYTES: Final = 512
 _VOLATILE: Final = ("-shm", "lock")
-"""Endings of files whose bytes mean nothing once their process has ended."""
+"""The name endings of files whose contents do not matter once their process has ended."""
 
 
 @dataclass(slots=True)

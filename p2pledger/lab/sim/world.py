@@ -152,7 +152,7 @@ class World(Schedule):
         return connection
 
     def lacks_seat(self, name: str, code: str) -> bool:
-        """Whether an honest node may be turned away with this code."""
+        """Return whether this error code is a legitimate refusal of a node that currently has no validator seat."""
         return code in ("not_a_validator", "stranger") and name in self.unseated
 
     def _is_byzantine(self, identity: Identity) -> bool:

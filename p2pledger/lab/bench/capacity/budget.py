@@ -41,14 +41,14 @@ _AROUND_A_RUN_S: Final = 15.0
 _PREPARED_PER_S: Final = 15_000.0
 """The orders per second that a busy machine signs before the window and recounts after it."""
 NO_TIME: Final = "not measured: a quick measurement is limited to ten minutes"
-"""Why a size has no figures."""
+"""The explanation shown for a block size that the time budget left unmeasured."""
 Start = Callable[[Plan, float | None], dict[str, Any]]
 """Runs a plan in a fresh process with a timeout in seconds, stores the run, and returns its values.
 
 Raises P2PLedgerError with the code ``overdue`` on a timeout.
 """
 Run = Callable[[Plan], dict[str, Any]]
-"""Like ``Start``, limited to the remaining time."""
+"""A function that runs a plan within the measurement's remaining time, and returns the run's values."""
 
 
 class Budget:

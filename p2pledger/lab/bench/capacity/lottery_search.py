@@ -34,11 +34,11 @@ from p2pledger.lab.bench.propagation import stale_share
 __all__ = ["luck_of", "search_by_luck"]
 
 _MOST_STALE: Final = 0.01
-"""Largest share of blocks that may find a rival."""
+"""The largest share of blocks that may have a competing block, if a block size is to count as secure."""
 _CONNECTED: Final = 0.9
 """Share of the nodes that have to know a block before the next one is due."""
 _LUCK_SEEDS: Final = 4
-"""Runs of one size, each under its own seed."""
+"""The number of runs for each block size, each with its own seed."""
 
 
 def search_by_luck(settings: Settings, start: Start, left: Budget, keep: Keep) -> tuple[Rows, dict[str, Any]]:
@@ -97,7 +97,10 @@ def search_by_luck(settings: Settings, start: Start, left: Budget, keep: Keep) -
 
 
 def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict[str, Any]:
-    """Return a row's figures. ``slot_ms`` is the time between lottery draws; 0 if they are continuous."""
+    """Return the result row of one block size: its propagation time, stale block rate and verdict.
+
+    ``slot_ms`` is the time between lottery draws; 0 if they are continuous.
+    """
     if missing := next((each for each in found if each.interval_s is None), None):
         return {"passed": False, "why": why_not(missing)}
     interval_ms = 1000 * fmean(each.interval_s for each in found if each.interval_s is not None)
@@ -127,5 +130,5 @@ def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict
 
 
 def _reached(informed: Sequence[tuple[float, float]], share: float) -> float | None:
-    """Return the milliseconds until this share of the weight knew a block; None if it never did."""
+    """Return the milliseconds until this share of the voting weight knew a block; None if it never did."""
     return next((at_ms for at_ms, knows in informed if knows >= share), None)

@@ -1,4 +1,4 @@
-"""Runs probes, part (b) of the definition: one block size under a share of its saturation load."""
+"""Runs probes. A probe tests one block size under a share of the load that saturates it."""
 
 from __future__ import annotations
 
@@ -17,16 +17,19 @@ from p2pledger.lab.bench.tables import histogram_of
 __all__ = ["Load", "load_after", "probe", "probe_warmup_s"]
 
 _LOWER_SHARES: Final = (0.8, 0.7, 0.6, 0.5, 0.4, 0.3)
-"""The shares of S / T_S that are tried after a higher load has failed."""
+"""The lower loads to try after a probe has failed, as shares of the saturation throughput."""
 _CARRIED: Final = 0.95
 """After an overloaded probe, the next one offers at most this share of the throughput that it reached."""
 _PACES: Final = 3
-"""The most probes at one load, if blocks come out too empty."""
+"""The most probes at one load, when a probe is repeated because its blocks were too empty."""
 
 
 @dataclass(frozen=True, slots=True)
 class Load:
-    """A probe's load: a share of S / T_S, and the minimum block interval ``paced_ms``; None derives it from T_S."""
+    """The load that a probe offers, as a ``share`` of the saturation throughput.
+
+    ``paced_ms`` is the minimum block interval; None derives it from the interval measured under saturation.
+    """
 
     share: float
     paced_ms: int | None = None
@@ -59,7 +62,10 @@ def probe_warmup_s(settings: Settings, interval_s: float) -> float:
 
 
 def probe(settings: Settings, found: Saturated, load: Load, seconds: float, run: Run, seed: int = 0) -> dict[str, Any]:
-    """Run one probe (b) and return its row. It has no figures or verdict if the run was wrong or the generator late."""
+    """Test one block size under one load, and return the result row.
+
+    The row has no figures or verdict if the run was incorrect or the load generator was late.
+    """
     assert found.interval_s is not None
     warmup_s = probe_warmup_s(settings, found.interval_s)
     pace = pace_parameters(settings.plan, load.paced_ms or 1000 * found.pace_s(load.share))

@@ -39,7 +39,7 @@ from p2pledger.lab.bench.statistics import failure_bound
 __all__ = ["search_by_turn"]
 
 _BEST_SHARE: Final = 0.95
-"""Share of the best rate that the capacity has to reach."""
+"""The capacity is the smallest block size that reaches this share of the best throughput."""
 _PROBE_BLOCKS: Final = 200
 """The number of blocks in a probe."""
 _QUICK_SECONDS: Final = 40.0
@@ -138,7 +138,9 @@ def _why_no_probe(found: Saturated, objective_ms: float) -> str:
 
 
 def _frontier(settings: Settings, rows: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
-    """Return for each size its sustained rate, and the highest passing and lowest failing share of S / T_S.
+    """Return for each block size its sustained rate, and its highest passing and lowest failing load.
+
+    The loads are shares of the saturation throughput.
 
     The rate is 0 if all probes failed. It is None if there was no probe, its blocks were too empty, or no run had
     figures.
@@ -167,9 +169,10 @@ def _failures(
     capacity: int,
     run: Run,
 ) -> dict[str, Any]:
-    """Return the failed slots at the capacity and their exact 95 % bound, confirmed with many blocks unless quick.
+    """Count the failed slots at the block size ``capacity``, and give the exact 95 % bound of their rate.
 
-    It counts all probes at that size, since those that passed had no failure by definition.
+    Unless the measurement is quick, this first runs long confirming probes. Failed probes count too, since a probe
+    passes only if no slot failed.
     """
     if settings.quick:
         here = [row for row in rows if row["size_bytes"] == capacity and row["blocks"] is not None]

@@ -1,4 +1,4 @@
-"""Measures the interval between full blocks in a saturated network: part (a) of the definition."""
+"""Measures the interval between full blocks in a saturated network."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ __all__ = [
 ]
 
 SHARE: Final = 0.9
-"""The share of S / T_S that is probed first. It is also the target fill of the blocks."""
+"""The first probe's load, as a share of the saturation throughput. It is also the target fill of the blocks."""
 _SOONER: Final = 0.9
 """The block time at a probe's load, as a share of a full block's time under saturation."""
 FULL: Final = 0.85
@@ -43,7 +43,7 @@ QUICK_WARMUP_S: Final = 5.0
 _QUICK_SATURATING_S: Final = 10.0
 """Longest window of a quick measurement in which a network is saturated."""
 SATURATING_BLOCKS: Final = 25
-"""Blocks for which a saturated network is watched."""
+"""The number of blocks for which a saturated network is observed."""
 _LEAST_FULL: Final = 5
 """The fewest intervals between full blocks that give a result."""
 _HEADROOM: Final = 1.8
@@ -51,7 +51,7 @@ _HEADROOM: Final = 1.8
 _ATTEMPTS: Final = 3
 """The most runs that try to fill the blocks of one size."""
 _MOST_PER_S: Final = 9_000.0
-"""Most orders a second that the generator is asked for."""
+"""The highest rate that the load generator is asked for, in orders per second."""
 _ORDER_BYTES: Final = 460.0
 """The assumed size of an order, until one is measured."""
 BY_LUCK: Final = ("pow", "pos")
@@ -60,7 +60,7 @@ BY_LUCK: Final = ("pow", "pos")
 
 @dataclass(frozen=True, slots=True)
 class Saturated:
-    """The result of saturating the network (a)."""
+    """The result of saturating the network at one block size."""
 
     size_bytes: int
     intervals_s: tuple[float, ...]
@@ -74,7 +74,7 @@ class Saturated:
 
     @property
     def interval_s(self) -> float | None:
-        """T_S; None where the machine could not fill such blocks."""
+        """The mean interval between full blocks (T_S); None if the machine could not fill blocks of this size."""
         return fmean(self.intervals_s) if self.intervals_s else None
 
     @property
@@ -88,11 +88,11 @@ class Saturated:
         return max(self.size_bytes / 2, self.size_bytes - BATCH_OVERHEAD_BYTES * batches) / self.order_bytes
 
     def rate_of(self, share: float) -> float:
-        """Return the orders per second that amount to this share of S / T_S."""
+        """Return the orders per second that amount to this share of the saturation throughput."""
         return share * self.orders_per_block / fmean(self.intervals_s)
 
     def pace_s(self, share: float) -> float:
-        """Return the minimum block interval that makes blocks 90 % full at this share of S / T_S."""
+        """Return the minimum block interval that makes blocks 90 % full at this share of the saturation throughput."""
         needed_s = max(1.0, SHARE / share) * fmean(self.intervals_s) * len(self.intervals_s)
         own_s = sorted(_SOONER * interval_s for interval_s in self.intervals_s)
         # Above the k shortest ones, and not above the next, it takes their place in the sum.
@@ -136,8 +136,10 @@ def saturate(
     again: Callable[[], bool] = lambda: True,
     window_s: float | None = None,
 ) -> Saturated:
-    """Saturate the network (a). ``guess_s`` estimates T_S. With ``again``, blocks that were not full are retried with
-    twice the load, or at the generator's limit with a longer interval. ``window_s`` overrides the window.
+    """Overload the network at one block size, and measure the interval between full blocks.
+
+    ``guess_s`` estimates that interval. If blocks were not full and ``again()`` is true, the run is repeated with twice
+    the load, or at the generator's limit with a longer interval. ``window_s`` overrides the run's length.
     """
     base = plan or settings.plan
     rate = saturating_rate(size_bytes, guess_s)
@@ -181,7 +183,10 @@ def saturate(
 
 
 def fits_of(saturated: Sequence[Saturated]) -> dict[str, Any]:
-    """Fit the median times of full blocks to their size, for each clock and share; None with fewer than six sizes."""
+    """Fit the median propagation times of full blocks to their size, for each stage and share of the voting weight.
+
+    A fit is None with fewer than six sizes.
+    """
     fits: dict[str, Any] = {}
     for clock in CLOCKS:
         shares = sorted(

@@ -18,7 +18,7 @@ __all__ = ["DEFAULT_SIZES", "FOUR_REGIONS", "Settings", "interval_parameters", "
 DEFAULT_SIZES: Final = (16_384, 40_000, 100_000, 250_000, 640_000, 1_640_000)
 """Block sizes that span two orders of magnitude."""
 _MIN_BATCH_BYTES: Final = 800
-"""A batch must hold any one trade."""
+"""The lowest limit on a batch's size. It leaves room for any single trade."""
 FOUR_REGIONS: Final = """\
 [network]
 jitter_ms = 2
@@ -84,7 +84,7 @@ def interval_parameters(engine: str, interval_ms: int) -> dict[str, int]:
 
 
 def sized(plan: Plan, size_bytes: int, **parameters: int) -> Plan:
-    """Return the plan with this block capacity, and with batch limits such that every maker's batches fit."""
+    """Return the plan with this block size, and a batch size limit that lets a block hold a batch per validator."""
     batch_bytes = min(262_144, max(_MIN_BATCH_BYTES, size_bytes // max(2, plan.validators)))
     room = {
         "block_bytes": size_bytes,

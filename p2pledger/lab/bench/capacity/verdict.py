@@ -19,7 +19,7 @@ _COLUMNS: Final = (
     "size_bytes", "interval_ms", "share", "paced_ms", "offered_per_s", "bytes_per_s", "p50_ms", "p99_ms", "fill",
     "carried_share", "blocks", "nullified", "d90_ms", "stale_share", "passed", "why",
 )  # fmt: skip
-"""Fields of a row, in their order."""
+"""The columns of a result row, in order."""
 Rows = list[dict[str, Any]]
 Keep = Callable[[Rows], None]
 """Stores the rows so far, in case the measurement ends early."""

@@ -1,1 +1,1 @@
-"""One workload three ways: on a single registrar, on a consortium, and between two registers at T+1."""
+"""Compares one workload on a single registrar, on a consortium, and between two registers at T+1."""

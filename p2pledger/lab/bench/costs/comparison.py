@@ -1,4 +1,4 @@
-"""Runs the three ways, and puts their figures side by side."""
+"""Settles one workload on a single registrar, on a consortium and at T+1, and puts the figures side by side."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ class Comparison:
 async def compare(
     trades: int, *, seed: int, validators: int, rate_per_s: float, say: Callable[[str], None] = lambda text: None
 ) -> Comparison:
-    """Settle the same seeded sales across two depositories in all three ways."""
+    """Settle the same seeded sales between two depositories on a single registrar, on a consortium and at T+1."""
     workload, ways = sales(seed, trades), {}
     for way, count in ((REGISTRAR, 1), (CONSORTIUM, validators)):
         say(f"settling {trades:,} trades on the {way}")

@@ -1,4 +1,4 @@
-"""The results of one way to settle the workload, and the parties that are tested in each."""
+"""The results of the workload under one settlement arrangement, and the parties whose misconduct is tested."""
 
 from __future__ import annotations
 
@@ -53,7 +53,10 @@ class Dispute:
 
 @dataclass(frozen=True, slots=True)
 class Phase:
-    """The sums of the paced or of the burst part of all days. Processor time and bytes are those of all nodes."""
+    """The totals over all days, for either the trades sent at a fixed rate or the trades sent in a burst.
+
+    Processor time and bytes are summed over all nodes.
+    """
 
     settled: int = 0
     seconds: float = 0.0
@@ -63,7 +66,7 @@ class Phase:
 
 @dataclass(frozen=True, slots=True)
 class Findings:
-    """The results of one way. None stands for a figure that is neither measured nor modelled."""
+    """The results under one settlement arrangement. None stands for a figure that is neither measured nor modelled."""
 
     is_measured: bool
     systems: int

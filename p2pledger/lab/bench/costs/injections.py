@@ -78,7 +78,7 @@ def _rejection(consortium: Consortium, proof: bytes) -> str:
 
 
 def _forged(consortium: Consortium, genuine: bytes, party: str) -> tuple[bytes, Vote]:
-    """Return the proof of a greater balance at the same height, as one party can make it, and that party's vote."""
+    """Forge a proof of a higher balance with one party's keys alone. Return the proof and that party's vote in it."""
     genesis, proof = consortium.genesis, HoldingProof.decode(genuine)
     proved = check_holding(genuine, genesis.hash)
     true_header, branch = proved.finality.header, genesis_state(genesis).branch()

@@ -1,4 +1,4 @@
-"""The workload on a cluster of real processes.
+"""Runs the workload of the cost comparison on a cluster of real processes.
 
 The trades of each business day run in two parts. The first tenth arrives at a fixed rate, and gives the latencies. The
 rest arrives at once, and gives the throughput. After each day the books of every node are reconciled.
@@ -28,7 +28,10 @@ PACED_SHARE: Final = 0.1
 _GATEWAYS: Final = 4
 _PATIENCE_S: Final = 120.0
 _PATIENCE_PER_EXECUTION_S: Final = 0.005
-"""The last trade of a burst waits until every node has executed all others, on shared cores."""
+"""The waiting time to allow per trade and node, in seconds.
+
+The last trade of a burst waits until every node has executed all the others, on shared cores.
+"""
 _ONE_EPOCH: Final = {"epoch_blocks": 10_000_000, "replay_window": 1_000_000}
 """One long epoch, so that proofs need no validator-set proofs and trades signed in advance do not expire."""
 _WORLD: Final = World(

@@ -52,7 +52,7 @@ def settle_by_custody_transfer(trades: Sequence[Sale]) -> Findings:
 
 def _injections(true: Holdings) -> Iterator[Injection]:
     def booked(party: str, asset: str, entries: dict[str, int]) -> str:
-        """Let a party make entries, and return the daily check that exposes them."""
+        """Let a party book false entries. Return the check that exposes them, or "" if none does."""
         if party != asset.partition("@")[2]:
             return "the keeper refuses it"
         books = Counter(true)

@@ -35,7 +35,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 _PAIR: Final = Setup(2, Topology())
-"""The reference network. No prediction is checked at this size or on these links."""
+"""The two-validator network on which costs are calibrated. No prediction is checked at this size or on these links."""
 _PAIR_RATE: Final = 40
 _PAIR_SECONDS: Final = 3.0
 _PAIR_WARMUP_S: Final = 1.5
@@ -77,7 +77,10 @@ def measure_costs(progress: Progress) -> Costs:
 
 
 def cold_factor(real_us: float, simulated: Usage) -> float:
-    """Attribute the processor time that a real validator needs beyond the simulated one to its wake-ups."""
+    """Return the factor by which work after a wake-up is slower, because of cold caches.
+
+    It attributes to wake-ups all processor time that a real validator needs beyond the simulated one.
+    """
     return 1 + max(0.0, real_us - simulated.work_us) / simulated.cold_us
 
 

@@ -31,7 +31,10 @@ SLOT_US: Final = 25_000
 """The interval between a client's messages under load."""
 PROBE_VALIDATORS: Final = 7
 _PROBES: Final = ((5, 2.0), (280, 2.0), (3_500, 1.5))
-"""Rates and seconds. Blocks, batches and trades each dominate the cost of one probe."""
+"""The three calibration runs, as (trades per second, seconds).
+
+The cost of blocks dominates the first, that of batches the second, and that of trades the third.
+"""
 _BURST_TRADES: Final = 1_200
 _OBJECTIVE: Final = "latency objective"
 _MAX_RATE: Final = 10_000_000

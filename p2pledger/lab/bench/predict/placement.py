@@ -34,7 +34,7 @@ def in_regions(regions: Sequence[str] = DEFAULT_REGIONS) -> Topology:
 
 
 def placed(topology: Topology, names: Sequence[str]) -> Topology:
-    """Return the same links between these validators.
+    """Return the topology with its nodes replaced by the validators ``names``.
 
     If the manifest names no nodes, the validators go to its regions in round robin. If it names exactly these, they
     stay. Otherwise they take the places of its nodes in proportion, with the links of those nodes.

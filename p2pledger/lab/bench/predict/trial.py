@@ -27,7 +27,7 @@ from p2pledger.primitives.garbage import without_collector
 from p2pledger.primitives.names import AssetKind
 
 LIMIT_S: Final = 10.0
-"""Time after the window for which trades are followed."""
+"""The seconds for which unfinished trades are followed after the measurement window."""
 _OPEN_WITHIN_S: Final = 60.0
 _STRIDE_US: Final = 20_000
 _ENDLESS: Final = 2**62

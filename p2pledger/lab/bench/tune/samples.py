@@ -19,7 +19,7 @@ _BACKLOG_GROWTH: Final = 0.02
 
 @dataclass(frozen=True, slots=True)
 class Sample:
-    """A run in the ``phase`` search, confirm or curve. ``values`` are those of ``Run.values``.
+    """One run of a tuning. ``phase`` is search, confirm or curve, and ``values`` are those of ``Run.values``.
 
     A run that gave no figures has no values, a ``failure``, and all its trades over the limit.
     """
@@ -69,7 +69,7 @@ class Sample:
 
 
 def group_of(percentile: float) -> str:
-    """Return the nearest group of trades whose stages are measured."""
+    """Return the latency group, p50 or p99, whose stage breakdown best describes this percentile."""
     return "p99" if percentile > 75 else "p50"
 
 

@@ -17,7 +17,7 @@ MIN_PAIRS: Final = MIN_RUNS
 RESERVE_S: Final = 5.0
 """The end of the budget, which is kept for stopping a cluster and writing the report."""
 _MIN_RUNS: Final = MIN_SEARCH_RUNS + 2 * MIN_PAIRS + 2
-"""The fewest runs: the search, the confirmation, and one other rate for both lines of the plot."""
+"""The fewest runs of a tuning: the search, the confirmation, and two runs at another rate for the plot."""
 _WANTED_RUNS: Final = 40
 _MAX_WINDOW_S: Final = 30.0
 _SIGNED_PER_S: Final = 15_000
@@ -97,12 +97,12 @@ def searched(settings: Settings) -> list[str]:
 
 
 def baseline_of(settings: Settings) -> str:
-    """Return what the output calls the setting from which the search begins."""
+    """Return the words by which the output refers to the search's starting point."""
     return "the network's parameters" if settings.start else "the defaults"
 
 
 def defaults_of(settings: Settings) -> Point:
-    """Return the values of the start, or else of a local cluster, with the fixed parameters applied."""
+    """Return the search's starting point: ``settings.start`` or a local cluster's defaults, with fixed parameters."""
     parameters = _shortest(settings).cluster_parameters()
     return Point(*(getattr(parameters, name) for name in Point._fields))
 

@@ -34,7 +34,7 @@ from p2pledger.services.relay.views import votes_on
 
 _T = TypeVar("_T")
 _VALIDATORS: Final = 5
-"""The number of validators that allows one to be down, both before and after another is voted out."""
+"""The validators of each network. With five, one may be down both before and after another is voted out."""
 _EPOCH_BLOCKS: Final = 16
 _ROUND_TRADES: Final = 40
 _MIN_ROUNDS: Final = 6
@@ -121,7 +121,7 @@ class _Campaign:
         return Report(*counts, dict(self._kills), link.epoch, held, tuple(self._findings))
 
     async def _order(self, count: int, plan: str = "") -> None:
-        """Order ``count`` trades.
+        """Write orders for ``count`` new trades, for the party processes to carry out.
 
         Only those that cannot settle get a near deadline, so a slow machine changes no outcome.
         """

@@ -51,20 +51,20 @@ def write_orders(directory: Path, number: int, orders: Sequence[Order]) -> None:
 
 
 class Worker:
-    """Starts and kills one such process."""
+    """Starts and kills the process of one relayer or party."""
 
     def __init__(self, directory: Path, role: str) -> None:
         self._directory, self.role, self.log = directory, role, directory / f"{role}.log"
 
     async def start(self) -> None:
-        """Return when the process is connected, or has ended."""
+        """Start the process, and wait until it is connected or has ended."""
         command = module_command("p2pledger.lab.bench.two_ledgers.worker", str(self._directory), self.role)
         self.process = await open_child(command, self.log, stdout=subprocess.PIPE, start_new_session=False)
         assert self.process.stdout is not None
         await self.process.stdout.receive_some()
 
     def last_line(self) -> str:
-        """Return the last line of its log."""
+        """Return the last line of the process's log."""
         return self.log.read_bytes().strip().rpartition(b"\n")[2].decode(errors="replace")
 
     async def kill(self) -> None:

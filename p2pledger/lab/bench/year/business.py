@@ -143,7 +143,7 @@ class Business:
         self.books = OwnBooks()
         self.gross_due = Counter[int]()
         self.all_due = Counter[int]()
-        """For each day, the number of gross trades that settle, and of all trades that do."""
+        """The number of trades that settle on each day, gross or netted."""
         self.first_trade: Trade | None = None
         self.last_trade: Trade | None = None
         self.last_repo = b""
@@ -172,7 +172,7 @@ class Business:
         return next(self._salts).to_bytes(16, "big")
 
     def opening(self) -> Iterator[Orders]:
-        """The set-up of the market, in steps that depend on each other."""
+        """Yield the operations that set up the market, in steps. Each step needs those before it."""
         depository, issuer, venue, bank = (_ACCOUNTS[name] for name in (_DEPOSITORY, _ISSUER, VENUE, BANK))
         keepers = (_DEPOSITORY, _ISSUER, BANK)
         yield {
@@ -210,7 +210,7 @@ class Business:
         yield orders
 
     def rounds(self, day: int) -> Iterator[tuple[int, Orders]]:
-        """The orders of a day, each group with its time."""
+        """Yield a day's operations in rounds, each round with its time."""
         yield self.time_ms(day, 8), self._morning(day)
         yield self.time_ms(day, 8.5), self._repos(day)
         trades, draw = self._plan.trades, random.Random(self._plan.seed)
@@ -220,7 +220,7 @@ class Business:
             yield self.time_ms(day, 9 + 6 * at / rounds), self._trades(day, numbers, draw)
 
     def close(self, day: int) -> None:
-        """Book the day. Its holders get the coupon of tomorrow."""
+        """Close a day in the benchmark's books, and book tomorrow's coupon for today's holders."""
         self.books.close(day)
         if day > 1:
             for holder, units in self.books.holders(BONDS[(day - 1) % len(BONDS)]).items():
@@ -267,7 +267,10 @@ class Business:
         return orders
 
     def _trades(self, day: int, numbers: Iterable[int], draw: random.Random) -> Orders:
-        """One trade in ten is netted, and one in 500 fails for a day. The others settle gross, at T+0, T+1 or T+2."""
+        """Generate one round of trades.
+
+        One in ten is netted, and one in 500 fails for a day. The others settle gross, at T+0, T+1 or T+2.
+        """
         orders: Orders = defaultdict(list)
         books, today = self.books, self._dates[day]
         # Until the closure is announced, trades name the day that it will close. The ledger moves them to the next.

@@ -57,7 +57,7 @@ class Indexer:
         return time.process_time() - began_s, memory_bytes()
 
     def time_reports(self, days: Sequence[tuple[Path, str]], party: bytes) -> dict[str, list[Timed]]:
-        """For each report, one measurement for each node directory and date."""
+        """Time each report on each (node directory, date) in ``days``. Return the timings by report name."""
         with ExitStack() as stack:
             pasts = [(stack.enter_context(closing(Past.beside(directory))), day) for directory, day in days]
             found = {}

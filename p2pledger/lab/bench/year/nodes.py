@@ -69,7 +69,7 @@ async def running(directory: Path) -> AsyncIterator[NodeProcess]:
 
 
 async def time_restarts(directories: Sequence[Path], rounds: int) -> list[tuple[float, float]]:
-    """For each directory, the least elapsed and processor seconds from the start of a process until it is ready."""
+    """Time restarts from each directory. Return the least elapsed and processor seconds until the node is ready."""
     found: list[list[tuple[float, float]]] = [[] for _ in directories]
     until_s = trio.current_time() + _RESTARTS_FOR_S
     while len(found[0]) < rounds and trio.current_time() < until_s:

@@ -74,10 +74,13 @@ class Plan:
 
     @property
     def compared_day(self) -> int:
-        """The day with which the last is compared: by then the duplicate window is full. 0 in a shorter run."""
+        """The earlier day with which the last is compared; 0 if the run is too short.
+
+        It is late enough for the duplicate window to be full.
+        """
         day = max(self.duplicate_window_days, self.retention_days) + 10
         return day if day < self.days else 0
 
     def is_measured(self, day: int) -> bool:
-        """Whether snapshot, restart, views and reports are measured at the close of this day."""
+        """Return whether snapshot, restart, views and reports are measured at the close of this day."""
         return day in (self.compared_day, self.days) or day % (self.measure_every or max(10, self.days // 10)) == 0

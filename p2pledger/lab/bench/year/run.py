@@ -195,9 +195,7 @@ class _Year:
         }
 
     def _question(self, day: int, height: int) -> Question:
-        """Return the view arguments of one broker: itself, the day's first trade and last repo, and a block that
-        settled trades.
-        """
+        """Return the arguments for querying the views: a broker, a trade and a repo of the day, and a block height."""
         trade = self.business.last_trade
         assert trade is not None
         party = account_named(trade.seller)
@@ -227,7 +225,7 @@ class _Year:
         return self._indexer.call(Indexer.time_reports, days, account_named(BROKERS[0]))
 
     def compare(self) -> dict[str, list[Timed]]:
-        """Time the compared day, from its copy, and the last day, in alternating runs."""
+        """Time restarts, views and reports on an earlier day's saved copy and on the last day, in alternating runs."""
         earlier, last = self._plan.compared_day, self._plan.days
         if not earlier:
             return {}

@@ -100,7 +100,7 @@ class Services:
         """The arguments for each view, by its name."""
 
     def opening(self) -> Iterator[Orders]:
-        """The set-up, in steps that depend on each other."""
+        """Yield the operations that set up the features, in steps. Each step needs those before it."""
         held = (_LISTED, _UNLISTED, _RESTRICTED, _POOLED)
         issues = [
             Issue(_BASE_MONEY, _BANK, _OPENING_CASH),
@@ -134,7 +134,7 @@ class Services:
         }
 
     def rounds(self, day: int) -> Iterator[tuple[int, Orders]]:
-        """The orders of a day, each with its time."""
+        """Yield a day's operations in rounds, each round with its time."""
         features = (
             *(self._order_book, self._board, self._offering, self._campaign, self._options, self._restricted_sale),
             *(self._ballot, self._split, self._programs, self._confidential, self._link, self._rscoin, self._orders),
@@ -152,7 +152,7 @@ class Services:
         self._books.transfer(day, buyer, seller, _CASH, units * _CENTS)
 
     def _order_book(self, day: int) -> _Steps:
-        """An opening auction, a continuous trade, a cancellation, and a bid that expires the next morning."""
+        """Generate an opening auction, a continuous trade, a cancellation, and a bid that expires the next morning."""
 
         def order(by: bytes, side: Side, units: int, expires_ms: int = 0) -> trading.EnterTradingOrder:
             lasting = TimeInForce.GTC if expires_ms else TimeInForce.DAY
@@ -174,7 +174,10 @@ class Services:
         self._ask("exchange", "book_orders traders venue_standing", book=_BOOK.id, venue=_EXCHANGE, accounts=(_DEALER,))
 
     def _board(self, day: int) -> _Steps:
-        """An indication, and a request whose quote is half accepted. The rest expires the next morning."""
+        """Generate an indication of interest, and a request whose quote is half accepted.
+
+        The rest expires overnight.
+        """
         until_ms, terms = self._business.time_ms(day + 1, 7), (_UNLISTED, 40)
         request = board.RequestQuotes(_INVESTOR, self._salt(), Side.BUY, *terms, _CASH, until_ms, (_DEALER,))
         quote = board.SendQuote(_DEALER, self._salt(), request.id, Side.SELL, *terms, _PRICE, _CASH, until_ms, 10)
@@ -185,7 +188,7 @@ class Services:
         self._ask("investor", "board negotiations", security=_UNLISTED, party=_INVESTOR)
 
     def _offering(self, day: int) -> _Steps:
-        """An offering in which two investors each ask for the whole amount, and get half."""
+        """Generate an offering in which two investors each ask for the whole amount, and get half."""
         closes_ms = self._business.time_ms(day, 11)
         made = offerings.OpenOffering(
             *(_COMPANY, self._salt(), _OFFERED, 100, _PRICE, _CASH, closes_ms, f"S-{day}"), offerings.Method.PRO_RATA
@@ -197,7 +200,7 @@ class Services:
         self._ask("company", "offerings offering subscriptions", security=_OFFERED, offering=made.id)
 
     def _campaign(self, day: int) -> _Steps:
-        """A campaign whose investor releases the money of its only milestone."""
+        """Generate a crowdfunding campaign whose investor releases the money of its only milestone."""
         closes_ms = self._business.time_ms(day, 11)
         terms = _FUNDED, 10, _PRICE, _CASH, 10 * _CENTS, closes_ms, closes_ms, f"C-{day}", 20
         made = offerings.OpenCampaign(
@@ -214,7 +217,7 @@ class Services:
         self._ask("investor", "campaign", campaign=made.id)
 
     def _options(self, day: int) -> _Steps:
-        """Of a grant of 100, 60 are exercised and the rest expires. The company cancels yesterday's shares."""
+        """Generate a grant of 100 options, of which 60 are exercised and the rest expire. Cancel yesterday's shares."""
         label, today = f"G-{day}", self._business.date_of(day)
         grant = cap_table.GrantOptions(_COMMON, label, _INVESTOR, 100, _PRICE, _CASH, "staff", expiry_day=today)
         yield 10, "company", [grant]
@@ -237,7 +240,7 @@ class Services:
         self._ask("company", "share_certificate", company=_COMPANY, label=f"C-{day}")
 
     def _restricted_sale(self, day: int) -> _Steps:
-        """One sale is approved, and the offer of another expires the next morning."""
+        """Generate one approved sale of restricted shares, and one whose offer expires the next morning."""
         terms = _INVESTOR, _RESTRICTED, 10, _PRICE, self._business.time_ms(day + 1, 7)
         sale, unanswered = (restrictions.OfferSale(_DEALER, self._salt(), *terms) for _ in range(2))
         answers = restrictions.AcceptSale(_INVESTOR, sale.id), restrictions.ApproveSale(_COMPANY, sale.id)
@@ -248,14 +251,14 @@ class Services:
         self._ask("investor", "restrictions sale sales", asset=_RESTRICTED, sale=sale.id, party=_INVESTOR)
 
     def _channel(self, day: int) -> _Steps:
-        """A channel of a day, with one entry."""
+        """Generate a channel that lasts one day and has one entry."""
         yield 10, "dealer", [channels.OpenChannel(_DEALER, "journal", (_INVESTOR,))]
         yield 11, "investor", [channels.AppendEntry(_INVESTOR, _DEALER, "journal", self._salt())]
         yield 12, "dealer", [channels.CloseChannel(_DEALER, "journal")]
         self._ask("dealer", "channels", owner=_DEALER)
 
     def _ballot(self, day: int) -> _Steps:
-        """The holders at the end of a day vote on the next, one by proxy."""
+        """Generate a holders' vote: the holders at the end of one day vote on the next day, one of them by proxy."""
         dates = self._business.date_of(day), self._business.time_ms(day + 1, 15)
         made = ballots.CallVote(_COMPANY, self._salt(), "Approve the accounts", (_UNLISTED,), *dates)
         yield 10, "company CSDC", [made]
@@ -269,7 +272,7 @@ class Services:
         self._vote = made.id
 
     def _split(self, day: int) -> _Steps:
-        """The listed share has a daily price. It splits 2 for 1, and the next time 1 for 2."""
+        """Generate the listed share's daily price and its splits, which alternate between 2 for 1 and 1 for 2."""
         today = self._business.date_of(day)
         operations: list[Operation] = [PublishValue(_DEPOSITORY, asset_text(_LISTED), today, str(_CENTS // 100))]
         if day % _SPLIT_EVERY == 0:
@@ -281,7 +284,7 @@ class Services:
         yield 14, "CSDC company" if operations[1:] else "CSDC", operations
 
     def _programs(self, day: int) -> _Steps:
-        """A call of a lasting program, and a new escrow whose wake-up refunds it the next morning."""
+        """Generate a call of a long-lived program, and a new escrow whose wake-up refunds it the next morning."""
         jar, pay_in = self._jar_deployment.id, self._jar.interface.function("pay_in", 1)
         allowances, deadline_s = (Allowance(_CASH, _CENTS),), self._business.time_ms(day + 1, 7) // 1_000
         call = CallProgram(
@@ -307,7 +310,7 @@ class Services:
         self._ask("investor", "program_simulation program_trace", operation=encode(call.values()))
 
     def _confidential(self, day: int) -> _Steps:
-        """Units enter the pool, and some change hands there. Yesterday's notes are withdrawn."""
+        """Move units into the confidential pool, transfer some inside it, and withdraw yesterday's notes."""
         pool, business = confidential.pool_account(_POOLED), self._business
 
         def notes(*amounts: tuple[bytes, int]) -> list[Contents]:
@@ -334,7 +337,7 @@ class Services:
         self._ask("CSDC", "pool pools notes note", asset=_POOLED, note=next(iter(self._notes)))
 
     def _link(self, day: int) -> _Steps:
-        """A delivery against a payment on the linked ledger, whose vote arrives the next day."""
+        """Generate a delivery against a payment on the linked ledger, whose vote arrives the next day."""
         own, now_ms = self._genesis.hash, self._business.time_ms(day, 10)
         delivery, payment = (
             CrossLeg(_DEALER, _INVESTOR, _UNLISTED, 10),
@@ -351,7 +354,10 @@ class Services:
         self._ask("dealer", views, ledger=FOREIGN, trade=earmark.id, trades=(earmark.id,), party=_DEALER)
 
     def _rscoin(self, day: int) -> _Steps:
-        """A period with four of eight mintettes. A bank redeems 99 cents of yesterday's note, and takes one of 100."""
+        """Generate an RSCoin period with four of eight mintettes.
+
+        A bank redeems 99 cents of yesterday's note, and takes a new note of 100.
+        """
         keys = [sha256(b"mintette %d" % ((day + seat) % 8)).digest() for seat in range(rscoin.SHARD_SIZE)]
         mintettes = tuple(rscoin.MintetteAddress(key, "127.0.0.1", 1) for key in keys)
         note = rscoin.Note(day.to_bytes(32, "big") + b"\0", keys[0], 99, _BANK)
@@ -371,7 +377,7 @@ class Services:
         self._ask(BANK, "rscoin_redemption", asset=_BASE_MONEY, account=_BANK, amount=1)
 
     def _orders(self, day: int) -> _Steps:
-        """A freeze overnight, which is appealed, and a market-wide stop of six minutes in the evening."""
+        """Generate an overnight freeze with an appeal, and a market-wide stop of six minutes in the evening."""
         until_ms, regulators = self._business.time_ms(day + 1, 7), (_REGULATOR, _COURT)
         terms = Power.PARTIAL_FREEZE, b"", _DEALER, _POOLED, 10, _SECRET, until_ms, until_ms
         freeze = Order(_REGULATOR, _COURT, self._salt(), *terms)

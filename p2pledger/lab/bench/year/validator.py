@@ -172,11 +172,11 @@ class Validator:
         self._work.store_s += time.thread_time() - began_s
 
     def memory(self) -> tuple[int, int]:
-        """Resident bytes now, and at their peak."""
+        """Return the process's current and peak resident memory, in bytes."""
         return memory_bytes(), memory_bytes(peak=True)
 
     def tree_bytes(self) -> int:
-        """The memory of the final state, from its rows: keys, values and the tree above them."""
+        """Return the memory that the final state needs, computed from its keys, values and tree nodes."""
         return state_size.memory_bytes(self._node.final_version)
 
     def holdings(self) -> dict[Position, tuple[int, int]]:
@@ -184,7 +184,10 @@ class Validator:
         return {(key[16:], key[:16]): (row.total, row.locked) for key, row in found}
 
     def tables(self) -> dict[str, tuple[int, int]]:
-        """Rows, and bytes of keys and values, by table. A table with several kinds of rows is split by their number."""
+        """Return each table's rows and its bytes of keys and values.
+
+        Tables with several kinds of rows are split by kind.
+        """
         return {
             table.name.lower() + ("" if kind is None else f" {kind}"): (rows, size_bytes)
             for table, kind, rows, size_bytes in state_size.table_sizes(self._node.final_version)

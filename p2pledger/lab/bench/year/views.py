@@ -56,7 +56,7 @@ class _Counted:
 
 
 def time_views(states: Sequence[tuple[Readable, BlockContext, Question]]) -> dict[str, list[Timed]]:
-    """For each view, one measurement for each state."""
+    """Time each view on each of ``states``. Return the timings by view name."""
     found: dict[str, list[Timed]] = {}
     for name in ARGUMENTS:
         times_ms = best_ms([partial(_ask, name, *each) for each in states])

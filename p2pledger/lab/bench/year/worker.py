@@ -72,7 +72,7 @@ class Worker(Generic[_Object]):
 
 
 def memory_bytes(peak: bool = False) -> int:
-    """The resident memory of this process, or the most that it has been."""
+    """Return this process's current or peak resident memory, in bytes."""
     name = b"VmHWM:" if peak else b"VmRSS:"
     lines = Path("/proc/self/status").read_bytes().splitlines()
     return next(1_024 * int(line.split()[1]) for line in lines if line.startswith(name))

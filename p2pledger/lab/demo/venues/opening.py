@@ -43,8 +43,9 @@ class Act(NamedTuple):
 
 
 def holdings(way: Way, seed: int) -> Counter[Position]:
-    """Return the traders' opening holdings: the minimum for their trades, the brokers' cover, and the gains that they
-    must pay over.
+    """Return the traders' opening holdings.
+
+    They are the minimum for the day's trades, plus the brokers' cover and the close-out gains that traders must pay.
     """
     given = Counter(funding_for(way.batches(seed)))
     given.update({(MONEY, way.account(broker)): plan.COVER for broker in plan.BROKERS})

@@ -39,15 +39,16 @@ _TRADES_A_ROUND: Final = 3 * len(VENUES)
 
 
 def price_at(minute: int) -> int:
-    """The share falls from 50.00 at 09:00 to 46.40 at noon, and stays there."""
+    """Return the share's price at a time of day. It falls from 50.00 at 09:00 to 46.40 at noon, and stays there."""
     return 50_00 - 2 * (min(minute, NOON) - 9 * 60)
 
 
 @dataclass(frozen=True, slots=True)
 class Way:
-    """A settlement model.
+    """A settlement model, such as gross T+0 or netted T+2.
 
-    ``days`` lie between the trade date and the settlement date. Without ``closes`` it is gross.
+    ``days`` lie between the trade date and the settlement date. ``closes`` has the closing times of its netting cycles,
+    and is empty for gross settlement.
     """
 
     name: str

@@ -17,7 +17,7 @@ __all__ = ["Failures", "Result", "Sent", "result_of"]
 
 
 class Sent(NamedTuple):
-    """A trade on the ledger. ``took_ms``: from sending it until its venue heard that its block is final."""
+    """A trade that was sent. ``took_ms`` is the time from sending it until its venue heard that its block is final."""
 
     trade: Trade
     identifier: bytes
@@ -26,7 +26,10 @@ class Sent(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Failures:
-    """What the failed broker and the late fund have cost. ``stopped`` counts trades that a pre-trade check stopped."""
+    """The cost of the broker's default and the fund's late delivery.
+
+    ``stopped`` counts trades that failed a pre-trade check.
+    """
 
     stopped: int
     claims: int

@@ -71,7 +71,7 @@ class Report:
 async def played(
     view: View, *, validators: int, seed: int, directory: Path | None, explorer: bool
 ) -> AsyncIterator[Report]:
-    """The report of the day. Its cluster and explorer run until the block ends."""
+    """Play the scenario, and yield its report while the cluster and its explorer still run."""
     if directory is not None and is_cluster(directory):
         hint = "The scenario needs a new one: choose another with --directory"
         raise InvalidInput("the directory holds a ledger already", where=str(directory), hint=hint, code="usage")
@@ -164,7 +164,7 @@ class _Days:
         return round(1_000 * (time.monotonic() - begun_s))
 
     async def _trade(self, minute: int) -> None:
-        """Each venue checks both sides of its trades, and enters those that pass."""
+        """Run each venue's pre-trade checks on both sides of its trades, and enter the trades that pass."""
         numbers = [number for number, trade in enumerate(self._trades[WAYS[0]]) if trade.minute == minute]
         stopped: set[tuple[Way, int]] = set()
         for venue in VENUES:

@@ -43,7 +43,7 @@ class Villain:
         self.chance = chance
         self.seats = genesis.validator_set
         self.sessions: dict[int, bytes] = {}
-        """session -> node key, of the other validators"""
+        """The node key of each other validator, by session."""
         self.epoch = 0
         """The newest epoch in any message so far."""
         self.deviations = 0
@@ -97,7 +97,7 @@ class Villain:
         return signer
 
     def vote(self, view: int, kind: VoteKind, block: bytes, *, signer: int | None = None) -> Vote:
-        """Return a vote signed by this node, whichever signer it names."""
+        """Return a vote that is signed with this node's key, even if ``signer`` names another validator."""
         who = self.signer if signer is None else signer
         return Vote.make(self.genesis.network_id, self.epoch, view, kind, block, who, self.keypair)
 
@@ -118,7 +118,7 @@ class Villain:
 
 
 def said(payload: bytes) -> tuple[int, int, bytes] | None:
-    """Epoch, view and block of a proposal, vote or certificate."""
+    """Return the epoch, view and block of a proposal, vote or certificate; None for any other payload."""
     try:
         message = decode_message(payload)
         match message:

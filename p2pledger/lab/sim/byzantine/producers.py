@@ -41,12 +41,12 @@ from p2pledger.primitives.keys import Keypair
 __all__ = ["BlockForger", "DoubleProducer", "Grinder", "LongRangeStaker", "SelfishMiner"]
 
 _REVEAL_EVERY: Final = 12
-"""Heights between two attempts of the long-range staker."""
+"""The number of heights between the long-range attacker's attempts to reveal its chain."""
 _SLOTS_AHEAD: Final = 12
 
 
 def unpack(row: bytes | None) -> Any:
-    """The plain values of a row that is known to be there."""
+    """Decode a state row that must exist."""
     assert row is not None
     return msgpack.unpackb(row, use_list=False)
 

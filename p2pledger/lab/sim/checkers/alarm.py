@@ -15,7 +15,7 @@ ALARM = "finality_violated"
 
 
 def has_alarm(evidence: Evidence) -> bool:
-    """Whether an honest node stopped with the alarm."""
+    """Return whether an honest node stopped with the alarm."""
     return any(checker == "halt" and sentence.startswith(ALARM) for checker, _, sentence in evidence.breaches)
 
 

@@ -66,7 +66,7 @@ def list_root(leaves: list[bytes]) -> bytes:
 
 
 def table_root(number: int, rows: list[tuple[bytes, bytes]]) -> bytes:
-    """The crit-bit tree of a table, top down over its sorted rows (docs/reference/protocol/state.md)."""
+    """Return the root hash of a table's crit-bit tree, from its sorted rows (docs/reference/protocol/state.md)."""
     if not rows:
         return bytes(32)
 
@@ -93,7 +93,7 @@ def account_of(key: bytes) -> bytes:
 
 
 def alone(key: bytes) -> tuple[Any, ...]:
-    """The policy of an account that belongs to one key."""
+    """Return the signing policy of an account with a single key."""
     return (1, ((key, 1),), 1)
 
 
@@ -131,7 +131,7 @@ def isin_is_right(text: bytes) -> bool:
 
 
 class Books:
-    """Accounts, assets, holdings, locks and remembered transactions, by their keys."""
+    """The state of the reference ledger: accounts, assets, holdings, locks and replay records."""
 
     def __init__(self, genesis: bytes) -> None:
         fields = unpack(genesis)
@@ -167,7 +167,7 @@ class Books:
         self.offers: dict[bytes, tuple[Any, ...]] = {}
         self.shared: dict[bytes, bytes | None] = {}
         self.activations: dict[int, int] = {}
-        """rules version -> its first epoch"""
+        """The first epoch of each rules version."""
         self.election = self._election(genesis_hash)
         self._undo: list[Callable[[], None]] = []
 
@@ -189,7 +189,7 @@ class Books:
         return View(self.stakes, frozenset(key for key, _ in self.reports), self.seats[0])
 
     def seats_of(self, epoch: int) -> tuple[Any, ...]:
-        """Return the validators of an epoch: the latest set seated up to it."""
+        """Return the validators of an epoch: the latest set that took effect in or before it."""
         return self.seats[max(number for number in self.seats if number <= epoch)]
 
     def epoch_of(self, height: int) -> int:
@@ -221,7 +221,7 @@ class Books:
     def execute_block(
         self, header: Any, transactions: Iterable[tuple[Any, Any]], given: Mapping[int, tuple[int, int]] | None = None
     ) -> list[tuple[bytes, int, int]]:
-        """The receipts (id, code, operation) of a block's signed transactions, in order.
+        """Execute a block's signed transactions in order, and return their receipts as (id, code, operation).
 
         ``given`` has, by position, the outcomes of the transactions whose operations these books do not execute.
         """
@@ -556,7 +556,7 @@ class Books:
         return OK
 
     def _seat(self, epoch: int, signer: int) -> bytes | None:
-        """Return a signer's key; None unless the epoch's validators are fixed and include it."""
+        """Return a signer's key in an epoch; None if that epoch's validators are not yet fixed, or lack the signer."""
         if epoch > self.epoch_of(self.height) + 1 or signer >= len(self.seats_of(epoch)):
             return None
         key: bytes = self.seats_of(epoch)[signer][0]
@@ -630,7 +630,7 @@ class History:
     pages: dict[int, Page] = field(default_factory=dict)
     faults: list[str] = field(default_factory=list)
     business: dict[int, list[Any]] = field(default_factory=dict)
-    """By height: the operations of market business that succeeded."""
+    """The operations of market business that succeeded, by height."""
 
 
 def _signature_is_valid(key: bytes, signature: bytes, message: bytes) -> bool:
@@ -651,7 +651,10 @@ def seats_hash(seats: tuple[Any, ...]) -> bytes:
 
 
 def replay(evidence: Evidence) -> History:
-    """Execute the final chain, taking the first claim at each height. Another checker tests agreement."""
+    """Execute the final chain on the reference ledger, taking the first block that any node finalised at each height.
+
+    The agreement checker tests whether the nodes finalised the same blocks.
+    """
     history = History(Books(evidence.genesis))
     books, faults = history.books, history.faults
     genesis_time_ms, is_simplex = books.genesis_time_ms, books.engine == "simplex"

@@ -42,12 +42,12 @@ _DAY_MS: Final = 1_440 * _MINUTE_MS
 _RETRY_MS: Final = 10 * _MINUTE_MS
 """The retry allowance. A party that has had its units this long at the cut-off is not at fault."""
 _OUTAGE_MS: Final = 31 * _MINUTE_MS
-"""The gap between blocks over a cut-off that counts as an outage, whenever the last task ran."""
+"""A gap between blocks that spans a cut-off is an outage if it exceeds this, whenever the last task ran."""
 _SECURITY_RATE: Final = Fraction(5, 100_000)
-"""Half a basis point a day: the category ``other``."""
+"""The daily penalty rate for securities: half a basis point, as for the category ``other``."""
 
 _Holder = tuple[bytes, bytes]
-"""(asset, account)"""
+"""The key of a position: (asset, account)."""
 
 
 @dataclass(slots=True)
@@ -82,7 +82,7 @@ class _Loan:
         return [amount for day, amount, _ in self.events if day <= today + self.early_days]
 
     def outcomes(self, status: int, today: int) -> list[tuple[int, int]]:
-        """Return each (events that are done, gain of the lender) with which a block can reach this status."""
+        """Return each possible (events paid, lender's gain) of a block that leaves the loan in this status."""
         count, due = len(self.events), self.due(today)
         if status == _DEFAULTED:
             day, _, principal = self.events[0]
@@ -104,9 +104,9 @@ class MarketBooks:
         self._assets: set[bytes] = set()
         self._expected: Counter[_Holder] = Counter()
         self._may_owe: set[tuple[int, bytes, bytes]] = set()
-        """(cause, debtor, creditor)"""
+        """The debts that may legitimately exist, as (cause, debtor, creditor)."""
         self._past: list[tuple[int, Counter[_Holder], set[int]]] = [(0, Counter(), set())]
-        """After each block: its time, the free units, and the days without business."""
+        """The history, with one entry per block: its time, the free units after it, and the days without business."""
         self._holidays: set[int] = set()
         self._closed: set[int] = set()
         self._cut_off_minute, self._price, self._cash_rate = 0, Fraction(0), Fraction(0)
@@ -165,7 +165,7 @@ class MarketBooks:
                 yield f"{self._names[debtor]} owes {self._names[creditor]} without a cause"
 
     def close(self) -> Iterator[str]:
-        """Check the end of the business, when everybody has had the money and the time to pay."""
+        """Yield the faults that remain at the end, when everybody has had the money and the time to pay."""
         yield from self._compare(self._assets)
         for asset, debtor, creditor, amount in self._debts():
             yield f"nobody collects {amount} {_text(asset)} that {self._names[debtor]} owes {self._names[creditor]}"

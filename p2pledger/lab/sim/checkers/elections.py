@@ -38,13 +38,13 @@ class View:
     """The part of the books before a block that an election reads."""
 
     stakes: dict[bytes, tuple[bytes, int, int, bytes]]
-    """stake -> (account, amount, since_height, key)"""
+    """The (account, amount, since_height, key) of each stake, by its identifier."""
     reported: frozenset[bytes]
     authorities: tuple[tuple[bytes, int, str], ...]
 
 
 class Election(Protocol):
-    """The rows of one engine."""
+    """The reference implementation of one engine's producer selection, with the state rows that it keeps."""
 
     def rows(self) -> list[tuple[bytes, bytes]]:
         """Return the engine's rows of table ENGINE, other than row 0."""
@@ -60,7 +60,10 @@ class Election(Protocol):
 
 
 def lwma(window: list[tuple[int, int]], interval: int, size: int) -> int:
-    """The protocol's formula, with every imaginary block written out."""
+    """Return the next proof-of-work difficulty, by a linearly weighted moving average of the block intervals.
+
+    A short window is padded with blocks at the target interval.
+    """
     intervals = [interval] * (size - len(window) + 1)
     difficulties = [window[0][1]] * len(intervals)
     for (before, _), (after, difficulty) in pairwise(window):
@@ -163,7 +166,7 @@ class Delegation:
     slot: int = 0
     epoch: int = 0
     records: dict[bytes, list[int]] = field(default_factory=dict)
-    """delegate -> [made, missed, withheld]"""
+    """The counts [made, missed, withheld] of each delegate's slots."""
     commitments: dict[tuple[int, bytes], bytes] = field(default_factory=dict)
     opened: dict[bytes, bytes] = field(default_factory=dict)
     past: tuple[int, list[tuple[Any, ...]]] = (0, [])
@@ -181,7 +184,7 @@ class Delegation:
         return [(wide(number), pack(value)) for number, value in enumerate(values, 1)]
 
     def elect(self, view: View) -> None:
-        """Sets the delegates, with empty records."""
+        """Elect the delegates, and reset their performance records."""
         votes: dict[bytes, int] = {}
         for _, amount, _, key in view.stakes.values():
             votes[key] = votes.get(key, 0) + amount
