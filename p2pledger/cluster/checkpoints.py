@@ -42,21 +42,27 @@ _REST_S: Final = 60.0
 _LOOK_S: Final = 0.005
 """The polling interval while waiting for the nodes to become idle."""
 _CLOSE_S: Final = 10.0
-"""Time in which a node has to close its files, before it is killed."""
+"""The seconds that a node gets to close its files before it is killed."""
 
 
 class Worlds:
-    """Takes and restores snapshots. ``clients`` are notified of a restore; ``follow`` watches a restarted node."""
+    """Takes and restores snapshots of a whole running cluster.
+
+    ``clients`` are notified of each restore. ``follow`` is called with each restarted node, to monitor it.
+    """
 
     def __init__(self, nodes: Nodes, clients: Set[Client], follow: Callable[[Node], None]) -> None:
         self._nodes = nodes
         self._clients = clients
         self._follow = follow
         self._common_heights: dict[str, int] = {}
-        """By snapshot, the height up to which its chain equals the current one. Clients keep their data up to there."""
+        """For each snapshot, the height up to which its chain equals the current one.
+
+        When the snapshot is restored, clients keep their cached data up to that height.
+        """
 
     async def keep(self, name: str) -> Snapshot:
-        """See ``Cluster.snapshot``."""
+        """Pause all nodes at one final height, save their stores as a snapshot, and resume them."""
         nodes, directory = self._nodes, self._nodes.directory
         with trio.CancelScope(shield=True):
             async with nodes.changing:
@@ -78,7 +84,7 @@ class Worlds:
         return taken
 
     async def go_back(self, name: str) -> Snapshot:
-        """See ``Cluster.restore``."""
+        """Reset all nodes' stores, clocks and injected faults to the snapshot with this name, and return it."""
         nodes, directory = self._nodes, self._nodes.directory
         found, world = world_of(directory, name)
         with trio.CancelScope(shield=True):
@@ -105,8 +111,9 @@ class Worlds:
         return found
 
     def _refuse_absent(self, what: str) -> None:
-        """Raise unless all validators are nodes of this directory. One that was not restored would keep undone
-        blocks.
+        """Raise InvalidInput if a node is being added, or if the cluster does not run all validators.
+
+        A validator that runs elsewhere would not be restored, and would keep the blocks that a restore undoes.
         """
         nodes = self._nodes
         if nodes.adding.locked():
@@ -116,8 +123,9 @@ class Worlds:
         refuse_external(nodes.external(), what)
 
     async def _refuse_external_nodes(self) -> None:
-        """Refuse a restore if a node runs elsewhere. Even an observer would return the undone blocks to the
-        validators.
+        """Refuse a restore if a node that the cluster does not run is connected.
+
+        Even an observer would send the undone blocks back to the validators.
         """
         connected: dict[bytes, str] = {}
 
@@ -197,7 +205,7 @@ def _one_of(standings: Sequence[Standing]) -> Standing | None:
 
 
 async def _close(node: Node) -> None:
-    """Close a node, and kill it if that fails. Unstored records may be lost then."""
+    """Make a node close its files and sockets. If that fails, kill it, which may lose its unstored records."""
     if node.is_ready:
         with trio.move_on_after(_CLOSE_S), suppress(NodeFailed):
             await node.close()

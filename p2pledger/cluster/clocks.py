@@ -17,7 +17,7 @@ _POLL_S: Final = 0.02
 async def wait_for_ledger(client: Client, time_ms: int) -> None:
     """Wait until the node has a final block of this time or later, and has run every task that was due by then.
 
-    A validator that was voted out gets no further blocks, and is not waited for.
+    Return early if the node was voted out as a validator, since it gets no further blocks.
     """
     while True:
         tasks = await client.rows(Table.DUE, limit=1)

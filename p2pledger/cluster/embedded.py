@@ -32,7 +32,7 @@ class _Handle(Generic[_LedgerT]):
 
     @property
     def ledger(self) -> _LedgerT:
-        """The ledger, through this node and with the directory's keys, as ``connect`` gives it."""
+        """A ``Ledger`` that is connected to this node and signs with the keys in its directory."""
         return self._ledger
 
     @property
@@ -52,7 +52,10 @@ class _Handle(Generic[_LedgerT]):
 
 
 class Node(_Handle[_LedgerT]):
-    """A node that runs in this process, from ``run_node`` of Trio or asyncio. Its type parameter is its ledger's."""
+    """A node that runs in this process, as ``run_node`` yields it under Trio or asyncio.
+
+    The type parameter is the type of its ``ledger``.
+    """
 
     def __init__(
         self, node: HostedNode, ledger: _LedgerT, wait: Callable[[futures.Future[Any]], Awaitable[None]]
@@ -91,7 +94,7 @@ class BlockingNode(_Handle[_LedgerT]):
         self._opened.close()
 
     def status(self) -> Health:
-        """Like ``Node.status``. Raises the node's error if it has failed."""
+        """Return the node's ``state``, ``height`` and ``state_root``. Raises the node's error if it has failed."""
         return self._node.health().result()
 
     def wait(self, timeout_s: float | None = None) -> None:
@@ -106,9 +109,10 @@ async def run_node(
 ) -> AsyncIterator[Node[Ledger]]:
     """Run the node of an institution's ``directory`` inside this process, as ``p2pledger node run`` does.
 
-    The block begins once the node hears a quorum and has caught up. The node stops when the block ends or is cancelled.
-    If the node fails, the block is cancelled and raises the node's error, such as NodeStopped. ``member`` and
-    ``outbox`` are those of ``connect``. The directory of a stopped local cluster with one validator is accepted too.
+    The ``async with`` block begins once the node has reached a quorum and caught up. The node stops when the block ends
+    or is cancelled. If the node fails, the block is cancelled and raises the node's error, such as NodeStopped.
+    ``member`` and ``outbox`` are those of ``connect``. The directory of a stopped local cluster with one validator is
+    accepted too.
 
     Raises BadConfiguration, InvalidInput ``directory_in_use`` or ``cannot_listen``, and TimedOut after
     ``ready_within_s`` seconds.
@@ -132,7 +136,10 @@ async def run_node(
 async def run_in_asyncio(
     host: Callable[[], HostedNode], open_ledger: _OpenLedger[_BlockingT], awaited: Callable[[_BlockingT], _LedgerT]
 ) -> AsyncIterator[Node[_LedgerT]]:
-    """``run_node`` for asyncio: threads open and close a blocking node, and ``awaited`` wraps its ledger."""
+    """Run a node in this process for an ``async with`` block under asyncio, and yield its handle.
+
+    Worker threads open and close the blocking node. ``awaited`` wraps its blocking ledger in an asyncio one.
+    """
     try:
         asyncio.get_running_loop()
     except RuntimeError:

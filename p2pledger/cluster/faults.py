@@ -24,7 +24,7 @@ class Faults:
     delays_ms: dict[frozenset[str], float] = field(default_factory=dict)
     """The extra one-way delay between each pair of nodes."""
     bandwidths_mbit: dict[str, float] = field(default_factory=dict)
-    """By node, its uplink bandwidth; 0 means unlimited."""
+    """Each node's uplink bandwidth in Mbit/s; 0 means unlimited."""
     skews_ms: dict[str, float] = field(default_factory=dict)
     losses_percent: dict[frozenset[str], float] = field(default_factory=dict)
     """The packet loss in each direction, by pair of nodes, or by single node for all its links."""
@@ -63,7 +63,7 @@ class Faults:
             del self.losses_percent[ends]
 
     def bandwidth(self, name: str, bandwidth_mbit: float) -> None:
-        """Override a node's uplink bandwidth from the manifest. Raises InvalidInput."""
+        """Set a node's uplink bandwidth, overriding the network manifest. Raises InvalidInput if out of range."""
         _within(bandwidth_mbit, 0.0, 1_000_000.0, "a bandwidth", "Mbit/s")
         self.bandwidths_mbit[name] = bandwidth_mbit
 
@@ -117,7 +117,7 @@ class Faults:
         )
 
     def sentences(self) -> Iterator[str]:
-        """Return a readable sentence for each active fault."""
+        """Yield a short description of each active fault, such as ``skew CCDC +500 ms``."""
         if self.groups:
             yield f"partition {' | '.join(','.join(group) for group in self.groups)}"
         for pair, delay_ms in self.delays_ms.items():

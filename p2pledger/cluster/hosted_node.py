@@ -44,7 +44,7 @@ from p2pledger.primitives.errors import InvalidInput, NodeStopped, leaves
 
 
 class HostedNode:
-    """A node that starts at once, and runs until ``stop`` or its failure. Any thread may call it.
+    """A node that starts at once, and runs until ``stop`` or its failure. Its methods are thread-safe.
 
     ``started`` is done when the node is ready, or has ended before. ``ended`` is done when the node has closed its
     sockets and files, and holds its error.
@@ -90,7 +90,10 @@ class HostedNode:
             raise InvalidInput("the node is not running", hint="Use it inside of its with block", code="closed")
 
     def health(self) -> Future[Health]:
-        """Ask a node that was ready for its health. Errors are those of ``require_running``."""
+        """Return a future for the health of a node that has finished starting.
+
+        Raises the node's error if it has failed, or InvalidInput ``closed`` if it was stopped.
+        """
         answer: Future[Health] = Future()
 
         def ask() -> None:
@@ -107,7 +110,10 @@ class HostedNode:
 
     @asynccontextmanager
     async def ledger(self) -> AsyncIterator[Ledger]:
-        """Connect to a node that was ready. If it fails, the block is cancelled and raises its error."""
+        """Yield a ``Ledger`` connected to the node, which must have finished starting.
+
+        If the node fails, the ``async with`` block is cancelled and raises the node's error.
+        """
         with trio.CancelScope() as scope:
             self.ended.add_done_callback(in_this_run(partial(self._cancel_if_failed, scope)))
             async with connect(self._directory, member=self._member, outbox=self._outbox) as ledger:
@@ -187,7 +193,7 @@ class HostedNode:
 
 
 def in_this_run(function: Callable[[], object]) -> Callable[[Future[Any]], None]:
-    """Return a future's callback that calls a function in the present Trio run, unless that has ended."""
+    """Return a done-callback for a future that calls ``function`` in the current Trio run, if that still runs."""
     token = trio.lowlevel.current_trio_token()
 
     def callback(_: Future[Any]) -> None:
@@ -198,7 +204,10 @@ def in_this_run(function: Callable[[], object]) -> Callable[[Future[Any]], None]
 
 
 def _lone_validator(directory: Path) -> Consortium | None:
-    """Return the keys of a local cluster with one node, or None for any directory but a cluster's."""
+    """Return the genesis and keys of a local cluster with one node, or None if the directory is not a cluster's.
+
+    Raises InvalidInput for a cluster with several nodes.
+    """
     if is_institution(directory) or not is_cluster(directory):
         return None
     cluster = Consortium.load(directory)

@@ -15,7 +15,7 @@ from p2pledger.primitives.errors import InvalidInput
 def folder_of(directory: Path, node: str = "") -> Path:
     """Return the folder of a node with an index: the directory itself, or a cluster's node (``node``, if given).
 
-    InvalidInput ``no_index`` if there is none.
+    Raises InvalidInput ``no_index`` if there is none.
     """
     folders = [directory] if (directory / CONFIG_FILE).is_file() else sorted((directory / "nodes").glob("*"))
     for folder in folders:
@@ -32,7 +32,10 @@ def folder_of(directory: Path, node: str = "") -> Path:
 
 
 def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
-    """Return the present address of a local node. A cluster's node takes a new port at each start."""
+    """Return a local node's current address in a list, which is empty if its port is unknown.
+
+    A cluster's node gets a new port at each start, so its configuration does not have the port.
+    """
     port, state = config.listen_port, ClusterState.load(config.directory.parent.parent)
     if state is not None:
         port = next((node.port for node in state.nodes if node.name == config.name and node.is_alive), port)

@@ -246,7 +246,7 @@ class Cluster:
             Topology.parse(text, where=str(self._network)).check_names(names)
 
     def _lay_network(self, asked: str | None) -> None:
-        """Store the requested manifest. Each node gets a copy when it starts."""
+        """Store or remove the requested network manifest. Each node gets a copy when it starts."""
         kept = self.directory / NETWORK_FILE
         if asked:
             write_durably(kept, asked.encode())
@@ -257,7 +257,8 @@ class Cluster:
     async def _open_new(self) -> None:
         """Give a new ledger its sample assets. If nodes exit meanwhile, raise the last error of one of them.
 
-        That error is more useful than a lost session, and with too few nodes the wait would never end.
+        The nodes are watched because their error says more than a lost connection, and because the set-up would wait
+        for ever without a quorum.
         """
         failure: P2PLedgerError | None = None
         async with trio.open_nursery() as nursery:
@@ -295,7 +296,7 @@ class Cluster:
     async def _end(self, *, keep: bool) -> None:
         """Stop all nodes, even after an error.
 
-        Ctrl-C interrupts its waits despite the shield, and then kills the nodes at once.
+        Cancellation does not interrupt this, but Ctrl-C does, and the nodes are then killed at once.
         """
         try:
             with trio.CancelScope(shield=True):
@@ -362,7 +363,7 @@ class Cluster:
         timeout_s: float = 300.0,
         on_progress: Callable[[str], object] | None = None,
     ) -> NodeState:
-        """Add a validator or a read-only observer by vote, and wait until it has caught up and a validator votes.
+        """Add a validator or a read-only observer by vote. Wait until it has caught up and, if a validator, votes.
 
         The vote also admits a member of this name, unless there is one. It has the ``roles`` (by default venue), and
         its key is in ``keys/``. A seat begins two epochs after its vote, so ``overrides={"epoch_blocks": 20}`` shortens
@@ -396,8 +397,8 @@ class Cluster:
     async def restart(self, name: str) -> str:
         """Restart a node, and wait until it has caught up.
 
-        Without a quorum it returns as soon as the node runs, with a sentence that names the missing nodes. It does not
-        wait for a founder that was voted out either.
+        Returns an empty string normally. If the node cannot catch up, because there is no quorum or it was voted out,
+        this returns as soon as the node runs, with a sentence that says why.
         """
         async with self._nodes.changing:
             node = self.node(name)
@@ -435,7 +436,10 @@ class Cluster:
         text: str = "",
         since: str | timedelta | date = "",
     ) -> LogEntry:
-        """Pass the entries of ``logs`` and then each new one to ``on_entry``. Return the first for which it is True."""
+        """Call ``on_entry`` with the last ``lines`` log entries and then with each new one, until it returns True.
+
+        Return the entry for which it returned True. The filters are those of ``logs``.
+        """
         with MergedLog(self.directory, nodes, LogFilter.of(level, events, text, since)) as log:
             entries = await trio.to_thread.run_sync(log.read, lines)
             while True:
@@ -449,11 +453,12 @@ class Cluster:
     # --- time -------------------------------------------------------------------------------------------------------
 
     def advance(self, by: str | timedelta) -> None:
-        """Set the clocks of all nodes ahead by a timedelta, or a text such as ``60h``. ``restore`` takes it back.
+        """Move the clocks of all nodes forward by a timedelta, or by a text such as ``60h``. ``restore`` undoes this.
 
-        The scheduled tasks of the skipped period run at their due times, before any new transaction. The period counts
-        as an outage without a quorum, beyond 500 blocks, and with engines other than simplex. Raises InvalidInput
-        ``bad_time`` for a step back or no duration, or ``external_validator`` if a validator runs elsewhere.
+        The scheduled tasks of the skipped period run at their due times, before any new transaction. The ledger treats
+        the period as an outage instead if there is no quorum, if the engine is not simplex, or once its tasks have
+        taken 500 blocks. Raises InvalidInput ``bad_time`` for a step back or no duration, or ``external_validator`` if
+        a validator runs elsewhere.
         """
         if (by_ms := duration_ms(by)) is None:
             raise InvalidInput(f"{by!r:.80} is not a duration", hint="Give a timedelta, or '1d12h'", code="bad_time")
@@ -464,7 +469,7 @@ class Cluster:
         self._nodes.advance(by_ms)
 
     async def fast_forward(self, when: str | timedelta | date, *, timeout_s: float = 60.0) -> int:
-        """``advance`` by a duration or to a time, and wait until the tasks that fell due have run.
+        """Advance all clocks by a duration or to a time, and wait until the tasks that fell due have run.
 
         ``when`` is a timedelta, a datetime with a time zone, a date (00:00 UTC), or a text: ``1d12h``, ``2027-03-02``,
         ``2027-03-02T17:00+08:00``. Returns the new time in Unix milliseconds. Raises InvalidInput ``bad_time``,
@@ -535,9 +540,10 @@ class Cluster:
         self._nodes.tell_faults()
 
     def loss(self, name: str, loss_percent: float, *, to: str = "") -> None:
-        """Lose packets in both directions on all links of a node, or on the one ``to`` another node; 0 ends that.
+        """Simulate packet loss on all links of a node, or on its link ``to`` another node; 0 ends the loss.
 
-        Sessions are TCP, so a lost packet delays the stream until it is sent again, and no message is dropped.
+        The loss applies in both directions. Sessions use TCP, so a lost packet delays the stream until it is sent
+        again, and no message is dropped.
         """
         self._nodes.faults.loss(self.node(name).name, loss_percent, to and self.node(to).name)
         self._nodes.tell_faults()
@@ -595,7 +601,7 @@ class Cluster:
 
     @asynccontextmanager
     async def _session_of_party(self, party: str, place: str, node: str) -> AsyncIterator[Client]:
-        """Look up a party that was registered after the genesis, and its key in ``keys/``."""
+        """Open a client as a party that was registered after the genesis, with its key from ``keys/``."""
         async with self.connect(node=place, oversees=True) as client:
             names = await all_names(client)
             known = replace(self.consortium, member_keys=load_keys(self.directory), resolver=lambda text: names)
@@ -641,12 +647,15 @@ class Cluster:
                 self._clients.discard(client)
 
     async def client(self, member: str = "", node: str = "", *, oversees: bool = False) -> Client:
-        """Like ``connect``, but the client lasts until its ``aclose`` or the cluster's end."""
+        """Return a client connected as a party. It stays open until its ``aclose`` or the end of the cluster.
+
+        The arguments are those of ``connect``.
+        """
         client: Client = await self._nursery.start(self._hold, self.connect(member, node, oversees=oversees))
         return client
 
     async def ledger(self, member: str = "", node: str = "") -> Ledger:
-        """Like ``client``, but return a ``Ledger``. All the cluster's keys can sign."""
+        """Return a ``Ledger`` that is connected as a party and can sign with all of the cluster's keys."""
         client, keypairs = await self.client(member, node), self.consortium.member_keys.values()
         return Ledger(
             client,

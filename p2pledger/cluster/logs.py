@@ -28,12 +28,15 @@ from p2pledger.primitives.text.display import visible
 from p2pledger.primitives.text.parsers import parse_json
 
 POLL_S: Final = 0.1
-"""The pause between two calls of ``MergedLog.read_new``."""
+"""The seconds between polls for new log lines."""
 _LEVELS: Final = ("debug", "info", "warning", "error", "critical")
 _MAX_LINE_BYTES: Final = 1_048_576
 """The longest log line that is read in one piece."""
 _DELAY_MS: Final = 100
-"""The minimum age of a line that is returned, since another node may still be writing an earlier one."""
+"""How old, in milliseconds, a log line must be before a follower gets it.
+
+The delay keeps lines in time order, since another node may still be writing an earlier one.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,7 @@ class LogEntry:
 
 @dataclass(frozen=True, slots=True)
 class LogFilter:
-    """An entry passes if it meets all conditions."""
+    """A filter on log entries by level, event, text and time. An entry must meet all conditions."""
 
     levels: Collection[str] = _LEVELS
     events: Collection[str] = ()
@@ -75,7 +78,10 @@ class LogFilter:
 
     @classmethod
     def of(cls, level: str, events: Collection[str], text: str, since: str | timedelta | date) -> Self:
-        """The arguments are those of ``Cluster.logs``. Raises InvalidInput ``usage`` or ``bad_time``."""
+        """Build a filter from a minimum level, event names, a text to find, and an age or start time.
+
+        Raises InvalidInput ``usage`` or ``bad_time``.
+        """
         if (level := level.lower()) not in _LEVELS:
             raise InvalidInput(f"there is no level {level[:80]!r}", hint=f"One of {', '.join(_LEVELS)}", code="usage")
         since_ms = 0
@@ -95,9 +101,9 @@ class LogFilter:
 
 
 class MergedLog:
-    """The logs of the named nodes, or of all nodes, also those that are added later. They need not be running.
+    """Reads the logs of the named nodes, or of all nodes including ones added later, as one log in time order.
 
-    Raises InvalidInput ``unknown_node``.
+    The nodes need not be running. Raises InvalidInput ``unknown_node``.
     """
 
     def __init__(self, directory: Path, names: Sequence[str], wanted: LogFilter) -> None:
@@ -142,7 +148,7 @@ class MergedLog:
 
 
 class _NodeLog:
-    """A position in the log of one node, which begins in the oldest rotated file."""
+    """A reader of one node's log. It starts in the oldest rotated file, and continues through the newer ones."""
 
     def __init__(self, name: str, path: Path) -> None:
         self._name, self._path = name, path
@@ -171,7 +177,7 @@ class _NodeLog:
                 self._files.popleft().close()
 
     def _open_newer(self) -> None:
-        """Open the files that are newer than the open ones. The newest comes first, as a rotation renames upwards."""
+        """Open the log files that are newer than those already open, to follow the node's log rotation."""
         known = {os.fstat(file.fileno()).st_ino for file in self._files}
         newer: dict[int, BinaryIO] = {}
         for path in sorted(self._path.parent.glob(f"{self._path.name}*")):

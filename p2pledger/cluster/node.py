@@ -32,7 +32,7 @@ _GRACE_S = 10.0
 
 
 def last_error_in(log: Path) -> str:
-    """The last critical line of a node's log since its last start, as a sentence; empty if there is none."""
+    """Return the last critical message in a node's log since its last start; empty if there is none."""
     try:
         with log.open("rb") as file:
             file.seek(max(0, file.seek(0, os.SEEK_END) - 65_536))
@@ -54,7 +54,7 @@ def last_error_in(log: Path) -> str:
 
 
 class NodeFailed(P2PLedgerError):
-    """A node ended, or did not come up. The error carries the end of its log."""
+    """Raised if a node has exited unexpectedly or failed to start. The error includes the end of its log."""
 
     code = "node_failed"
     exit_code = 1
@@ -72,7 +72,7 @@ class NodeStats:
 
 
 class Node(ABC):
-    """A node from one ``spawn`` to its end. ``wait_listening`` and ``wait_ready`` read its reports."""
+    """The cluster's handle on one node: it starts and stops the node, reads its reports and sends it commands."""
 
     def __init__(self, name: str, key: bytes, directory: Path) -> None:
         self.name = name
@@ -87,7 +87,7 @@ class Node(ABC):
         """The reason for the node's failure."""
         self.is_paused = False
         self.is_closed = False
-        """Whether the node is running with its sockets and files closed."""
+        """Whether the node is still alive but has closed its sockets and files, for a snapshot or a restore."""
         self.identity: ProcessIdentity | None = None
         """The process in which the node runs."""
         self._control = -1
@@ -121,7 +121,10 @@ class Node(ABC):
 
     @abstractmethod
     async def _launch(self, reports: int, orders: int, is_closed: bool) -> None:
-        """Start the node with its ends of the two pipes, which are closed here on return. Sets ``identity``."""
+        """Start the node with its ends of the report and control pipes, and set ``identity``.
+
+        The caller closes both file descriptors when this returns.
+        """
 
     @abstractmethod
     async def wait_ended(self) -> None:
@@ -209,7 +212,7 @@ class Node(ABC):
         return self.height
 
     async def _next_report(self) -> Mapping[str, Any]:
-        """The next JSON line of the ready pipe."""
+        """Read the node's next JSON report. Raises NodeFailed if the node has ended or reports an error."""
         assert self._ready is not None
         while b"\n" not in self._unread:
             chunk = await self._ready.receive_some()
@@ -260,10 +263,9 @@ class Node(ABC):
         return {bytes.fromhex(key): name for key, name in (await self._ask("sessions")).items()}
 
     async def close(self) -> Standing:
-        """Make the node close its sockets and files until the next ``spawn``, and return its final block. Raises
-        NodeFailed if it ends.
+        """Make the node close its sockets and files until the next ``spawn``, and return its final block.
 
-        The node must be running, and have reported that it is ready.
+        The node must be running, and have reported that it is ready. Raises NodeFailed if it ends instead.
         """
         standing = Standing(**await self._ask("close", "closed"))
         self.is_closed = True
@@ -295,7 +297,7 @@ class Node(ABC):
         return NodeFailed(f"node {self.name} {how}{when}", why=why, where=str(self.log))
 
     def last_error(self) -> str:
-        """The last critical line of the log since the node was started, as a sentence; empty if there is none."""
+        """Return the last critical message in the node's log since its last start; empty if there is none."""
         return last_error_in(self.log)
 
     def log_tail(self, lines: int = 4) -> str:
@@ -313,8 +315,9 @@ class Node(ABC):
         return ""
 
     def tell_peers(self, peers: Mapping[str, tuple[str, int]]) -> None:
-        """Send the node its peers' addresses, as hexadecimal key -> (host, port). A node that has just died is
-        skipped.
+        """Send the node its peers' addresses, as a mapping from hexadecimal key to (host, port).
+
+        Nothing happens if the node has just died.
         """
         if self._control >= 0:
             self._order({"peers": {key: list(place) for key, place in peers.items()}})
@@ -340,7 +343,7 @@ class Node(ABC):
             self._order({"skew_ms": skew_ms})
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:
-        """Announce a jump of its clock, so that the tasks of this period run at their due times."""
+        """Tell the node that its clock skips a period, so that it runs that period's tasks at their due times."""
         if self._control >= 0:
             self._order({"skip_ms": [start_ms, end_ms]})
 

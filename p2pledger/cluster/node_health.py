@@ -22,7 +22,10 @@ _PATIENCE_S: Final = 5.0
 
 
 async def states_of(directory: Path) -> dict[str, tuple[str, str]]:
-    """Return the state and its sentence by name, for each node that runs. One that hangs has ``NO_ANSWER``."""
+    """Return (state, description) for each running node, by name.
+
+    A node that does not answer in time has the state ``NO_ANSWER``.
+    """
     return {name: state_of(health) for name, health in (await healths_of(directory)).items()}
 
 

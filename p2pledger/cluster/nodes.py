@@ -73,9 +73,9 @@ class Nodes:
         self._by_name: dict[str, Node] = {}
         self._saved: ClusterState | None = None
         self.changing = trio.Lock()
-        """Held while a node is started or stopped: two terminals may ask at once."""
+        """A lock that is held while a node is started or stopped, since two terminals may ask at once."""
         self.adding = trio.Lock()
-        """Held while a node is added, which takes too long for ``changing``."""
+        """A lock that is held while a node is added. That takes too long to hold the lock ``changing``."""
         self.adding_step = ""
         """The current step of the task that holds ``adding``, shown to waiting callers."""
         self.added: Mapping[str, AddedNode] = {}
@@ -83,7 +83,11 @@ class Nodes:
         self.ahead_ms = 0
         """How far the clocks of all nodes are ahead of the machine's; negative if they are behind."""
         self.skipped_ms = 0, 0
-        """The period whose tasks run at their due times: from the last jump without a quorum to the latest jump."""
+        """The period (start, end) in ledger time that the clocks have skipped without an outage.
+
+        Tasks in this period run at their due times. It extends from the last jump made without a quorum to the latest
+        jump.
+        """
         self.is_up = False
         self.is_shaped = False
         """Whether the nodes have a network manifest."""
@@ -127,7 +131,7 @@ class Nodes:
             ) from None
 
     def states(self) -> tuple[NodeState, ...]:
-        """All nodes as they are now."""
+        """Return the current state of every node."""
         return with_seats((node.describe() for node in self), self.validators())
 
     def validators(self) -> Validators:
@@ -151,8 +155,8 @@ class Nodes:
     async def start(self, names: Sequence[str], *, within_s: float = 0.0) -> None:
         """Start these nodes concurrently, send all nodes the addresses, and wait until the started ones are ready.
 
-        A node that fails is skipped while the others can be a quorum, and ``ps`` shows it. It raises if they cannot, or
-        if none of these nodes starts. ``within_s`` replaces the usual time limit.
+        A node that fails is skipped while the others can be a quorum, and ``ps`` shows it. This raises an error if they
+        cannot, or if none of these nodes starts. ``within_s`` replaces the usual time limit.
         """
         nodes = [self._by_name[name] for name in names]
         failures: dict[str, P2PLedgerError] = {}
@@ -276,7 +280,7 @@ class Nodes:
                 self.save_state()
 
     def can_be_a_quorum(self) -> bool:
-        """Whether the nodes that run or are being started are enough for the engine."""
+        """Return whether the validators that are running or starting have enough weight for a quorum."""
         validators = self.validators()
         down = {node.key for node in self if node.state not in ("starting", "running") or node.has_ended}
         left = sum(seat.weight for seat in validators.members if seat.key not in down)
@@ -302,9 +306,9 @@ class Nodes:
                 node.tell_peers({key.hex(): places[key] for key in places if key in others})
 
     def _neighbours(self) -> dict[bytes, set[bytes]]:
-        """Return each node's neighbours.
+        """Return each node's peers in a network with limited connections, by key.
 
-        An added node gets founders, since it admits no other node until it has caught up.
+        An added node's peers are founders, because it admits no other node until it has caught up.
         """
         founders = list(self.consortium.node_keys_by_genesis.values())
         rings = neighbours_of(founders, self._degree, self.consortium.genesis.network_id)
@@ -368,8 +372,10 @@ class Nodes:
         self.save_state()
 
     def save_state(self) -> None:
-        """Write the cluster's state file. OSError is raised only at the start and the end: a full disk must not stop
-        running nodes, and the next change writes the file again.
+        """Write the cluster's state file, if the state has changed.
+
+        OSError is raised only while the cluster starts or stops. In between, a full disk must not stop running nodes,
+        and the next change writes the file again.
         """
         this = ProcessIdentity.of(os.getpid())
         assert this is not None

@@ -50,8 +50,9 @@ class AssetPlan:
 
 
 async def carry_out(client: Client, transactions: Sequence[bytes], failure: str, *, timeout_s: float) -> None:
-    """Submit transactions and wait until all are final. A refusal raises P2PLedgerError ``not_opened`` with the message
-    ``failure``.
+    """Submit transactions and wait until all are final.
+
+    If one is refused, raise P2PLedgerError ``not_opened`` with the message ``failure``.
     """
     for outcome in await client.submit_and_wait(transactions, timeout_s=timeout_s):
         if outcome.code:
@@ -85,7 +86,7 @@ def sample_holdings(consortium: Consortium) -> dict[tuple[str, str], int]:
 def define_transactions(
     consortium: Consortium, plans: Iterable[AssetPlan], *, valid_until: int, fee: int | None = None
 ) -> list[bytes]:
-    """Signed transactions that define the assets. They come before those that issue units."""
+    """Return signed transactions that define the assets. Submit them before those that issue units."""
     listed = list(plans)
     issuers = issuers_of(consortium, [plan.asset for plan in listed])
     return _signed(
@@ -130,7 +131,7 @@ def issue_transactions(
 def link_transactions(
     consortium: Consortium, kept: Mapping[str, Sequence[str]], limits: Mapping[str, int], *, valid_until: int
 ) -> list[bytes]:
-    """Signed transactions by which depositories link their registers, both ways.
+    """Return signed transactions by which depositories link their registers in both directions.
 
     ``kept`` maps each instrument to the codes of its registers, and ``limits`` to the units that may cross to the other
     register.
@@ -171,7 +172,7 @@ def issuers_of(consortium: Consortium, assets: Iterable[str]) -> dict[str, str]:
 
 
 def keeper_of(consortium: Consortium, asset: str) -> str:
-    """The member who keeps the asset's register. InvalidInput if nobody does."""
+    """Return the name of the member that keeps an asset's register. Raises InvalidInput for an unknown register."""
     code = asset.partition("@")[2]
     for register in consortium.genesis.registers:
         if register.code == code:
@@ -183,9 +184,7 @@ def keeper_of(consortium: Consortium, asset: str) -> str:
 def _signed(
     consortium: Consortium, operations: Iterable[tuple[tuple[str, ...], Operation]], valid_until: int, fee: int | None
 ) -> list[bytes]:
-    """Return signed transactions for (operation, signers) pairs. Operations with the same signers share
-    transactions.
-    """
+    """Return signed transactions for (signers, operation) pairs. Operations with the same signers are combined."""
     by_signers: dict[tuple[str, ...], list[Operation]] = {}
     for signers, operation in operations:
         by_signers.setdefault(tuple(dict.fromkeys(signers)), []).append(operation)

@@ -20,7 +20,7 @@ __all__ = ["NodeFailed", "NodeProcess", "NodeStats", "last_error_in"]
 
 
 class NodeProcess(Node):
-    """A node that can be stopped and killed like any process."""
+    """A cluster node that runs in its own operating-system process."""
 
     def __init__(self, name: str, key: bytes, directory: Path) -> None:
         super().__init__(name, key, directory)

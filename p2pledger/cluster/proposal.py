@@ -44,7 +44,7 @@ class Proposal:
     approvals: tuple[tuple[bytes, bytes], ...] = ()
 
     def approved_by(self, keypair: Keypair) -> Self:
-        """Return the proposal with this approval added, and without approvals of an earlier text."""
+        """Return the proposal with this key's approval added. Approvals of an earlier version of it are dropped."""
         message = approval_message(self.network_id, self.epoch, self.seats)
         return replace(self, approvals=approved_by(keypair, message, self.approvals))
 

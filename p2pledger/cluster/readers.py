@@ -18,8 +18,10 @@ __all__ = ["decision"]
 
 
 async def decision(client: Client, keepers: Sequence[bytes], *, closed: bool) -> list[Operation]:
-    """Return the operations by which these keepers vote to restrict read access, or withdraw that vote; none if all
-    have done so. They sign together. Raises InvalidInput for a member that keeps no register or is not trusted to vote.
+    """Return the operations by which register keepers vote to restrict read access, or withdraw that vote.
+
+    Keepers that already vote that way get no operation. The keepers sign the result together. Raises InvalidInput for a
+    member that keeps no register, or is not trusted to vote.
     """
     listed = {line.account: line for line in (await client.readers()).statement.keepers}
     operations: list[Operation] = []
@@ -40,7 +42,7 @@ async def decision(client: Client, keepers: Sequence[bytes], *, closed: bool) ->
 
 
 async def _truster(client: Client, keepers: Sequence[bytes]) -> bytes:
-    """Return the first of the keepers that may decide whom to trust."""
+    """Return the first keeper whose role lets it authorise claim issuers. Raises InvalidInput if there is none."""
     roles = {role.value for role in BOOK["trust_issuer"].roles}
     for keeper in keepers:
         if roles & set((await client.party(keeper)).roles):

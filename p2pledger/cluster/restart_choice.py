@@ -29,7 +29,10 @@ from p2pledger.primitives.keys import Keypair, verify
 
 _MAX_ITEMS: Final = 65_536
 _Position = tuple[int, int]
-"""Epoch and view. Views alone give no order, since those of closing blocks are used again in the next epoch."""
+"""A block's position in consensus: (epoch, view).
+
+The view alone gives no order, because the views of an epoch's closing blocks are used again in the next epoch.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,8 +40,8 @@ class Report:
     """A stopped node's signed report of the blocks that it has finalised or voted to finalise.
 
     ``position`` is the highest epoch and view among them, and ``voted`` the block at that position. ``blocks`` begin
-    with the node's *base*, its newest block that has a finalisation of its own. ``batches`` travel only to the
-    proposer, since they hold trades.
+    with the node's *base*, its newest block that has its own finality certificate. ``batches`` are sent only to the
+    restart's proposer, since they hold trades.
     """
 
     genesis_hash: bytes
@@ -65,7 +68,7 @@ class Report:
 
     @classmethod
     def of(cls, values: object) -> Report:
-        """Raises PeerFault unless the report is well formed and signed."""
+        """Parse a restart report. Raises PeerFault unless it is well formed and correctly signed."""
         fields = Fields(values, what="report", count=12)
         report = cls(
             fields.binary("genesis", 32),
@@ -88,7 +91,7 @@ class Report:
 
 
 def report_of(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> Report:
-    """Return the report of a node that will never vote under this genesis again."""
+    """Build and sign a node's restart report from its store. The node must never vote under this genesis again."""
     finals: list[Block] = []
     for height in range(recovery.final_height, -1, -1):
         data = archive.final_block(height) if height else genesis.block.encode()
@@ -126,9 +129,9 @@ def report_of(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, r
 
 @dataclass(frozen=True, slots=True)
 class Choice:
-    """The chosen blocks, from the base to the last one, and the ``risks`` that a final block is lost.
+    """The blocks that a network restart keeps above its base block, oldest first.
 
-    Without risks, none can be.
+    ``risks`` lists the reasons why a final block might still be lost. If it is empty, none can be.
     """
 
     path: tuple[Block, ...]
@@ -147,8 +150,9 @@ def path_between(base: bytes, tip: bytes, blocks: Mapping[bytes, Block]) -> list
 
 
 def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapping[int, Validators]) -> Choice:
-    """Choose the highest block that a reporter finalised or voted to finalise, among those available with their
-    batches.
+    """Choose the last block before a restart: the highest that a reporting node finalised or voted to finalise.
+
+    Only blocks that the reports contain, with all their batches, can be chosen.
 
     ``sets`` has the validators of each epoch, starting with the epoch of ``base``. Raises PeerFault unless ``base`` is
     final.
@@ -210,7 +214,10 @@ def restart_after(
     seats: Sequence[Validator],
     record_hash: bytes,
 ) -> Restart:
-    """Return the unsigned restart above ``last``, which ends the path or is the base. ``outcome`` is its result."""
+    """Return the unsigned restart that follows the block ``last``, whose execution result is ``outcome``.
+
+    ``last`` is the final block of ``path``, or the base block if the path is empty.
+    """
     validators = Validators.of(Epochs(genesis).after(last.height), seats)
     view = (len(genesis.restarts) + 1) * VIEWS_PER_RESTART
     header = Header(

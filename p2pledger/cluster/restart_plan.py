@@ -82,7 +82,7 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """A restart of the genesis with ``genesis_hash``."""
+    """A proposed restart of the network whose genesis has ``genesis_hash``, with the evidence for it."""
 
     genesis_hash: bytes
     restart: Restart
@@ -107,7 +107,10 @@ class Plan:
         return cls(genesis_hash, restart, record)
 
     def check(self, genesis: Genesis) -> Choice:
-        """Repeat the choice from the reports, which needs no node. Raises PeerFault ``bad_restart`` if it differs."""
+        """Verify that the plan's last block and addresses follow from its reports. No running node is needed.
+
+        Raises PeerFault ``bad_restart`` if they do not.
+        """
         record, restart = self.record, self.restart
         genesis.restarted(restart)
         _require_reports_of(genesis, record.reports)
@@ -131,7 +134,7 @@ class Plan:
             raise
 
     def stall_risks(self) -> list[str]:
-        """Return a sentence if the new validators have no quorum without the old keys whose vote logs are gone."""
+        """Return a warning if the new validators' quorum depends on old keys whose vote logs are lost; else nothing."""
         record, validators = self.record, self.restart.validators
         old = {seat.key for each in record.sets.values() for seat in each.members} | {one.key for one in record.reports}
         gone = old - {report.key for report in record.reports if report.knows_votes}
@@ -180,7 +183,11 @@ def propose(
     reports: Sequence[Report],
     seats: Sequence[tuple[Validator, Contact]],
 ) -> Plan:
-    """Make the plan on a stopped node, from its newest final block and its base. Raises InvalidInput or PeerFault."""
+    """Build a restart plan on a stopped node, from the survivors' reports and the new validator seats.
+
+    ``final`` is the node's newest final block, and ``base`` its newest one with a finality certificate. Raises
+    InvalidInput or PeerFault.
+    """
     assert final.outcome is not None
     if genesis.restart_above(final.block.height) is not None:
         hint = "Propose the restart from a node that has run since then"
@@ -212,7 +219,7 @@ def _require_reports_of(genesis: Genesis, reports: Sequence[Report]) -> None:
 def _outcome_of(
     genesis: Genesis, archive: Archive, final: Entry, last: Block, reports: Sequence[Report]
 ) -> Outcome | None:
-    """Execute the blocks from a node's newest final one up to ``last``. Return None if one of them is not here."""
+    """Execute the blocks after a node's newest final one up to ``last``. Return None if any is unavailable."""
     blocks = {block.id: block for report in reports for block in report.blocks}
     wanted = last.id
     while wanted != final.id:  # A node that is a little behind holds the missing blocks as not yet final.

@@ -43,7 +43,7 @@ _SIGNED_FILE: Final = "restart_signed"
 
 
 def restartable_genesis(directory: Path) -> Genesis:
-    """Return the genesis of a directory or file. Raises InvalidInput ``wrong_engine``."""
+    """Return the genesis of a directory or file. Raises InvalidInput ``wrong_engine`` unless its engine is simplex."""
     genesis = load_genesis(directory)
     if genesis.engine != "simplex":
         why = "its blocks have no finality votes from which to determine the last final block"
@@ -97,7 +97,7 @@ def _own_report(institution: Institution, genesis: Genesis, store: Store) -> Rep
 
 
 def make_report(institution: Institution) -> Report:
-    """End a stopped node's part in the present chain for good, and return its report."""
+    """Return a stopped node's restart report, and permanently bar the node from voting on the current chain."""
     genesis = restartable_genesis(institution.directory)
     with _stopped_store(institution, genesis) as store:
         return _own_report(institution, genesis, store)
@@ -139,7 +139,10 @@ def load_plan(path: Path) -> Plan:
 
 
 def make_plan(institution: Institution, reports: Sequence[Report], cards: Sequence[Card]) -> Plan:
-    """Propose a restart on a survivor. Its store keeps the batches, so that the others can fetch them from it."""
+    """Propose a restart from a surviving institution's node, and return the plan.
+
+    The node stores the batches of the kept blocks, so that the other nodes can fetch them from it.
+    """
     genesis = restartable_genesis(institution.directory)
     own = next((report for report in reports if report.key.hex() == institution.card.node_key), None)
     if own is None:
@@ -161,7 +164,7 @@ def make_plan(institution: Institution, reports: Sequence[Report], cards: Sequen
 
 
 def genesis_before(plan: Plan, genesis: Genesis) -> Genesis:
-    """Return the genesis that a plan follows: this one, or an earlier one if this one has accepted the plan."""
+    """Return the genesis on which a restart plan builds: ``genesis``, or its earlier form if it includes the plan."""
     if plan.genesis_hash == genesis.hash:
         return genesis
     if plan.new_hash in genesis.hashes:
@@ -176,7 +179,7 @@ def genesis_before(plan: Plan, genesis: Genesis) -> Genesis:
 
 
 def check(plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None) -> bool:
-    """Check a plan as far as possible here, and return whether that included the state of an own node.
+    """Verify a restart plan, and return whether it could be checked against the state of the institution's node.
 
     Without that state, the members and old validators in the file are taken on trust, so ``known_hash`` must be given.
     """
@@ -200,7 +203,7 @@ def check(plan: Plan, directory: Path, known_hash: bytes | None, institution: In
 
 
 def own_seat_risks(plan: Plan, institution: Institution) -> list[str]:
-    """Return a sentence if the plan gives this institution's seat to another key than its node has."""
+    """Return a warning if a restart plan seats this institution with a key that its node does not have."""
     card = institution.card
     return [
         f"the restart seats {card.name} with the key {seat.key.hex()}, but its node has the key {card.node_key}; "
@@ -243,7 +246,10 @@ def sign(plan: Plan, directory: Path, keypairs: Sequence[Keypair], out: Path, *,
 
 
 def assemble(plan: Plan, files: Sequence[Path]) -> Plan:
-    """Return the plan with these signatures. Raises InvalidInput for one that was given for another restart."""
+    """Return the restart plan with the signatures from these files added.
+
+    Raises InvalidInput if a signature is for another restart.
+    """
     approvals = dict(plan.restart.approvals)
 
     def read(values: Any) -> tuple[tuple[bytes, bytes], ...]:
@@ -283,7 +289,10 @@ def accept_in_file(plan: Plan, path: Path, known_hash: bytes | None, *, on_trust
 
 
 def accept(plan: Plan, institution: Institution, known_hash: bytes | None, *, on_trust: bool = False) -> None:
-    """Accept a restart; with ``on_trust``, by its hash alone. After an interruption, another call finishes the work."""
+    """Accept a restart in an institution's directory. After an interruption, a second call finishes the work.
+
+    With ``on_trust``, a matching ``known_hash`` suffices even if the list of members cannot be verified here.
+    """
     directory = institution.directory
     genesis = _accepting(plan, directory, known_hash, institution, on_trust)
     if genesis is None:

@@ -23,7 +23,7 @@ from p2pledger.primitives.text.dates import time_text
 __all__ = ["ledger_ahead_ms", "refuse_conflict", "waits_for"]
 
 _LEAST_AHEAD_MS: Final = 1_000
-"""A block may be a little ahead of the machine's time: clocks differ."""
+"""How far a block's time may be ahead of the machine's clock before the cluster's clocks are moved forward."""
 
 
 def refuse_conflict(
@@ -83,9 +83,9 @@ def refuse_conflict(
 
 
 def ledger_ahead_ms(stores: Iterable[Path], at_least_ms: int = 0) -> int:
-    """How far the newest block of these stores is ahead of the machine's time, if that is more than ``at_least_ms``.
+    """Return how many ms the newest stored block is ahead of the machine's clock, but at least ``at_least_ms``.
 
-    That happens if a scenario or a command has advanced the clocks. The stores must be closed. An unreadable one is
+    Blocks are ahead if a scenario or a command has advanced the clocks. The stores must be closed. An unreadable one is
     ignored here, and its node reports the error when it starts.
     """
     newest_ms = 0

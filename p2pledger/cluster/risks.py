@@ -167,7 +167,10 @@ async def _missing_quorum(
 
 
 async def _answers(remote: Remote, name: str) -> bool:
-    """Ask a validator directly: in a sparse network a node has sessions with its neighbours only."""
+    """Return whether a validator answers a direct status query.
+
+    Another node cannot tell, because in a sparse network it is connected only to its neighbours.
+    """
     with trio.move_on_after(_PROBE_S), suppress(P2PLedgerError):
         async with remote.connect(node=name) as other:
             await other.status()
@@ -176,8 +179,9 @@ async def _answers(remote: Remote, name: str) -> bool:
 
 
 async def _has_called(client: Client, key: bytes, polls: int) -> bool:
-    """Return whether a node without a seat has dialled the validators. Its address is unknown, so it cannot be
-    asked.
+    """Return whether a node without a seat has tried to connect to this validator.
+
+    That is the only sign that it runs, because its address is unknown.
     """
     for poll in range(polls):
         await trio.sleep(_POLL_S if poll else 0)

@@ -37,13 +37,16 @@ class RulesStanding:
 
 
 async def rules_standing(remote: Remote, node: str = "") -> RulesStanding:
-    """Ask a node for the rules in force and to come."""
+    """Ask a node for the rules version in force and for the scheduled ones."""
     async with remote.connect(node=node) as client:
         return await read_standing(client, remote.directory)
 
 
 async def read_standing(client: Client, directory: Path | None = None) -> RulesStanding:
-    """Like ``rules_standing``. The end of version 1 is not in the ledger, but in the nodes' files in ``directory``."""
+    """Return the rules version in force and the scheduled ones, over an open connection.
+
+    An upgrade from version 1 is not recorded in the ledger, so it is read from the nodes' files in ``directory``.
+    """
     spec = Chainspec.of(client.genesis)
     height, tables = await table_rows(client, (Table.VALIDATORS,))
     header = Block.decode((await client.block(height)).block).header if height else None

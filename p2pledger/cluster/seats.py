@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 
 def recorded_validators(genesis: Genesis, folders: Iterable[Path]) -> Validators:
-    """Return the newest set that one of these nodes has recorded, or else the founders."""
+    """Return the newest validator set that one of these nodes has recorded, or else that of the genesis."""
     return _newest(map(load_validators, folders)) or genesis.validator_set
 
 
@@ -53,7 +53,10 @@ def refuse_external(external: Iterable[Validator], what: str) -> None:
 
 
 def refuse_stored_external(directory: Path, genesis: Genesis, what: str) -> None:
-    """Like ``refuse_external``, for a snapshot or a cluster that does not run."""
+    """Raise InvalidInput ``external_validator`` if a snapshot or a stopped cluster lacks one of its validators.
+
+    ``what`` is the error message.
+    """
     nodes = cluster_nodes(directory, genesis)
     folders = [node_directory(directory, name) for name in nodes]
     validators = _newest(map(load_validators, folders)) or _newest(_replayed(genesis, folder) for folder in folders)
@@ -66,7 +69,10 @@ def _newest(sets: Iterable[Validators | None]) -> Validators | None:
 
 
 def _replayed(genesis: Genesis, folder: Path) -> Validators | None:
-    """Compute the set from a store of an earlier release, which recorded none. None if it cannot be read."""
+    """Compute the validator set by replaying a node's store; None if the store cannot be read.
+
+    This is needed for stores of earlier releases, which did not record the set.
+    """
     from p2pledger.engine.node.epochs import Epochs
     from p2pledger.engine.node.replay import replay
     from p2pledger.engine.server.archive import StoreArchive, recovery_of

@@ -138,7 +138,7 @@ def refuse_name(directory: Path, name: str) -> None:
 def take(directory: Path, nodes: Sequence[str], name: str, world: World) -> Snapshot:
     """Copy the nodes' stores into a new snapshot.
 
-    If the disk fails, raise P2PLedgerError ``not_kept`` and leave nothing.
+    If the disk fails, raise P2PLedgerError ``disk`` and leave nothing.
     """
     folder = directory / _FOLDER
     unfinished = folder / f".{name}"
@@ -175,7 +175,7 @@ def snapshots_in(directory: Path) -> tuple[Snapshot, ...]:
 
 
 def world_of(directory: Path, name: str) -> tuple[Snapshot, World]:
-    """Return the snapshot with this name, and its world.
+    """Return the snapshot with this name, and its saved height, clock offset and injected faults.
 
     Raises InvalidInput, with a suggestion, for an unknown name.
     """
@@ -232,20 +232,21 @@ def nodes_to_restore(directory: Path, name: str, genesis: Genesis) -> tuple[str,
 
 
 def _place(directory: Path, node: str) -> Path:
-    """Return the folder of a node, which may be outside the cluster at present."""
+    """Return a node's folder: in the cluster, or in ``spare/`` if a restore has removed the node."""
     place, spare = node_directory(directory, node), spare_directory(directory, node)
     return spare if not place.exists() and spare.exists() else place
 
 
 def clear_store(place: Path) -> None:
-    """Delete all that a node outside the cluster has stored."""
+    """Delete the blocks, votes and other data in a node's folder. Its key, configuration and logs stay."""
     for path in list(_stored(place)):
         (place / path).unlink()
 
 
 def prepare(directory: Path, nodes: Sequence[str], name: str) -> None:
-    """Copy a snapshot's files next to those of the nodes, which may still run. P2PLedgerError ``disk`` if it is
-    full.
+    """Stage a restore: copy a snapshot's files next to the nodes' own, while the nodes may still run.
+
+    Raises P2PLedgerError ``disk`` if the copy fails.
     """
 
     def copy(node: str) -> None:
@@ -266,8 +267,10 @@ def put_back(directory: Path, nodes: Sequence[str], name: str) -> None:
 
 
 def restore_at_rest(directory: Path, name: str) -> None:
-    """Restore a snapshot in a stopped cluster. Raises DirectoryInUse if it runs, and InvalidInput if there is no such
-    snapshot or the network has an external validator.
+    """Restore a snapshot in a stopped cluster.
+
+    Raises DirectoryInUse if the cluster runs, and InvalidInput if there is no such snapshot or the network has an
+    external validator.
     """
     lock = DirectoryLock(directory, "a cluster that is put back")
     try:
@@ -294,7 +297,7 @@ def _or_as_before(directory: Path, nodes: Sequence[str], name: str) -> Iterator[
 
 
 def finish(directory: Path, nodes: Sequence[str]) -> None:
-    """Complete an interrupted ``put_back``, or remove copies that were only prepared."""
+    """Complete a restore that was committed, or delete the staged copies of one that was not."""
     try:
         files = parse_json(read_bounded(directory / _RESTORING))
     except FileNotFoundError:

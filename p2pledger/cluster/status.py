@@ -95,7 +95,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
 
 
 async def invitation(directory: Path) -> NetworkFile:
-    """A network file with the validators of today, from an institution or a running cluster."""
+    """Return a network file that lists the current validators, from an institution's node or a running cluster."""
     remote = Remote(directory)
     genesis = remote.consortium.genesis
     if remote.institution is not None:

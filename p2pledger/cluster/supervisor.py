@@ -68,7 +68,7 @@ async def supervise(cluster: Cluster, *, task_status: trio.TaskStatus[None] = tr
 
 
 def _tell_progress(stream: trio.SocketStream, sentence: str) -> None:
-    """Send a short line without waiting. The work goes on if the terminal has left or does not read."""
+    """Send a progress message to the requesting terminal without blocking. A terminal that has left is ignored."""
     with suppress(OSError):
         os.write(stream.socket.fileno(), json.dumps({"progress": sentence}).encode() + b"\n")
 

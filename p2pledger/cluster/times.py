@@ -15,7 +15,10 @@ _UNITS_MS: Final = {"ms": 1, "s": 1_000, "min": 60_000, "m": 60_000, "h": 3_600_
 _PART: Final = rf"([0-9]{{1,15}}) ?({'|'.join(_UNITS_MS)}) ?"
 _MIN_DATE: Final = "1971-01-01"
 _MAX_DATE: Final = "2200-01-01"
-"""Ledger time never goes back, so a mistyped year must not reach the end of the calendar."""
+"""The latest date to which a cluster's clocks may be set.
+
+Ledger time never goes back, so this guards against a mistyped year.
+"""
 _MOMENTS: Final = "a date such as 2027-03-02, or a time such as 2027-03-02T17:00+08:00"
 
 
@@ -29,9 +32,10 @@ def duration_ms(when: str | timedelta | date) -> int | None:
 
 
 def moment_ms(when: str | timedelta | date, *, or_duration: bool = True) -> int:
-    """Return the Unix time of a time with its offset, or of the start of a day in UTC. InvalidInput ``bad_time``.
+    """Return the Unix time in ms of a time with a UTC offset, or of a date at 00:00 UTC.
 
-    With ``or_duration``, the error says that a duration is accepted too.
+    Raises InvalidInput ``bad_time`` for anything else. With ``or_duration``, the error says that a duration is accepted
+    too.
     """
     text = _text(when)
     try:
@@ -47,7 +51,7 @@ def moment_ms(when: str | timedelta | date, *, or_duration: bool = True) -> int:
 
 
 def start_ms(when: str | date) -> int:
-    """Return the time at which a new ledger is to start. InvalidInput ``bad_time``."""
+    """Parse a new ledger's start time into Unix ms. Raises InvalidInput ``bad_time`` if invalid or out of range."""
     time_ms = moment_ms(when, or_duration=False)
     if not day_of_text(_MIN_DATE) * DAY_MS <= time_ms <= day_of_text(_MAX_DATE) * DAY_MS:
         raise InvalidInput(f"a ledger's start must be between {_MIN_DATE} and {_MAX_DATE}", code="bad_time")
@@ -55,7 +59,10 @@ def start_ms(when: str | date) -> int:
 
 
 def target_ms(when: str | timedelta | date, now_ms: int) -> int:
-    """Return the time to which the clocks are to advance. InvalidInput ``bad_time``, also for a time in the past."""
+    """Return the Unix time in ms to which the clocks must advance, given a duration or a point in time.
+
+    Raises InvalidInput ``bad_time`` if that is invalid, in the past or too far ahead.
+    """
     by_ms = duration_ms(when)
     time_ms = moment_ms(when) if by_ms is None else now_ms + by_ms
     if time_ms < now_ms:

@@ -11,15 +11,21 @@ from p2pledger.primitives.chain.validators import Validators
 
 
 async def validator_sets(remote: Remote, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
-    """Return the height, the next block's epoch, the current and scheduled (first epoch, validators), and the keys that
-    evidence has convicted.
+    """Ask a node for the current and the scheduled validator sets.
+
+    Return its height, the next block's epoch, the sets as (first epoch, validators), and the keys that were convicted
+    of signing twice.
     """
     async with remote.connect(node=node) as client:
         return await sets_of(client, remote.consortium.genesis)
 
 
 async def sets_of(client: Client, genesis: Genesis) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
-    """As ``validator_sets``, over an open connection."""
+    """Read the current and the scheduled validator sets over an open connection.
+
+    Return the height, the next block's epoch, the sets as (first epoch, validators), and the keys that were convicted
+    of signing twice.
+    """
     height, tables = await table_rows(client, (Table.VALIDATORS, Table.EVIDENCE))
     epoch = Epochs(genesis).after(height)
     sets: list[tuple[int, Validators]] = []

@@ -25,10 +25,10 @@ _NO_LIMIT_S: Final = float("inf")
 
 
 class Voters:
-    """Proposes and votes with local keys. ``ledger`` has the voters' keys, and the member ``proposer`` proposes and
-    pays all fees.
+    """Makes governance proposals and votes on them with local keys.
 
-    The caller sets the time limit.
+    ``ledger`` has the voters' keys. The member ``proposer`` proposes, and pays all fees. The methods have no time
+    limit, so the caller must set one.
     """
 
     def __init__(self, ledger: Ledger, proposer: str) -> None:
@@ -36,7 +36,7 @@ class Voters:
         self.proposer = proposer
 
     async def pending(self, change: Change) -> bytes:
-        """Return the identifier of a pending proposal whose only option has this change, or else nothing."""
+        """Return the identifier of a pending proposal whose only option has this change; empty if there is none."""
         after = 0
         while True:
             page = (await self._client.proposals(after=after)).statement
@@ -49,7 +49,7 @@ class Voters:
                 return b""
 
     async def propose(self, title: str, changes: Sequence[Change]) -> bytes:
-        """Return the identifier of a new proposal. Raises ``Refused``."""
+        """Submit a proposal with these changes, and return its identifier. Raises ``Refused`` on a refusal."""
         option = Option("yes", tuple(change.encode() for change in changes))
         proposal = Propose(account_named(self.proposer), os.urandom(16), title, (option,))
         payer, keypairs = await self._ledger.signing([proposal])

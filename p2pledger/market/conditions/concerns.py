@@ -1,5 +1,4 @@
-"""The flags that exclude a movement from the core's bulk path, and whether an account's orders and debts affect an
-asset.
+"""Decides whether the flags of an asset and its accounts keep a movement off the compiled core's bulk path.
 
 The flags ORDERED and INDEBTED say only that some asset of the account is affected. For its other assets the guards
 neither refuse nor write, so the core can move those. From rules version 6 on, surcharges depend on this test, so the

@@ -40,7 +40,7 @@ WIND_DOWN: Final = frozenset(operation_name(kind) for kind in OPERATIONS.values(
 
 @dataclass(frozen=True, slots=True)
 class MemberRow(PartRow):
-    """Keyed by account: a member that the genesis does not name, and when it was admitted."""
+    """A member that a vote admitted after the genesis, keyed by account, with the height of its admission."""
 
     table: ClassVar[Table] = Table.GOVERNANCE
     kind: ClassVar[int] = 0

@@ -232,8 +232,9 @@ EVENTS: Final[dict[Do, str]] = {
 def moments(
     contract: Contract, anchor: int | None, cycle: Cycle | None, end: int, *, with_end: bool = False
 ) -> tuple[int, ...]:
-    """Return the dates of a cycle before ``end``. Without an anchor, the first is one period after the initial
-    exchange.
+    """Return the dates of a cycle before ``end``.
+
+    Without an anchor, the first date is one period after the initial exchange.
     """
     if cycle is not None and contract.has(Gate.CONTRACT_ROLL_DAY):
         anchor, roll_day = _rolled(contract, anchor, cycle)

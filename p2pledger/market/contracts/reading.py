@@ -118,8 +118,9 @@ def _event_types(terms: Terms) -> Iterator[str]:
 
 
 def _values(given: Mapping[str, Any]) -> dict[str, tuple[tuple[int, int], ...]]:
-    """Parse observed series by their codes: ``{"data": [{"timestamp": ..., "value": ...}]}``, or plain
-    ``{moment: value}``.
+    """Parse the observed price and rate series of a contract file, by code.
+
+    Each series is ``{"data": [{"timestamp": ..., "value": ...}]}``, or a plain ``{moment: value}``.
     """
     found = {}
     for code, series in given.items():

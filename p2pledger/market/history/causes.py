@@ -127,8 +127,10 @@ class _Explainer:
         return found or _BY_OPERATION.get(movement.operation)
 
     def _stored(self, causes: MovementCauses, movement: Movement, account: bytes) -> Value:
-        """Return a cause in its stored format (``primitives/responses/history.py``): the cause alone, or a tuple of
-        five.
+        """Return a movement's business cause for one account, in the index's format.
+
+        That is the cause alone, or (cause, reference, detail, subject, counterparty). See
+        ``primitives/responses/history.py``.
         """
         try:
             cause, reference, detail, subject, counterparty = causes.explain(self._block, movement, account)

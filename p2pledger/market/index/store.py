@@ -1,5 +1,6 @@
-"""The index of a node: each account's events, every row as each block left it, and the *place* (height and index) of
-each transaction.
+"""A node's index: each account's events, every version of each row, and the position of each transaction.
+
+A position, called a *place* here, is a height and an index within that block.
 
     blocks      height -> block, time, and the outcome of its transactions
     headers     height -> header, and the evidence for the records that the block retired

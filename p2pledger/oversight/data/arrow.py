@@ -40,7 +40,7 @@ def _array(kind: Kind, values: Sequence[Any]) -> pyarrow.Array:
 
 
 def values_of(batch: pyarrow.RecordBatch) -> Iterator[tuple[Any, ...]]:
-    """The rows of a batch as Python's own values."""
+    """Yield the rows of an Arrow batch as tuples of Python values."""
     return zip(*(column.to_pylist() for column in batch.columns), strict=True)
 
 
@@ -54,7 +54,10 @@ def write_parquet(
 
 
 def read_parquet(path: Path, columns: Sequence[Column], page: int) -> Iterator[tuple[Any, ...]]:
-    """The rows as ``values_of`` gives them. ValueError for a file that is damaged or has other columns."""
+    """Yield the rows of a Parquet file as tuples of Python values.
+
+    Raises ValueError if the file is damaged or has other columns.
+    """
     with path.open("rb") as file:
         try:
             parquet = pyarrow.parquet.ParquetFile(file)

@@ -91,7 +91,10 @@ def trades(source: Source) -> Iterator[Row]:
 
 
 def finished_trades(source: Source) -> Iterator[Row]:
-    """Yield each trade in the block in which its last piece settled or was cancelled, so that a row never changes."""
+    """Yield each trade at the block in which its last part settled or was cancelled.
+
+    A row therefore never changes once it has been exported.
+    """
     found = _Trades(source)
     for height, changes in found.instructions.blocks(max(0, source.selection.first - 1)):
         fills = list(trades_at(source.index, height))
@@ -107,7 +110,7 @@ def finished_trades(source: Source) -> Iterator[Row]:
 
 
 class _Trades:
-    """The instructed trades that the selection keeps."""
+    """Finds the trades settled by instructions that pass an export's filters and that its reader may see."""
 
     def __init__(self, source: Source) -> None:
         past, self._source = source.past, source

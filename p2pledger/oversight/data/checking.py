@@ -34,9 +34,9 @@ __all__ = ["check_part", "compare", "indexed", "ledger_parts", "stored"]
 _NO_KEY: Final = bytes(32)
 _RECORDS_AT_ONCE: Final = 256
 _CORRECTED: Final = (("reason", "CYCL", "OTHR"), ("reason", "FUTU", "OTHR"))
-"""Values that earlier releases exported differently: (column, old value, current value).
+"""The values that earlier releases exported differently, as (column, old value, current value).
 
-A file cannot prove its release, so these are reported.
+The check accepts such a difference but reports it, because a file cannot prove which release wrote it.
 """
 
 
@@ -57,8 +57,10 @@ def _records(parts: Iterable[Part]) -> Iterator[tuple[str, bytes]]:
 
 @contextmanager
 def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Iterator[tuple[Genesis, Store]]:
-    """Write the blocks to a store in ``scratch``. Raises PeerFault unless they form a chain; nothing else is
-    checked."""
+    """Load the blocks of an exported ``ledger`` table into a store in ``scratch``, and yield (genesis, store).
+
+    Raises PeerFault unless they form a chain from a trusted genesis. Signatures and results are not checked here.
+    """
     records = _records(parts)
     kind, data = next(records, ("", b""))
     if kind != "genesis":
@@ -118,7 +120,10 @@ def indexed(genesis: Genesis, scratch: Path) -> Iterator[Past]:
 
 
 def check_part(past: Past, proved_height: int, table: DataTable, part: Part) -> str:
-    """Return a description of the file's proved content. Raises PeerFault for a missing, extra or different row."""
+    """Compare an exported file with the rebuilt index, and return a description of what that proves.
+
+    Raises PeerFault for a missing, extra or different row.
+    """
     manifest = Manifest.read(part.folder)
     if manifest.schema_version != SCHEMA_VERSION:
         raise PeerFault(f"it has schema version {manifest.schema_version}", code="unknown_version")
@@ -148,7 +153,10 @@ def _compare_any_release(path: Path, table: DataTable, source: Source) -> str:
 
 
 def compare(path: Path, table: DataTable, rows: Iterable[Row]) -> str:
-    """Raise PeerFault at the first wrong row. Return a description of the values in ``_CORRECTED``, if it has any."""
+    """Compare a file with the expected rows, and raise PeerFault at the first wrong one.
+
+    Return a description of any tolerated differences from earlier releases (``_CORRECTED``); otherwise an empty string.
+    """
     first, count = "", 0
     pairs = zip_longest(formats.read(path, table), formats.as_read(path.suffix[1:], table, rows))
     try:

@@ -12,14 +12,17 @@ from p2pledger.primitives.text.amounts import decimal_text
 __all__ = ["COLUMNS", "SCHEMA_VERSION", "Column", "Kind", "Row", "decimal_text"]
 
 SCHEMA_VERSION: Final = 1
-"""Grows whenever a table gains, loses or changes a column."""
+"""The version of the exported tables' schema. It rises whenever a table gains, loses or changes a column."""
 
 Row: TypeAlias = tuple[Any, ...]
-"""A value for each column, or None. Amounts are decimal texts, times are ms since 1970, and days count from then."""
+"""A table row: one value, or None, for each column.
+
+Amounts are decimal strings, times are milliseconds since 1970, and dates are days since 1970.
+"""
 
 
 class Kind(Enum):
-    """The types, by their names in SQL."""
+    """The types of the exported columns. Each value is the type's name in SQL."""
 
     INTEGER = "BIGINT"
     TEXT = "VARCHAR"

@@ -1,4 +1,4 @@
-"""The layout of a followed data set, and the protocol that puts each row into it once.
+"""The layout of a continuously exported data set, and the protocol that writes each row to it exactly once.
 
     movements/date=2026-03-02/movements_000001000_to_000001042.parquet
     movements/_export.json              the manifest that ``verify --export`` reads
@@ -48,8 +48,9 @@ _ELSEWHERE: Final = "Give another place with --out"
 class Description:
     """The identity and progress of a data set, which begins at height ``first``.
 
-    No file goes beyond the block ``planned_height``, whose identifier is ``planned_block_id``. By table, all rows up to
-    ``heights`` are there, and the last file ends at ``filed``; the blocks between the two have no rows.
+    No file goes beyond the block ``planned_height``, whose identifier is ``planned_block_id``. For each table,
+    ``heights`` has the height up to which all rows are exported, and ``filed`` the height at which its last file ends.
+    The blocks between the two have no rows.
     """
 
     network_id: str
@@ -71,7 +72,7 @@ class Description:
         return self.filed.get(table, self.first - 1)
 
     def advanced(self, table: str, height: int, *, is_filed: bool) -> Description:
-        """Return the description after a table has reached a height, with or without a file."""
+        """Return the progress after a table was exported up to a height. ``is_filed``: a file was written for it."""
         filed = {**self.filed, table: max(height, self.filed_of(table))} if is_filed else self.filed
         return replace(self, heights={**self.heights, table: max(height, self.height_of(table))}, filed=filed)
 
@@ -84,7 +85,10 @@ class DataSet:
         self._claim = f"{node}.{secrets.token_hex(8)}"
 
     def describe(self) -> Description | None:
-        """Return the stored description; None for a new data set. InvalidInput ``bad_export`` or ``other_export``."""
+        """Return the data set's stored identity and progress; None if the data set is new.
+
+        Raises InvalidInput ``bad_export`` or ``other_export``.
+        """
         if not self.destination.exists(_DESCRIPTION):
             for table in TABLES:
                 if self.destination.list(table):
@@ -109,7 +113,10 @@ class DataSet:
         return InvalidInput(what, where=where, why=why, hint=_ELSEWHERE, code="other_export")
 
     def claim(self, *, take_over: bool) -> None:
-        """Become the only writer. A claim that the same node left behind is replaced. InvalidInput ``other_writer``."""
+        """Register this run as the data set's only writer, replacing any earlier run of the same node.
+
+        Raises InvalidInput ``other_writer`` if another node is registered, unless ``take_over`` is set.
+        """
         self.destination.upload(f"{_WRITERS}/{self._claim}", BytesIO(b"\n"))
         others = [name for name in self.destination.list(_WRITERS) if name != self._claim]
         foreign = [node for node in (name.rpartition(".")[0] for name in others) if node != self._node]
@@ -128,7 +135,7 @@ class DataSet:
         self.destination.delete(f"{_WRITERS}/{self._claim}")
 
     def require_claim(self) -> None:
-        """Raise InvalidInput ``other_writer`` if this run has lost its claim."""
+        """Raise InvalidInput ``other_writer`` if this run is not the data set's registered writer any more."""
         if not self.destination.exists(f"{_WRITERS}/{self._claim}"):
             what = "another export has taken over this data set, or it was deleted"
             raise InvalidInput(what, where=self.destination.name, code="other_writer")
@@ -144,7 +151,7 @@ class DataSet:
         self.destination.delete(f"{_STAGED}/{staged}")
 
     def last_filed(self, table: str) -> int:
-        """Return the last height in the files of a history table, or -1. InvalidInput where two files overlap."""
+        """Return the last height in a history table's files, or -1. Raises InvalidInput if two files overlap."""
         ranges = (heights_in(path.rpartition("/")[2], table) for path in self.destination.list(table))
         reached = -1
         for first, last in sorted(filter(None, ranges)):

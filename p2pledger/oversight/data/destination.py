@@ -33,7 +33,7 @@ _COPY_BYTES: Final = 2**20
 
 
 class StoreUnavailable(P2PLedgerError):
-    """A request to the store failed. It may still have taken effect, or take effect later."""
+    """Raised if a request to the export's folder or bucket fails. The request may still take effect."""
 
     code = "store_unavailable"
     exit_code = 4
@@ -117,7 +117,10 @@ class Destination:
 
 
 def _bucket(address: str) -> tuple[pyarrow.fs.FileSystem, str, str]:
-    """Return the file system, root and endpoint. No error repeats the address, which may hold a secret."""
+    """Parse an ``s3://`` address into its file system, root path and endpoint.
+
+    No error message repeats the address, which may contain a secret.
+    """
     place, _, query = address.partition("?")
     scheme, _, root = place.partition("://")
     if scheme != "s3":

@@ -50,7 +50,7 @@ class Acknowledgement:
 
 @dataclass(frozen=True, slots=True)
 class Finding:
-    """An exception. The heights are those of the first and the last check that found it."""
+    """A row that an audit rule has flagged. The heights are those of the first and the last check that found it."""
 
     id: str
     rule: str
@@ -67,7 +67,8 @@ class ExceptionsList:
     def __init__(self, path: Path, network_id: bytes | None = None) -> None:
         """Open the file.
 
-        Without ``network_id`` the file must exist. InvalidInput ``bad_list`` for another kind of file or network.
+        Without ``network_id`` the file must exist. Raises InvalidInput ``bad_list`` if it is not an exceptions list, or
+        belongs to another network.
         """
         self._path = path
         if network_id is None and not path.exists():
@@ -113,7 +114,7 @@ class ExceptionsList:
             return Counter(dict(counts.fetchall()))
 
     def rules(self) -> list[str]:
-        """The names of all rules that were ever run."""
+        """Return the names of all audit rules that were ever run."""
         with self._told():
             return [rule for (rule,) in self._file.execute("SELECT DISTINCT rule FROM checks ORDER BY rule")]
 
@@ -128,7 +129,7 @@ class ExceptionsList:
                 yield Finding(name, of, status, json.loads(row), first, last, notes)
 
     def acknowledge(self, identifiers: Iterable[str], said: Acknowledgement) -> int:
-        """Acknowledge exceptions by prefix, all or none, and return their number.
+        """Acknowledge the exceptions with these identifier prefixes atomically, and return their number.
 
         Raises InvalidInput ``unknown_exception``.
         """

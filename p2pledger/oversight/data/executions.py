@@ -14,7 +14,10 @@ from p2pledger.primitives.text.prices import price_text
 
 
 def executions(source: Source) -> Iterator[Row]:
-    """Yield the executions in order. A filter by party keeps its own, and those in its books if it is a venue."""
+    """Yield the rows of the table ``executions``, in order.
+
+    A filter by party keeps the party's own executions and, if it is a venue, all executions in its order books.
+    """
     scope = source.scope
     for height in source.heights:
         shown = [

@@ -40,9 +40,9 @@ __all__ = ["BLOCKS_A_FILE", "Manifest", "Part", "export", "parts_in", "whole_fil
 BLOCKS_A_FILE: Final = 1_000
 MANIFEST_FILE: Final = "_export.json"
 FOLLOW_FOLDER: Final = "_follow"
-"""The folder that marks a data set of ``follow.py``.
+"""The name of the subfolder that marks a data set written with ``--follow``.
 
-Such a set has a folder for each day, such as ``date=2026-03-02``.
+Such a data set has a folder for each day, such as ``date=2026-03-02``.
 """
 _ELSEWHERE: Final = "Give another folder with --out, or delete this one"
 
@@ -91,7 +91,7 @@ class Manifest:
 
 
 def parts_in(out: Path, table: DataTable, form: str) -> list[Part]:
-    """The files that are there, by height."""
+    """Return a table's existing export files in one format, sorted by first height."""
     history = r"(?P<first>[0-9]{9,18})_to"
     state = r"(?:(?P<asset>[A-Z0-9]{1,12}@[A-Z0-9]{1,4})_)?at"
     pattern = rf"{table.name}_{history if table.spans_blocks else state}_(?P<last>[0-9]{{9,18}})"
@@ -143,7 +143,7 @@ def _by_number(parts: Iterable[Part]) -> dict[int, list[Part]]:
 
 
 def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[tuple[Part, int | None]]:
-    """Write the missing files. Yield each with its number of rows, or with None if it existed.
+    """Export a table, skipping the files that exist. Yield each file with its row count, or None if it was skipped.
 
     Raises InvalidInput ``other_export`` if the folder holds another network, chain, schema or filter.
     """
@@ -174,7 +174,7 @@ def export(source: Source, table: DataTable, out: Path, form: str) -> Iterator[t
 
 
 def _up_to_a_finalisation(source: Source) -> Source:
-    """Extend the selection to the next block with its own finalisation, which proves the earlier blocks too."""
+    """Extend the selection to the next block with a finality certificate, which proves the earlier blocks too."""
     past, height = source.past, source.selection.last
     while past.genesis.engine == "simplex" and source.heights and (block := past.index.block_at(height)):
         if past.finals.certificate(VoteKind.FINALISE, block):
@@ -221,7 +221,10 @@ def whole_file(path: Path) -> Iterator[IO[bytes]]:
 
 @contextmanager
 def _locked(folder: Path) -> Iterator[None]:
-    """Lock the folder itself, since query engines would take a lock file for data, and delete partial files."""
+    """Lock an export folder, and delete the partial files of an earlier run.
+
+    The lock is on the folder itself, because query engines would mistake a lock file for data.
+    """
     handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
     try:
         try:
@@ -237,7 +240,10 @@ def _locked(folder: Path) -> Iterator[None]:
 
 
 def _claim(source: Source, table: DataTable, out: Path) -> None:
-    """Check that the folder's manifest matches this export, since existing files are skipped."""
+    """Check that a folder's manifest matches this export, and bring the manifest up to date.
+
+    Existing files are skipped, so they must come from the same network, chain and filters.
+    """
     selection, folder = source.selection, out / table.name
     wanted = Manifest(
         source.past.genesis.network_id.hex(),

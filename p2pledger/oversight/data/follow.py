@@ -39,7 +39,7 @@ _PASSING: Final = (StoreUnavailable.code, "index_behind", "no_index")
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """The store or the index is unavailable. The next attempt is in ``seconds``."""
+    """An export's notice that the destination or the index is unavailable, and that it retries in ``seconds``."""
 
     code: str
     why: str
@@ -78,8 +78,8 @@ def follow(
     ``file_bytes``. With ``hold`` the node prunes nothing that the data set lacks, even after the export has ended.
     ``take_over`` replaces the writer of another node.
 
-    InvalidInput ``other_export``, ``other_writer``, ``pruned`` or ``usage``. P2PLedgerError ``store_unavailable`` only
-    at the start; later the export yields ``Waiting`` and tries again.
+    Raises InvalidInput ``other_export``, ``other_writer``, ``pruned`` or ``usage``. P2PLedgerError
+    ``store_unavailable`` is raised only at the start; later the export yields ``Waiting`` and tries again.
     """
     if not (every_s >= _POLL_S and file_bytes > 0 and (first or 0) >= 0):
         raise InvalidInput("every_s and file_bytes must be at least 1, and first at least 0", code="usage")
@@ -151,9 +151,10 @@ def _tables(names: Sequence[str], filters: Selection) -> list[DataTable]:
 
 
 def _locked(folder: Path, destination: Destination) -> DirectoryLock:
-    """Take a local lock.
+    """Take a lock on this machine that prevents a second export to the same destination.
 
-    Unlike the claim in the store, it distinguishes a running export of this node from a crashed one.
+    The writer's registration in the destination is not enough: it cannot tell a running export of this node from a
+    crashed one.
     """
     folder.mkdir(parents=True, exist_ok=True)
     try:
@@ -169,7 +170,7 @@ def _release(data_set: DataSet) -> None:
 
 
 def _stop_check(stop: threading.Event) -> Callable[[], None]:
-    """Return a function that raises once the time after a stop is over."""
+    """Return a function that raises ``_OutOfTime`` once ``stop`` has been set for more than ``_STOP_S`` seconds."""
     deadline_s = 0.0
 
     def check() -> None:

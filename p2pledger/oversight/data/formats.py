@@ -65,7 +65,7 @@ def json_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iter
 
 
 def csv_lines(columns: Sequence[Column], rows: Iterable[Sequence[Any]]) -> Iterator[str]:
-    """A header, and a line for each row. Amounts, times and days are texts already, and are written as they are."""
+    """Yield a CSV header and a line for each row. Amounts, times and dates must already be strings."""
     cells = [_CELLS.get(column.kind, str) for column in columns]
     return csv_writer.csv_lines([column.name for column in columns], rows, cells)
 
@@ -83,7 +83,7 @@ def read(path: Path, table: DataTable) -> Iterator[Sequence[Any]]:
 
 
 def as_read(form: str, table: DataTable, rows: Iterable[Row]) -> Iterator[Sequence[Any]]:
-    """Return the rows as ``read`` would return them from a file."""
+    """Return the rows as they would be after writing them in a format and reading them back, for comparison."""
     columns = table.columns
     if form == "parquet":
         require_packages("Parquet", "pyarrow")

@@ -1,4 +1,4 @@
-"""The packages of the extra ``data``, which not everybody has installed."""
+"""Checks for the optional packages that the extra ``data`` installs."""
 
 from __future__ import annotations
 

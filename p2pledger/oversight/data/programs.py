@@ -1,4 +1,7 @@
-"""The rows of the tables of programs. Calls and events stay in ABI coding: an ABI is only a deployer's claim."""
+"""The rows of the tables about programs.
+
+Calls and events are not decoded, because the ledger cannot verify the ABI that a deployer supplies.
+"""
 
 from __future__ import annotations
 

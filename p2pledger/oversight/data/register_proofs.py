@@ -42,7 +42,7 @@ _MOST_PROOFS: Final = 5
 
 
 def proofs_path(part: Part) -> Path:
-    """Return the path of a register's proofs. They have their own folder, so that query engines find only data."""
+    """Return the path of a register export's proof file. It is in a separate folder, hidden from query engines."""
     return part.path.parent.with_name("proofs") / f"{part.path.name}.proof"
 
 
@@ -112,7 +112,10 @@ class _Proved:
 
 
 def check_proofs(part: Part, genesis_hash: Trusted) -> tuple[bytes, str]:
-    """Return the genesis hash and a description of the proved content. Raises PeerFault for an unproved row."""
+    """Verify an exported register against its proof file, or raise PeerFault for an unproved row.
+
+    Return the genesis hash, and a description of what was proved.
+    """
     with proofs_path(part).open("rb") as file:
         records = _records(file)
         head = Fields(next(records, None), what="proofs of a register", count=3, version=1)

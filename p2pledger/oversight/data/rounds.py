@@ -23,7 +23,7 @@ from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 @dataclass(frozen=True, slots=True)
 class Written:
-    """A file has appeared at ``path`` below the data set. It has the rows of the heights ``first`` to ``last``."""
+    """An export's notice of a new file at ``path`` in the data set, with the rows of heights ``first`` to ``last``."""
 
     table: str
     path: str
@@ -34,7 +34,7 @@ class Written:
 
 @dataclass(frozen=True, slots=True)
 class Reached:
-    """Every history table is complete up to ``height``."""
+    """An export's notice that every history table is complete up to ``height``."""
 
     height: int
 
@@ -77,7 +77,7 @@ class Rounds:
         return min(self._description.height_of(table.name) for table in self._tables)
 
     def catch_up(self, last: int) -> Iterator[Written | Reached]:
-        """Export the blocks up to a height that the index has."""
+        """Export the blocks up to the height ``last``, which the index must have, and yield progress notices."""
         is_recovered, self._is_recovered = self._is_recovered, False
         if not is_recovered:
             yield from self._recover()
@@ -119,7 +119,7 @@ class Rounds:
             raise self._data_set.other_export(f"its block of height {height} is not in this index")
 
     def _recover(self) -> Iterator[Written]:
-        """Read the progress from the store, and finish the files whose commit may still happen."""
+        """Read the progress from the destination, and rewrite any file whose interrupted upload may still commit."""
         data_set = self._data_set
         data_set.require_claim()
         staged = data_set.staged()
@@ -160,7 +160,10 @@ class Rounds:
         self._description = self._description.advanced(table.name, end, is_filed=False)
 
     def _file(self, table: DataTable, last: int, *, may_cut: bool) -> Iterator[Written]:
-        """Publish the next file, unless it would be empty. An empty first file gives queries the columns."""
+        """Write and publish a table's next file, with its rows up to the height ``last``.
+
+        An empty file of a history table is skipped, unless it is the first: that one tells query engines the columns.
+        """
         description = self._description
         begin = self._height_of(table) + 1 if table.is_history else last
         first = description.filed_of(table.name) + 1 if table.is_history else last

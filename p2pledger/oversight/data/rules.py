@@ -25,7 +25,10 @@ _FORM: Final = """A rule is a line [its-name], and below it sql = "SELECT ..." (
 
 @dataclass(frozen=True, slots=True)
 class Rule:
-    """An audit rule. ``key`` has the columns that identify an exception across checks; empty means all."""
+    """An audit rule: a named SQL query whose result rows are exceptions.
+
+    ``key`` names the columns that identify the same exception across checks; empty means all columns.
+    """
 
     name: str
     description: str
@@ -34,7 +37,10 @@ class Rule:
     file: Path
 
     def findings(self, result: Result) -> Iterator[tuple[str, dict[str, Any]]]:
-        """(identifier, row) of each exception. The identifier follows from the rule's name and the key alone."""
+        """Yield (identifier, row) for each exception in the rule's query result.
+
+        The identifier is a hash of the rule's name and the row's key columns, so it is stable across checks.
+        """
         names = [column.name for column in result.columns]
         for column in self.key:
             if column not in names:
@@ -47,7 +53,10 @@ class Rule:
 
 
 def load_rules(files: Iterable[Path] = (), names: Iterable[str] = ()) -> list[Rule]:
-    """The built-in rules and those of the files; only the named ones, if there are names. InvalidInput."""
+    """Return the built-in audit rules and those in ``files``; with ``names``, only the named ones.
+
+    Raises InvalidInput for an invalid, duplicate or unknown rule.
+    """
     rules: dict[str, Rule] = {}
     for path in (BUILT_IN, *files):
         text = text_of(read_input(path), str(path), code="bad_rule")

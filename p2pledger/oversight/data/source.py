@@ -1,4 +1,4 @@
-"""The selected part of the ledger, and its reader.
+"""Selects the part of the ledger that an export or a query reads, and applies its reader's permissions.
 
 Each row, including its names, reflects the state at its own height. So a written file never goes stale.
 """
@@ -52,7 +52,7 @@ class Selection:
 
 
 class Source:
-    """A selection of one index."""
+    """The data source of an export or a query: a node's index, limited to a ``Selection``."""
 
     def __init__(self, past: Past, selection: Selection) -> None:
         if past.index.block_at(selection.last) is None:
@@ -127,7 +127,7 @@ class Owners:
         self._parties = source.index.versions(Table.PARTIES, wanted)
 
     def party(self, account: bytes, height: int) -> bytes:
-        """Return ``holder_of`` in the state after a block."""
+        """Return the party that owned an account after the block at ``height``, or the account itself if none did."""
         return _at(self._owners.get(account, ()), height) or account
 
     def name(self, account: bytes, height: int, asset: bytes | None = None) -> str | None:

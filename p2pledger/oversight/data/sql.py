@@ -1,7 +1,7 @@
 """SQL over the tables, read-only and under limits.
 
-DuckDB runs the queries, since it adds decimals exactly. It does so in a process of its own (``sql_worker.py``): a query
-can keep DuckDB from looking at its own limits, but a process can always be ended.
+DuckDB runs the queries, since it adds decimals exactly. It does so in a process of its own (``sql_worker.py``): some
+queries keep DuckDB from enforcing its own limits, but a process can always be killed.
 """
 
 from __future__ import annotations
@@ -54,7 +54,7 @@ class Result:
     path: Path
 
     def rows(self) -> Iterator[list[Any]]:
-        """Values as JSON has them. Decimals are exact texts, and times are ISO 8601."""
+        """Yield the result's rows as lists of JSON values. Decimals are exact strings, and times are ISO 8601."""
         with self.path.open("rb") as file:
             for page in file:
                 yield from json.loads(page)

@@ -36,7 +36,10 @@ __all__ = ["main"]
 
 _PAGE: Final = 2_048
 _WRITES: Final = re.compile(r"\(\s*(insert\s+into|update\s+\S+\s+set|delete\s+from|merge\s+into)\b", re.IGNORECASE)
-"""Recognises writing statements, only to explain their refusal. The worker has nothing writable."""
+"""Matches a nested statement that writes, such as INSERT.
+
+It serves only to give a clearer error message: the worker has nothing writable anyway.
+"""
 _MISREAD: Final = re.compile(r"\b(UHUGEINT|BIGNUM|BIT)\b(?=[\[,)]|$)")
 _READ_ONLY: Final = "Give one SELECT. 'p2pledger report sql' without a query lists the tables"
 
@@ -143,7 +146,10 @@ class _Engine:
             )
 
     def _refusal(self, sql: str, message: str) -> InvalidInput:
-        """Classify by message, because an error raised while streaming rows has lost its class."""
+        """Convert a DuckDB error message into the InvalidInput to raise.
+
+        The text is matched because an error raised while rows are streamed has lost its class.
+        """
         why = message.strip()[:2_000]
         if message.startswith("Out of Memory Error"):
             return too_much_memory(self._limits)
@@ -176,7 +182,7 @@ class _Engine:
 
 
 def _without_misread_types(result: duckdb.DuckDBPyRelation) -> duckdb.DuckDBPyRelation:
-    """Cast to text the values that DuckDB would pass to Arrow as a signed number, or in its internal encoding."""
+    """Cast to text the columns whose types DuckDB would pass to Arrow wrongly, such as UHUGEINT and BIT."""
     types = [str(each) for each in result.types]
     if not any(map(_MISREAD.search, types)):
         return result
@@ -200,7 +206,7 @@ def _kind(arrow: pyarrow.DataType) -> Kind:
 
 
 def _plain(value: Any) -> Any:
-    """A value as JSON has it."""
+    """Convert a value of a query result to a JSON-compatible value."""
     match value:
         case None | str() | int():
             return value
@@ -244,7 +250,7 @@ def _end_with_parent(scratch: Path) -> None:
 
 
 def main() -> None:
-    """Answers until its input ends."""
+    """Run the worker: read queries from standard input and write their answers, until the input ends."""
     answers = os.fdopen(os.dup(1), "w", buffering=1)
     os.dup2(2, 1)  # Whatever DuckDB prints is no answer.
     try:

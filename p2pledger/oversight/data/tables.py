@@ -58,9 +58,10 @@ _Instructed: TypeAlias = tuple[int, bytes, InstructionRow]
 
 @dataclass(frozen=True, slots=True)
 class DataTable:
-    """The definition of a table.
+    """The definition of a table for exports and SQL.
 
-    ``read`` yields the height and the columns of ``own``. ``page``: rows that may be in memory at once.
+    ``own`` names the table's specific columns, and ``read`` yields the height and these columns for each row. ``page``
+    is the number of rows that may be in memory at once.
     """
 
     name: str
@@ -70,9 +71,12 @@ class DataTable:
     is_history: bool = True
     page: int = 16_384
     has_period: bool = False
-    """Whether a state table omits records that ended before the first selected block. Its folder then has one file."""
+    """Whether a state table omits the records that ended before the first selected block.
+
+    Such a table is exported as a single file.
+    """
     read_earlier: Callable[[Source], Iterator[Row]] | None = None
-    """Yields the rows that earlier releases exported, if they left some out."""
+    """A function that yields the rows as earlier releases exported them, if those releases left some rows out."""
 
     @property
     def spans_blocks(self) -> bool:
@@ -252,8 +256,9 @@ def _instructions(source: Source, *, with_followers: bool = True) -> Iterator[Ro
 
 
 def _with_followers(source: Source, changes: Iterable[_Instructed]) -> Iterator[_Instructed]:
-    """Add the second side of a matched pair if its reason changed only through the principal's row, as on a third
-    party's affirmation.
+    """Yield the changed instructions, adding the other side of a matched pair if its reported reason changed too.
+
+    That happens without a change to its own row, for example when a third party affirms the pair.
     """
     for height, key, row in changes:
         yield height, key, row
@@ -294,7 +299,10 @@ def _instructed(source: Source, shown: Iterable[_Instructed]) -> Iterator[Row]:
 
 
 def _reason(source: Source, height: int, row: InstructionRow) -> str:
-    """Return the reason code. If a third party takes part in a pair, only the principal counts its affirmation."""
+    """Return an instruction's reported reason code.
+
+    If a third party must affirm a matched pair, the code comes from the pair's principal row, which alone records that.
+    """
     if row.is_open and not row.is_principal and row.participants > 2:
         row = require_instruction(Books(source.index.at(height)), row.pair)
     return row.reported_reason

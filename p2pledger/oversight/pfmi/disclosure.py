@@ -49,7 +49,7 @@ _STATEMENTS: Final[Mapping[int, Callable[[Facts], Iterator[Statement]]]] = {
 
 @dataclass(frozen=True, slots=True)
 class RoleInUse:
-    """A type of infrastructure, and whether the ledger acts as one."""
+    """A type of financial market infrastructure, whether the ledger acts as one, and the evidence for that."""
 
     role: str
     is_in_use: bool
@@ -58,7 +58,7 @@ class RoleInUse:
 
 @dataclass(frozen=True, slots=True)
 class Answer:
-    """The answer to one principle. It has no rating."""
+    """The disclosure's answer to one PFMI principle. It states facts, and gives no rating."""
 
     number: int
     title: str
@@ -67,14 +67,14 @@ class Answer:
     """Why the principle applies, or why not."""
     statements: tuple[Statement, ...]
     question: str
-    """The part that only the operator can state."""
+    """The question about this principle that only the network's operator can answer."""
     operator_statement: str
     """The operator's answer; empty until it is given. The ledger does not check it."""
 
 
 @dataclass(frozen=True, slots=True)
 class Disclosure:
-    """A disclosure of the state after one block."""
+    """A PFMI disclosure of a network, generated from its state after one block."""
 
     network: str
     network_id: str

@@ -32,10 +32,10 @@ _MAX_NAMES: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """The basis of a statement."""
+    """The evidence for a statement of the disclosure: its source, the value found, and a command to check it."""
 
     source: str
-    """The view, table, parameter or rule."""
+    """The view, table, parameter or rule from which the value was read."""
     value: str
     command: str
     """The command that prints the value. Without ``--at`` it reads the newest state."""
@@ -48,7 +48,7 @@ class Statement:
     text: str
     evidence: tuple[Evidence, ...]
     is_risk: bool = False
-    """Whether the statement names a risk or a limitation. The summary repeats these; they are not a rating."""
+    """Whether the statement names a risk or a limitation. The disclosure's summary repeats such statements."""
 
 
 def fact(text: str, *evidence: Evidence) -> Statement:
@@ -60,7 +60,7 @@ def risk(text: str, *evidence: Evidence) -> Statement:
 
 
 def listed(names: Iterable[str]) -> str:
-    """Return the first names of a list, and the number of the others."""
+    """Join up to 16 names with commas, followed by the count of any others; "none" for an empty list."""
     every = list(names)
     more = f" and {len(every) - _MAX_NAMES:,} more" if len(every) > _MAX_NAMES else ""
     return ", ".join(every[:_MAX_NAMES]) + more or "none"
@@ -71,7 +71,7 @@ def counted(number: int, noun: str) -> str:
 
 
 def entry_text(entry: Mapping[str, Any]) -> str:
-    """Return the values of a rulebook entry, without empty ones and keys."""
+    """Format a rulebook entry's values as text, leaving out empty values and public keys."""
     if set(entry) == {"value"}:
         return str(entry["value"])
     shown = {name: value for name, value in entry.items() if value not in ("", ()) and name != "key"}
@@ -86,14 +86,14 @@ def value_text(value: object) -> str:
 
 
 class Facts:
-    """The public state after one block."""
+    """The publicly readable state of a network after one block, with helpers that cite it as evidence."""
 
     def __init__(self, past: Past, height: int) -> None:
         self.height, self.read = height, reading_at(past, height, past.reader())
         place = self.read.place
         self.read.place = replace(place, spec=spec_in_force(place.spec, self.read.version, place.rules_version))
         self.rules: dict[str, dict[str, dict[str, Any]]] = {}
-        """The rulebook: section -> name -> values."""
+        """The rulebook's values, by section and then by entry name."""
         for line in self.view(Rulebook, "rulebook").lines:
             self.rules.setdefault(line.section, {})[line.name] = dict(line.facts)
         self.engine: str = self.rules["network"]["engine"]["value"]
@@ -123,12 +123,12 @@ class Facts:
         return [name for name, each in members if role in each["roles"] and not (each["expelled"] or name in suspended)]
 
     def has(self, operation: str) -> bool:
-        """Whether the rules version in force has an operation."""
+        """Return whether the rules version in force has the operation with this name."""
         return any(operation in each["operations"] for each in self.section("articles").values())
 
     @cached_property
     def securities(self) -> dict[str, bool]:
-        """Name -> whether it only mirrors an external register."""
+        """Maps each security's name to whether it only mirrors an external register."""
         books = self.read.books
         return {
             asset_text(key): is_mirror(books, key) for key, row in books.rows(Asset) if row.kind is AssetKind.SECURITY
@@ -183,7 +183,7 @@ class Facts:
         return self.cite_rulebook(f"members with the role {role}", listed(self.with_role(role)))
 
     def cite_rule(self, operation: str) -> Evidence:
-        """Cite the fixed behaviour of an operation, by the rules version and the article that permits it."""
+        """Return evidence for an operation's built-in behaviour: the rules version, and the article that permits it."""
         name, article = next(each for each in self.section("articles").items() if operation in each[1]["operations"])
         roles = f", for the roles {listed(article['roles'])}" if article["roles"] else ""
         value = f'rules version {self.read.place.rules_version}, article "{name}"{roles}'

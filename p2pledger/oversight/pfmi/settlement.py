@@ -19,7 +19,7 @@ from p2pledger.primitives.responses.views import Breaks, MoneyLine, MoneySupply
 from p2pledger.primitives.text.amounts import amount_text
 
 IS_NETTED: Final = "netting_mode != 'gross'"
-"""A condition on the SQL table of markets."""
+"""The SQL condition that selects the markets that settle net from the table ``markets``."""
 
 
 def cite_mode(facts: Facts, market: NettingMarket) -> Evidence:

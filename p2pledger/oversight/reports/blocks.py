@@ -11,6 +11,6 @@ __all__ = ["block_at"]
 
 
 def block_at(past: Past, height: int) -> tuple[Block, list[core.Columns]]:
-    """A final block from height 1 on, and its batches in the order of execution."""
+    """Return the final block at a height of 1 or more, and its batches in the order of execution."""
     block, limits = Block.decode(past.finals.block(height)), limits_of(past.genesis.parameters)
     return block, [core.scan_batch(past.finals.batch(each), past.genesis.network_id, limits) for each in block.digests]

@@ -44,8 +44,10 @@ class Exposure:
 
 
 def exposures(read: Reading, *, party: bytes = b"", asset: bytes = b"") -> tuple[Exposure, ...]:
-    """Return the exposures by asset, largest first. ``party`` may be on either side. ``asset``: 16 bytes, or an
-    ISIN."""
+    """Return the exposures between parties, sorted by asset and then largest first.
+
+    ``party`` keeps those with this party on either side. ``asset`` is an asset's 16 bytes, or the 12 of an ISIN.
+    """
     if party:
         read, holder = copy(read), holder_of(read.known, party)
         read.subjects = frozenset((holder, *accounts_of(read.known, holder)))

@@ -32,7 +32,7 @@ def drawn_lines(report: ValuedReport) -> list[ValuedExposure]:
 
 
 def captions_of(report: ValuedReport, about: str) -> list[str]:
-    """Return the legend and the sources, for a picture that stands alone."""
+    """Return the caption lines of an exposure graph: its legend and the sources of its prices."""
     by = "party" if report.grouping == "party" else f"{report.grouping} parent"
     debts = sum(line.gross != 0 for line in report.lines)
     captions = [
@@ -68,7 +68,7 @@ def exposure_svg(report: ValuedReport, captions: Sequence[str] = ()) -> str:
 
 
 def _arrow(line: ValuedExposure, start: complex, end: complex, width: float, taken: list[complex]) -> tuple[str, str]:
-    """Return an arrow and its label. It bends to one side, so that the opposite debt has room."""
+    """Return the SVG of a debt's arrow and of its label. The arrow curves, to leave room for the opposite debt."""
     bend = (start + end) / 2 + (end - start) * 0.14j
     heading, head = (end - bend) / abs(end - bend), 9 + width
     tip = end - heading * (_RADIUS + 2)

@@ -28,14 +28,17 @@ __all__ = ["Fail", "FailGroup", "fails", "grouped"]
 
 _AGES: Final = ((0, "0 days"), (1, "1 day"), (4, "2-4 days"), (10, "5-10 days"))
 _NO_CAUSES: Final = (IsoReason.CANI, IsoReason.CYCL, IsoReason.FUTU, IsoReason.NONE)
-"""Reasons, such as a cancellation request, that overwrite a fail's cause. Its first reason is reported instead."""
+"""The reason codes, such as a cancellation request, that replace a fail's real cause in its row.
+
+A fail with one of them is reported with its first reason instead.
+"""
 _OLDEST: Final = "over 10 days"
 _GROUPINGS: Final = ("total", "party", "reason", "age")
 
 
 @dataclass(frozen=True, slots=True)
 class Fail:
-    """One fail, with the last reason for which it failed. One that pays in several moneys has a line for each.
+    """A settlement fail, with its latest reason. A fail that pays in several monies has one line for each.
 
     ``parties`` are those at fault, and empty if a regulatory order or a rule blocks it. ``age`` counts business days
     from the settlement date to its end or to the report. ``status`` is failing, settled or cancelled. ``value`` is the
@@ -57,7 +60,7 @@ class Fail:
 
 @dataclass(frozen=True, slots=True)
 class FailGroup:
-    """Number and value of the fails of one group in one money. ``by`` is total, party, reason or age."""
+    """The number and value of a group of fails in one money. ``by`` is ``total``, ``party``, ``reason`` or ``age``."""
 
     by: str
     group: str
@@ -110,8 +113,10 @@ def _lines(read: Reading, key: bytes, status: str, until_ms: int) -> Iterator[Fa
 
 
 def grouped(found: Iterable[Fail]) -> tuple[FailGroup, ...]:
-    """Totals, then by party, reason and age. Parties that are at fault together form a group, so each grouping adds up
-    to the total."""
+    """Return the number and value of the fails in total, and grouped by party, by reason and by age.
+
+    Parties that are at fault together form one group, so that each grouping adds up to the total.
+    """
     groups: defaultdict[tuple[int, int, str, bytes], list[Decimal]] = defaultdict(list)
     for fail in found:
         age = next((each for each in _AGES if fail.age <= each[0]), (_AGES[-1][0] + 1, _OLDEST))

@@ -26,17 +26,17 @@ from p2pledger.primitives.market.fails import part_id
 
 
 class Fulfilment(NamedTuple):
-    """The state of a trade over all its pieces."""
+    """How far a trade has settled, across all its partial settlements, allocations and novated sides."""
 
     trade: Found
     settled: dict[LegRow, int | None]
-    """The units that have moved, by agreed leg; None where that depends on a missing side."""
+    """The units settled of each agreed leg; None if unknown, because a side retired before the index begins."""
     pieces: list[Found]
     """The instructions that carry the unsettled remainder."""
     has_parts: bool
-    """Whether a settled part was cut from the trade or from one of its successors."""
+    """Whether any part of the trade, or of its allocations or novated sides, has settled partially."""
     is_complete: bool
-    """Whether all sides were found. A missing side has ended, with an unknown outcome."""
+    """Whether all novated sides of the trade were found. A side that retired before the index begins is unknown."""
 
     @property
     def is_open(self) -> bool:
@@ -58,16 +58,16 @@ class Fulfilment(NamedTuple):
 
 
 class Visibility(Protocol):
-    """The instructions that a reader sees and has selected."""
+    """Decides which instructions a reader may see and has selected."""
 
     def shows(self, found: Found) -> bool: ...
 
     def shows_side(self, legs: list[LegRow], height: int) -> bool:
-        """Return whether the reader sees a missing side, of which only the legs are known."""
+        """Return whether the reader sees a novated side whose row is gone, judged by its legs alone."""
 
 
 class _Rest(NamedTuple):
-    """The bounds of a leg's unsettled amount. They differ only because of a missing side."""
+    """The lower and upper bound on a leg's unsettled amount. They differ only if a side's outcome is unknown."""
 
     low: int
     high: int
@@ -82,7 +82,8 @@ class _Rest(NamedTuple):
 class _Side(NamedTuple):
     """An allocation or a novated side of a trade.
 
-    ``positions``: those of its legs in the whole. ``found`` is None if it retired before the index begins.
+    ``positions`` are the indexes of its legs in the whole trade. ``found`` is None if the side retired before the index
+    begins.
     """
 
     account: bytes
@@ -94,7 +95,10 @@ _NOTHING: Final = _Rest(0, 0)
 
 
 def fulfilment_of(instructions: Instructions, trade: Found, height: int, visibility: Visibility) -> Fulfilment:
-    """Return a trade's state at a height. A leg of a novated trade counts as far as its shown sides have settled."""
+    """Return how far a trade had settled at a height.
+
+    A leg of a novated trade counts as settled as far as all its sides that the reader sees have settled.
+    """
     pieces: list[Found] = []
     has_parts, is_complete = False, True
 

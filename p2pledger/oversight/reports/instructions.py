@@ -35,8 +35,9 @@ _MAX_CACHED: Final = 4_096
 
 
 class Change(NamedTuple):
-    """An instruction's status before and after a block, in the words of account statements; ""
-    where it does not exist.
+    """An instruction's status before and after a block, worded as in account statements.
+
+    A status is empty if the instruction did not exist.
     """
 
     height: int
@@ -59,7 +60,7 @@ class Found(NamedTuple):
 
 
 class Instructions:
-    """The instructions up to the height of ``read``, for its reader."""
+    """Looks up instructions in a node's index, up to the height of ``read`` and with its reader's permissions."""
 
     def __init__(self, past: Past, read: Reading) -> None:
         self._index, self._read, self._base = past.index, read, past.index.base
@@ -93,7 +94,7 @@ class Instructions:
         )
 
     def open(self) -> Iterator[Found]:
-        """Yield the instructions that are open at the end, one for a matched pair."""
+        """Yield the instructions that are open at the report's last height, with one entry for each matched pair."""
         height = self._read.place.height
         return (Found(key, row, height, self._books(height)) for key, row in open_instructions(self._read))
 
@@ -103,7 +104,10 @@ class Instructions:
         return (change for _, changes in blocks for change in changes if change.is_end)
 
     def blocks(self, after: int, *, newest_first: bool = False) -> Iterator[tuple[int, list[Change]]]:
-        """Yield each height above ``after`` with its changes. A caller that stops early pays only for what it took."""
+        """Yield (height, status changes) for each block above ``after``.
+
+        Blocks are read on demand in growing batches, so stopping early is cheap.
+        """
         heights, size = range(after + 1, self._read.place.height + 1)[:: -1 if newest_first else 1], 1
         while heights:
             window, heights = heights[:size], heights[size:]
@@ -155,7 +159,10 @@ class Instructions:
         return self._first(is_closed, self._created(found), found.height)
 
     def trade_of(self, piece: Found, is_shown: Callable[[Found], bool]) -> Found | None:
-        """Return the earliest shown instruction among a principal and its originals."""
+        """Return the original trade of an instruction: its earliest ancestor, or itself, that ``is_shown`` accepts.
+
+        Return None if there is none, or if the instruction is the second side of a matched pair.
+        """
         trade, found = None, piece if piece.row.is_principal else None
         while found is not None:
             trade = found if is_shown(found) else trade
@@ -185,7 +192,10 @@ class Instructions:
         return min(filter(None, (self._first_settled(piece, height) for piece in pieces)), default=0)
 
     def _created(self, found: Found) -> int:
-        """Return an instruction's height of creation. A piece may be newer than the entry height that it inherits."""
+        """Return the height of the block that created an instruction.
+
+        A part or an allocation inherits its original's entry height, and so may have been created later.
+        """
         lowest = max(found.row.entry.height or found.height, self._base)
 
         def exists(books: Books) -> bool:
@@ -198,9 +208,10 @@ class Instructions:
         return bisect_left(range(end), True, lowest, key=lambda height: test(Books(self._index.at(height))))
 
     def _wholes_of_block(self, height: int) -> dict[bytes, bytes]:
-        """Map the pieces made in a block to their original instructions, which that block also changes.
+        """Map the parts, allocations and novated sides that a block created to their original instructions.
 
-        The index's first block has no events.
+        The originals are found by the block's status events. The index's first block has none, so its whole state is
+        scanned.
         """
         self._check_time()
         books = Books(self._index.at(height))

@@ -17,7 +17,7 @@ __all__ = ["KnownNames", "names_of"]
 
 
 class _Accounts(Mapping[str, bytes]):
-    """Name of a party -> its account."""
+    """A mapping from a party's name to its account, read from the state on demand."""
 
     def __init__(self, books: Books) -> None:
         self._books = books
@@ -37,7 +37,7 @@ class _Accounts(Mapping[str, bytes]):
 
 
 class _Decimals(Mapping[bytes, int]):
-    """Asset -> its decimals."""
+    """A mapping from an asset to its number of decimals, read from the state on demand."""
 
     def __init__(self, books: Books) -> None:
         self._books = books
@@ -56,7 +56,7 @@ class _Decimals(Mapping[bytes, int]):
 
 
 class _Nodes(Mapping[bytes, str]):
-    """Node key -> its name."""
+    """A mapping from a node's key to its name, read from the state on first use."""
 
     def __init__(self, books: Books, engine: str) -> None:
         self._books, self._engine = books, engine
@@ -78,7 +78,7 @@ class _Nodes(Mapping[bytes, str]):
 
 @dataclass(frozen=True, slots=True)
 class KnownNames(Names):
-    """The names in one state."""
+    """The names of the parties, assets and nodes in one state, looked up on demand."""
 
     books: Books | None = None
 

@@ -20,7 +20,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 __all__ = ["Credit", "Ended", "Figures", "Position", "Trade", "figures_of", "funding_for", "nets_of"]
 
 Position: TypeAlias = tuple[bytes, bytes]
-"""(asset, account)"""
+"""The key of a position: (asset, account)."""
 
 _DAILY_VOLATILITY: Final = 0.02
 _NORMAL_QUANTILE_99: Final = 2.33
@@ -55,7 +55,7 @@ class Ended(NamedTuple):
 
 @dataclass(frozen=True, slots=True)
 class Credit:
-    """Sums over all credit lines in one money. ``peak`` adds up the peak of each line."""
+    """The totals of all credit lines in one money. ``peak`` is the sum of each line's own peak usage."""
 
     used: int
     freed: int
@@ -64,7 +64,10 @@ class Credit:
 
 @dataclass(frozen=True, slots=True)
 class Figures:
-    """Amounts are in smallest units of one money. Securities count at their average price of the day."""
+    """The cost figures of one day's trades under a settlement model.
+
+    Amounts are in smallest units of one money. Securities are valued at their average price of the day.
+    """
 
     settled: int
     closed_out: int
@@ -122,7 +125,7 @@ def _flows(batches: Iterable[Iterable[Trade]], money: bytes = b"") -> _Flows:
 
 
 def funding_for(batches: Iterable[Iterable[Trade]]) -> dict[Position, int]:
-    """The least opening holdings with which these batches settle in this order."""
+    """Return the smallest opening holdings, by position, with which these batches can settle in this order."""
     return _flows(batches).deepest
 
 
@@ -175,7 +178,10 @@ def _average_prices(trades: Iterable[Trade]) -> dict[bytes, float]:
 
 
 def _peak_open_positions(ended: Sequence[Ended], prices: Mapping[bytes, float]) -> int:
-    """The greatest value of all unsettled net positions, long and short. A batch ends with its first trade."""
+    """Return the peak value of all unsettled net positions, long and short.
+
+    All trades of a batch count as ended when its first trade ends.
+    """
     opened: dict[int, list[Trade]] = defaultdict(list)
     closed: dict[int, list[Trade]] = defaultdict(list)
     ends_ms: dict[int, int] = {}

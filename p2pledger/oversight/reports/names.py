@@ -18,7 +18,7 @@ __all__ = ["amount_of", "find_assets", "find_party", "party_text"]
 
 
 def party_text(books: Books, account: bytes) -> str:
-    """The name of the party that owns an account; the account in hexadecimal if it has no party."""
+    """Return the name of the party that owns an account, or the account in hexadecimal if it has no party."""
     party = party_named(books, holder_of(books, account))
     return account.hex() if party is None else party.name
 
@@ -26,7 +26,8 @@ def party_text(books: Books, account: bytes) -> str:
 def find_party(books: Books, text: str) -> bytes:
     """Return the account with this party name, identifier or unique prefix.
 
-    An account that is no party needs 16 digits, against guessing. InvalidInput ``unknown_account``, ``ambiguous``.
+    An account that is not a party needs a prefix of 16 digits, so that it cannot be guessed. Raises InvalidInput
+    ``unknown_account`` or ``ambiguous``.
     """
     names = names_of(books)
     if re.fullmatch(f"[0-9a-fA-F]{{{MIN_ACCOUNT_DIGITS},63}}", text):

@@ -12,27 +12,31 @@ __all__ = ["Timeline", "is_failing"]
 
 
 def is_failing(row: InstructionRow) -> bool:
-    """Return whether the last settlement attempt failed. A locked instruction that a regulatory order blocks is stored
-    as pending.
+    """Return whether an instruction's last settlement attempt failed.
+
+    That includes a locked instruction that a regulatory order blocks, although its row says pending.
     """
     return row.settlement is Settlement.FAILING or (row.is_locked and row.reason is IsoReason.SBLO)
 
 
 class Timeline:
-    """The heights in the life of an instruction whose row is ``row`` at ``height``. Height 0: it has not happened."""
+    """The heights at which an instruction failed and ended, found from its row ``row`` at ``height``.
+
+    A height of 0 means that the event has not happened.
+    """
 
     def __init__(self, past: Past, key: bytes, row: InstructionRow, height: int) -> None:
         self._past, self._key, self._row = past, key, row
         self.ended = 0 if row.is_open else row.final.height or self._first(lambda then: not then.is_open, height)
-        """The block that settled, cancelled or rejected it."""
+        """The height of the block that settled, cancelled or rejected the instruction; 0 while it is open."""
         # Only its lock and its end take the status of a fail away.
         looks = sorted({self.ended - 1 if self.ended else height, row.irrevocable.height - 1}, reverse=True)
         is_known = not 0 < self.ended <= past.index.base
         self.last_failing = next((at for at in looks if is_known and self._holds(is_failing, at)), 0)
-        """The last block after which the instruction was failing."""
+        """The height of the last block after which the instruction was failing; 0 if it never was."""
 
     def first_failing(self) -> int:
-        """The first block after which the instruction was failing."""
+        """Return the height of the first block after which the instruction was failing; 0 if it never was."""
         unlocked = self._row.irrevocable.height - 1
         until = unlocked if self._holds(is_failing, unlocked) else self.last_failing
         return until and self._first(is_failing, until)

@@ -17,18 +17,22 @@ from p2pledger.primitives.text.typed_times import read_day, read_time
 __all__ = ["height_of", "period_of", "reading_at"]
 
 _NEAR_HEIGHTS: Final = 1_000_000
-"""How far beyond the newest block a number is still read as a height, since an index may lag."""
+"""How many blocks above the newest one a number such as 20260302 is still read as a height, not as a date.
+
+The margin allows for an index that lags.
+"""
 
 
 def reading_at(past: Past, height: int, scope: Reader) -> Reading:
-    """The state after a block, for a reader."""
+    """Return the context for reading the state after the block at a height, with a reader's permissions."""
     return Reading(past.index.at(height), past.place(height), scope.key, scope)
 
 
 def period_of(past: Past, first: str = "", last: str = "") -> tuple[int, int]:
-    """Return the height before a period, and its last height. Both ends are inclusive; an empty one is open.
+    """Return the height just before a period, and the period's last height.
 
-    Each is a height, a time or a day. InvalidInput ``bad_time``.
+    ``first`` and ``last`` are each a height, a time or a date. Both are inclusive, and an empty one leaves that end
+    open. Raises InvalidInput ``bad_time``.
     """
     newest = past.index.height
     begins, ends = _bound(past, first, is_end=False), _bound(past, last, is_end=True)
@@ -61,7 +65,7 @@ def height_of(past: Past, text: str, ahead_ms: int = 0) -> int:
 
 
 def read_height(digits: str, newest: int) -> int:
-    """Return a height. ValueError for one far beyond the chain that reads as a date, such as 20260302."""
+    """Parse a height. Raises ValueError for a number far beyond the chain that looks like a date, such as 20260302."""
     day = re.fullmatch(r"(20\d\d)(0[1-9]|1[0-2])(0[1-9]|[12]\d|3[01])", digits)
     if day and int(digits) > newest + _NEAR_HEIGHTS:
         raise ValueError(f"there is no such height yet; write a date as {'-'.join(day.groups())}")
@@ -69,7 +73,11 @@ def read_height(digits: str, newest: int) -> int:
 
 
 def _bound(past: Past, text: str, *, is_end: bool) -> tuple[bool, int]:
-    """Parse one end of a period. Return whether it is a time, and the last height or ms in or before the period."""
+    """Parse one end of a period, and return (whether it is a time, a height or a time in ms).
+
+    For the end, the number is the period's last height or millisecond. For the start, it is the last one before the
+    period.
+    """
     text, before = text.strip(), 0 if is_end else 1
     if not text:
         return False, past.index.height if is_end else 0

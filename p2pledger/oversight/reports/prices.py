@@ -30,9 +30,10 @@ _MAX_BOOKS: Final = 16
 
 @dataclass(frozen=True, slots=True)
 class Price:
-    """The price of a whole unit in whole units of the money; None if it is "stale", "misquoted" or "missing".
+    """The price of one whole unit of an asset, in whole units of the report's money.
 
-    Otherwise the ``status`` is "current" or "par". ``source`` names each published value, with its day and publisher.
+    ``status`` is "current" or "par", or else "stale", "misquoted" or "missing", and ``price`` is then None. ``source``
+    names each published value, with its day and publisher.
     """
 
     asset: bytes
@@ -72,7 +73,7 @@ class Prices:
 
     @property
     def used(self) -> tuple[Price, ...]:
-        """The prices that were asked for."""
+        """The prices that have been looked up so far, sorted by asset."""
         return tuple([self._found[asset][0] for asset in sorted(self._found)])
 
     def of(self, asset: bytes) -> Fraction | None:
@@ -143,8 +144,8 @@ class Prices:
     def _misquoted_book(self, name: str, publisher: bytes, value: Fraction) -> BookRow | None:
         """Return the publisher's book if a value looks like that book's quote for many units, rather than a unit price.
 
-        The value is not rescaled, since collateral and penalties take it as it is. Other venues' books do not count,
-        or a venue could discredit any price.
+        Such a value is flagged and not rescaled, because the ledger values collateral and penalties at the published
+        figure. Other venues' books are ignored, because otherwise any venue could discredit any price.
         """
         books, (asset, *money) = self._read.books, assets_named(name)
         for key, _ in islice(books.rows(BookOfSecurity, BookOfSecurity.prefix(asset, publisher)), _MAX_BOOKS):

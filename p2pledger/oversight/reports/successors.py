@@ -16,7 +16,7 @@ __all__ = ["agreed_legs", "pieces_of", "successors_of"]
 
 
 def pieces_of(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
-    """Return the principal instructions that came directly from this one and have not retired."""
+    """Return the unretired parts, allocations and novated sides that were made directly from an instruction."""
     return [each for each in made_from(books, key, row) if books.read(InstructionRow.table, each) is not None]
 
 
@@ -30,7 +30,10 @@ def made_from(books: Books, key: bytes, row: InstructionRow) -> list[bytes]:
 
 
 def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
-    """The legs of an instruction before any part of it settled. Parts count in the units of its last transformation."""
+    """Return an instruction's legs as agreed, by adding back the parts that have settled.
+
+    If a reorganisation has transformed the instruction, earlier parts are converted to the new units.
+    """
     cut = books.row(Pieces, Pieces.key(identifier))
     if cut is None:
         return legs_of(books, identifier)
@@ -49,7 +52,7 @@ def agreed_legs(books: Books, identifier: bytes) -> list[LegRow]:
 
 
 def successors_of(books: Books, principal: bytes) -> Iterator[bytes]:
-    """The principal instructions that came from this one, directly or not."""
+    """Yield all unretired parts, allocations and novated sides that descend from an instruction, at any depth."""
     waiting = [principal]
     while waiting:
         key = waiting.pop()

@@ -53,7 +53,10 @@ __all__ = ["Trade", "trades"]
 _PRICE_DECIMALS: Final = 8
 _MAX_CACHED: Final = 65_536
 _SALE_CAUSES: Final = BusinessCause.TRADE_SALE, BusinessCause.TRADE_PURCHASE
-"""The business causes of sales. Other causes may have a user-chosen detail, such as a program's name."""
+"""The business causes that mark a sale.
+
+Only under these is a movement's detail trusted. Under others a user may have chosen it, as with a program's name.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,7 +96,10 @@ def trades(
     party: bytes = b"",
     newest_first: bool = False,
 ) -> Iterator[Trade]:
-    """The trades that settled above height ``after``, block by block. ``asset``: 16 bytes, or the 12 of an ISIN."""
+    """Yield the trades that settled above the height ``after``, block by block.
+
+    ``asset`` limits them to one asset (16 bytes) or one ISIN (12 bytes).
+    """
     instructions, pricing = Instructions(past, read), _Pricing(read)
     wanted_party, wanted_venue = (party_text(read.known, each) if each else "" for each in (party, venue))
 
@@ -147,7 +153,7 @@ class Deal(NamedTuple):
 
 
 class Pairing:
-    """Pairs deliveries with their payments. ``books`` says which party owns an account."""
+    """Pairs the deliveries of securities in a trade with their payments, party by party, as of the state ``books``."""
 
     def __init__(self, books: Books, scope: Reader) -> None:
         self._books, self._scope = books, scope
@@ -265,7 +271,10 @@ class _Pricing:
         return party_text(Books(self._read.scope.known(self._read.version, asset)), account)
 
     def of_instruction(self, key: bytes, settled: Moment, books: Books | None = None) -> Iterator[Trade]:
-        """Yield the trades of an instruction that the reader may see. ``books``: an earlier state that has it."""
+        """Yield an instruction's trades as feed lines, without the fees that the reader may not see.
+
+        If the instruction has retired, pass an earlier state that has it as ``books``.
+        """
         books = books or self._read.books
         row = require_instruction(books, key)
         venue = self.name(row.by) if row.origin is Origin.VENUE else ""

@@ -19,11 +19,14 @@ from p2pledger.primitives.names import isin_is_valid
 DATES: Final = (11, 15, 20, 24, 54, 55)
 INDICATORS: Final = (5, 25, 64, 65)
 DECIMALS: Final = {30: 17, 33: 13, 35: 5, 38: 5, 46: 17, 51: 13}
-"""The decimals of each number. A price is a monetary value, and a quantity counts units."""
+"""The maximum decimals of each numeric field, by RTS 22 field number.
+
+The figures are those for a price given as a monetary value, and a quantity given in units.
+"""
 MONEY_DECIMALS: Final = 5
 """The decimals of a quantity that is a nominal or monetary value."""
 NO_PRICE: Final = ("PNDG", "NOAP")
-"""The price is pending, or not applicable."""
+"""The codes that RTS 22 allows in place of a price: pending, and not applicable."""
 _DIGITS: Final = 18
 _ROUNDING: Final = Context(prec=2 * _DIGITS, rounding=ROUND_HALF_UP)
 _LEI_SHAPE: Final = re.compile("[A-Z0-9]{18}[0-9]{2}")
@@ -36,7 +39,7 @@ _COUNTRIES: Final = """
     PY QA RE RO RS RU RW SA SB SC SD SE SG SH SI SJ SK SL SM SN SO SR SS ST SV SX SY SZ TC TD TF TG TH TJ TK TL TM
     TN TO TR TT TV TW TZ UA UG UM US UY UZ VA VC VE VG VI VN VU WF WS YE YT ZA ZM ZW
 """
-"""ISO 3166-1 alpha-2."""
+"""The country codes of ISO 3166-1 alpha-2."""
 _CURRENCIES: Final = """
     AED AFN ALL AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BOV BRL BSD BTN BWP BYN BZD CAD CDF
     CHE CHF CHW CLF CLP CNY COP COU CRC CUC CUP CVE CZK DJF DKK DOP DZD EGP ERN ETB EUR FJD FKP GBP GEL GHS GIP GMD
@@ -46,14 +49,17 @@ _CURRENCIES: Final = """
     THB TJS TMT TND TOP TRY TTD TWD TZS UAH UGX USD USN UYI UYU UYW UZS VED VEF VES VND VUV WST XAD XAF XAG XAU XBA
     XBB XBC XBD XCD XCG XDR XOF XPD XPF XPT XSU XTS XUA XXX YER ZAR ZMW ZWG ZWL
 """
-"""ISO 4217, with the codes that were withdrawn since MiFIR applies. It has no minor units, such as GBX."""
+"""The currency codes of ISO 4217, including those withdrawn since MiFIR began to apply.
+
+Codes for minor units, such as GBX, are not included.
+"""
 
 _Format = tuple[Callable[[str], object], str]
 """A field's format: a test of its text, and a description of the valid values."""
 
 
 def is_person(code: str) -> bool:
-    """Whether a code is a natural person's: a country, then a national identifier or CONCAT (RTS 22, Article 6)."""
+    """Return whether a code is a natural person's: a country, then a national ID or CONCAT (RTS 22, Article 6)."""
     is_national = re.fullmatch("[A-Z]{2}[A-Z0-9#+-]{3,33}", code) and code[:2] in _COUNTRIES.split()
     return bool(is_national) and not _LEI_SHAPE.fullmatch(code)
 
@@ -123,13 +129,19 @@ _FORMATS: Final = {number: form for numbers, form in _TABLE.items() for number i
 
 
 def demand(number: int, text: str) -> str:
-    """Return what the text of a field must be; empty if it is valid. Numbers go through ``rounded``."""
+    """Check the text of an RTS 22 field. Return a description of the required format, or "" if the text is valid.
+
+    Numeric fields are checked by ``rounded`` instead.
+    """
     is_valid, words = _FORMATS[number]
     return "" if is_valid(text) else words
 
 
 def rounded(number: int, value: Decimal, decimals: int = _DIGITS) -> Decimal:
-    """Round a number to its field's format, as the regulation prescribes. ValueError says what it must be."""
+    """Round a value to the format of the RTS 22 field ``number``, as the regulation prescribes.
+
+    Raises ValueError, with the requirement as its message, if the field cannot hold the value.
+    """
     if (room := _DIGITS - max(value.adjusted() + 1, 0)) < 0:
         raise ValueError(f"a number with at most {_DIGITS} digits")
     if -int(value.as_tuple().exponent) > (decimals := min(decimals, room, DECIMALS[number])):
@@ -140,12 +152,12 @@ def rounded(number: int, value: Decimal, decimals: int = _DIGITS) -> Decimal:
 
 
 def valid_text(number: int, text: str) -> str:
-    """Return a text of the ledger if it has the field's format, and else an empty one."""
+    """Return a text unchanged if it has the format of the RTS 22 field ``number``; otherwise an empty string."""
     return "" if demand(number, text) else text
 
 
 def valid_number(number: int, value: Decimal | None, decimals: int = _DIGITS) -> Decimal | None:
-    """Return a number of the ledger as ``rounded`` does; None if the field cannot hold it."""
+    """Return a value rounded to the format of the RTS 22 field ``number``; None if the field cannot hold it."""
     with suppress(ValueError):
         return None if value is None else rounded(number, value, decimals)
     return None

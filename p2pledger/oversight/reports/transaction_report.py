@@ -30,7 +30,10 @@ __all__ = ["FIELDS", "ReportField", "ReportedTrade", "transaction_report"]
 
 @dataclass(frozen=True, slots=True)
 class ReportField:
-    """A field of RTS 22. ``known`` is yes, partly or no; ``note`` gives its source, or why the ledger lacks it."""
+    """A field of an RTS 22 report, and whether the ledger knows it: ``known`` is yes, partly or no.
+
+    ``note`` gives the field's source, or says why the ledger lacks it.
+    """
 
     number: int
     name: str
@@ -40,7 +43,7 @@ class ReportField:
 
 @dataclass(frozen=True, slots=True)
 class ReportedTrade:
-    """The fields that the ledger can fill, each named with its number, and the names of the parties.
+    """A trade's RTS 22 fields that the ledger can fill, each prefixed with its number, and the parties' names.
 
     ``missing`` lists the fields among them that this trade lacks, or has only in part. A value that does not have
     its field's format is left out, except that field 28 has the trade date of an instruction.
@@ -149,13 +152,14 @@ FIELDS: Final = tuple(ReportField(number, *field) for number, field in enumerate
 
 
 def is_debt(trade: Trade, cfi: str) -> bool | None:
-    """Whether a security is debt, by its CFI code or else a Chinese ISIN's category letter. None if unknown."""
+    """Return whether a security is debt, by its CFI code or else a Chinese ISIN's category letter; None if unknown."""
     return cfi.startswith("D") if cfi else {b"CND": True, b"CNE": False}.get(trade.security[:3])
 
 
 def is_listed(venue: str) -> bool:
-    """Return whether an instrument is listed, by field 36: XOFF is a listed one traded off venue, and XXXX an unlisted
-    one.
+    """Return whether the venue code in field 36 implies a listed instrument.
+
+    XOFF means a listed instrument that was traded off venue, and XXXX an unlisted one.
     """
     return venue not in ("", "XXXX")
 
@@ -179,7 +183,10 @@ def without_financing(
 def transaction_report(
     read: Reading, settled: Iterable[Trade], *, party: bytes = b"", mics: Mapping[str, str] = MappingProxyType({})
 ) -> Iterator[ReportedTrade]:
-    """A line for each trade. ``party``: the executing entity. ``mics``: name of a venue -> its ISO 10383 code."""
+    """Yield the RTS 22 report line of each trade.
+
+    ``party`` is the executing entity. ``mics`` maps a venue's name to its ISO 10383 code.
+    """
     books = read.books
     asset_of, described = cache(partial(require_asset, books)), cache(partial(instrument_of, books))
     valid = lru_cache(65_536)(valid_text)

@@ -43,7 +43,10 @@ _PERSONS: Final = (7, 12, 16, 21)
 """The fields that may name a natural person, whose names and date of birth must then be in the next fields."""
 _CURRENCY_OF: Final = {38: 39, 51: 52}
 _PRICES: Final = (33, 51)
-"""The price fields. They often have three decimals, so 99.125 is not treated as ambiguous."""
+"""The numbers of the price fields.
+
+Prices often have three decimals, so in these fields 99.125 is not rejected as a possible thousands separator.
+"""
 _EXCLUDE: Final = 0
 """The pseudo field number of the column ``exclude``."""
 _OF_LEDGER: Final = {
@@ -55,7 +58,7 @@ _COLUMNS: Final = [
 CompletedTrade: Final[Any] = make_dataclass(
     "CompletedTrade", [*_COLUMNS, "buyer", "seller", "venue", "missing"], frozen=True, slots=True
 )
-"""Like ``ReportedTrade``, with all 65 fields. Each has its format, or is empty."""
+"""The dataclass of a full report line: all 65 RTS 22 fields, each valid or empty, and the parties' names."""
 INDICATOR_COLUMNS: Final = tuple(_COLUMNS[number - 1] for number in INDICATORS)
 
 
@@ -65,8 +68,8 @@ class Supplement:
 
     ``rows`` maps each row's key to its values by field number. ``used`` has the keys that have matched a trade.
 
-    ``not_debt`` has field 2 of the trades whose field 35 was given but omitted. ``places`` has each row's file and
-    line.
+    ``not_debt`` has the references (field 2) of the trades whose net amount (field 35) was dropped because the security
+    is not debt. ``places`` has each row's file and line.
     """
 
     rows: Mapping[str, Mapping[int, str]]
@@ -111,7 +114,7 @@ class Supplement:
 
     @property
     def unused(self) -> list[str]:
-        """Return the keys of the rows that matched no trade, for example because it did not settle in the period."""
+        """The keys of the rows that matched no trade, for example because it did not settle in the period."""
         return [key for key in self.rows if key and key not in self.used]
 
     def values_for(self, *keys: str) -> dict[int, str]:
@@ -125,7 +128,7 @@ class Supplement:
 
 
 def _standard(number: int, cell: str) -> str:
-    """Return a cell as the report writes it. ValueError says what it must be."""
+    """Normalise a CSV cell to the format of its RTS 22 field. Raises ValueError, stating the format, if invalid."""
     if number in DECIMALS and cell not in NO_PRICE:
         return f"{rounded(number, Decimal(cell)):f}"
     if number == _EXCLUDE or number in INDICATORS:
@@ -155,7 +158,7 @@ def completed_report(
 ) -> Iterator[Any]:
     """Yield a ``CompletedTrade`` for each trade that the supplement does not exclude.
 
-    InvalidInput ``bad_table`` for a row that does not fit the trades. That may come after the last trade.
+    Raises InvalidInput ``bad_table`` for a row that does not fit the trades, possibly after the last trade was yielded.
     """
     trades, reported = tee(settled)
     spellings, misspelt = set(map(_resaved, supplement.rows)), dict[str, str]()
@@ -202,7 +205,10 @@ def completed_report(
 
 
 def _changes_currency(trade: Trade, given: Mapping[int, str]) -> bool:
-    """Whether field 34 is not the payment's currency. A money such as USDC counts as the currency in its name."""
+    """Return whether the supplement's price currency (field 34) differs from the currency in which a trade was paid.
+
+    A money such as USDC counts as the currency that its name contains.
+    """
     money = asset_text(trade.money).partition("@")[0].replace("CNH", "CNY")  # ISO 4217 has no offshore renminbi.
     return bool(money) and given.get(34, money) not in money
 

@@ -23,7 +23,7 @@ GROUPINGS: Final = ("party", "direct", "ultimate")
 
 @dataclass(frozen=True, slots=True)
 class ValuedExposure:
-    """A debtor's debts to a creditor in all assets, as ``Exposure`` defines them.
+    """A debtor's debts to a creditor in all assets together, valued in one money.
 
     ``unvalued`` lists the assets without a current price, which the sums leave out. A sum of which nothing could be
     valued is None, and so is ``net`` if a debt in either direction is unvalued.
@@ -40,7 +40,10 @@ class ValuedExposure:
 
 @dataclass(frozen=True, slots=True)
 class GroupMember:
-    """A party with a parent or a flagged LEI. ``flag`` is empty if its LEI is in good standing, or was not checked."""
+    """A party that belongs to a group of companies, or whose LEI has a problem.
+
+    ``flag`` names the problem. It is empty if the LEI is in good standing, or was not checked.
+    """
 
     party: str
     group: str

@@ -29,7 +29,10 @@ from p2pledger.primitives.market.instructions import Origin
 __all__ = ["VenueTimes", "venue_times"]
 
 _LIVE_MS: Final = 60_000
-"""The delay beyond which a node is taken to have been catching up, so that its times say nothing about the venue."""
+"""The delay, in ms, after a block's time beyond which a node is assumed to have been catching up.
+
+The node's own finality time for that block is then ignored.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -57,7 +60,7 @@ class VenueTimes:
 
 
 def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, ...]:
-    """One line for each venue, over the first outcomes above height ``after``."""
+    """Return each venue's counts and waiting times, for instructions whose first outcome came above ``after``."""
     past.require_state(after)
     counts: defaultdict[str, Counter[str]] = defaultdict(Counter)
     since_entry: defaultdict[str, list[int]] = defaultdict(list)

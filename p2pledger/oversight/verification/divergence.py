@@ -44,17 +44,22 @@ class Branch:
     first_block: bytes
     height: int
     is_certified: bool
-    """Whether a quorum has signed that its last block is final. (Simplex.)"""
+    """Whether a quorum has certified the branch's last block as final. Only Simplex has such certificates."""
     goes_on: bool = False
     """Whether the fork rule selects this branch. It is not computed under pow."""
     stake: int = 0
-    """The stake of the branch's producers at the fork, except those that moved to the other branch. (Proof of stake.)
+    """Under proof of stake, the stake that the branch's block producers had at the fork.
+
+    Producers that later moved to the other branch are not counted.
     """
 
 
 @dataclass(frozen=True, slots=True)
 class DoubleSigner:
-    """A node key, and the two conflicting signed messages that convict it, in the format of the operation *report*."""
+    """A node that signed two conflicting messages.
+
+    ``first`` and ``second`` are those messages, encoded as evidence for the operation ``report``.
+    """
 
     key: bytes
     name: str
@@ -107,7 +112,7 @@ class _Side:
     last: Step
     codes: dict[bytes, int]
     statements: dict[tuple[object, ...], list[bytes]]
-    """The signed messages, keyed by signer and occasion. Only messages with the same key can conflict."""
+    """The signed messages, grouped by signer and view, slot or height. Only those in one group can conflict."""
     slots: dict[bytes, tuple[int, int]]
     """The first and last slot in which each stake made a block."""
     books: Books = field(init=False)
@@ -154,7 +159,7 @@ def _steps(genesis: Genesis, store: Store, path: Path) -> Iterator[Step]:
 
 
 def _first_rivals(ours: Iterator[Step], theirs: Iterator[Step]) -> tuple[int, tuple[Step, ...]]:
-    """The last height at which both have the same block, and the first two blocks that differ, if any do."""
+    """Return the last height at which two chains have the same block, and their first two differing blocks, if any."""
     common_height = 0
     one, other = next(ours, None), next(theirs, None)
     while one is not None and other is not None:
@@ -277,7 +282,7 @@ def _native_money(sides: list[_Side]) -> Iterator[HoldingLine]:
 
 
 def _differing(sides: list[_Side], table: Table) -> list[bytes]:
-    """The keys of a table whose rows are not the same at the ends of both branches."""
+    """Return the keys of a table whose rows differ between the ends of the two branches."""
     ends = [side.last.after.version for side in sides]
     return sorted(
         {

@@ -24,16 +24,16 @@ class ExportAudit:
     """The result for one export. ``block`` and ``height`` are the last proved ones, if it has the table ``ledger``."""
 
     verdicts: list[dict[str, Any]]
-    """One for each file: file, ok, reason and sentence."""
+    """The verdict on each file, as a dict with the keys ``file``, ``ok``, ``reason`` and ``sentence``."""
     genesis_hash: bytes | None
     block: bytes
     height: int
     is_signed: bool
-    """False under engines where no validator signs finality."""
+    """Whether validators' finality certificates prove the blocks. Only the simplex engine has such certificates."""
 
 
 def audit_export(out: Path, known: Trusted) -> ExportAudit:
-    """Checks every file in the folder ``out``. ``known`` is the trusted genesis or its hash, if there is one."""
+    """Verify every export file in the folder ``out``. ``known`` is the trusted genesis or its hash, if any."""
     parts = {
         part.path: (each, part) for each in TABLES.values() for form in FORMATS for part in parts_in(out, each, form)
     }
@@ -74,7 +74,7 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
 
 
 def _replay(stack: ExitStack, ledger: list[Part], known: Trusted) -> tuple[Past, int]:
-    """Validates the exported blocks like a store. Returns their index, and the height up to which they are proved."""
+    """Validate and index the exported blocks. Return the index, and the height up to which the blocks are proved."""
     scratch = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-verify-")))
     with stored(ledger, scratch, known) as (genesis, store):
         proved = (step.block.height for step in walk(genesis, store) if step.certificate or genesis.engine != "simplex")

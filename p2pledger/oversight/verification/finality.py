@@ -27,7 +27,7 @@ _MAX_HEADERS: Final = 1_000
 
 
 def finality_in(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> FinalityProof:
-    """Like ``export_finality``, from the directory of a node that may be running. It only reads."""
+    """Return the finality proof of the block at a height, from a node's directory. The node may be running."""
     with suppress(P2PLedgerError):  # The full check below names the cause.
         if (proof := _recorded(genesis, folder, node_key, height)) is not None:
             check_finality(proof.encode(), genesis.hash)
@@ -40,7 +40,7 @@ def finality_in(genesis: Genesis, folder: Path, node_key: bytes, height: int) ->
 
 
 def _recorded(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> FinalityProof | None:
-    """Build the proof from a few rows of ``chain.db``. None if they do not suffice."""
+    """Build a block's finality proof from stored certificates, without re-execution; None if they do not suffice."""
     with closing(Finals(folder, genesis.network_id, node_key)) as finals:
         headers: list[bytes] = []
         for above in range(height, min(finals.newest(), height + _MAX_HEADERS) + 1):
@@ -53,7 +53,7 @@ def _recorded(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> F
 
 
 def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProof:
-    """The proof for one final block: by its own certificate, or by the next one above that is stored.
+    """Return the finality proof of one block, by its own certificate or by the next stored one above it.
 
     Raises InvalidInput if there is no certificate, and PeerFault if the store is damaged.
     """

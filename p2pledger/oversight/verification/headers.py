@@ -19,14 +19,14 @@ from p2pledger.primitives.keys import verify
 
 
 class BadHeader(PeerFault):
-    """A header does not continue its parent's chain."""
+    """Raised if a header is not a valid successor of its parent."""
 
 
 def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outcome, block: Block) -> Validators:
-    """Check that a header may follow ``parent``, and return the block's validators. Raises PeerFault, naming the broken
-    rule.
+    """Check that a block's header may follow ``parent``, and return the block's validators.
 
-    ``outcome`` is the parent's. Where a node has a code for the rule (``node/proposals.py``), the same code is used.
+    ``outcome`` is the result of executing the parent. Raises PeerFault, naming the broken rule. If a node has a code
+    for that rule (``node/proposals.py``), the same code is used.
     """
     header, epochs, is_voted = block.header, Epochs(genesis), genesis.engine == "simplex"
     if genesis.excludes(header):
@@ -75,7 +75,7 @@ def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outc
 
 
 def _check_producer(genesis: Genesis, parent: Block, outcome: Outcome, block: Block) -> None:
-    """Check the seal, the slot and the eligibility of a block's producer, under an engine of the chain family."""
+    """Check a block's seal, its slot and its producer's eligibility, under any engine other than simplex."""
     header, rule = block.header, rule_of(genesis)
     if not verify(header.proposer, block.seal or bytes(64), SEAL_TAG + block.id):
         raise PeerFault("it is not sealed by its producer", code="bad_seal")

@@ -20,11 +20,14 @@ _WINDOW_S: Final = 7 * _DAY_S
 """The period over which growth is measured: a whole week, so that it includes nights and weekends."""
 _MIN_SPAN_S: Final = 1_800
 _RECENT_S: Final = 2 * 3_600
-"""Age up to which a node's own report of its free memory counts."""
+"""The maximum age, in seconds, at which a node's own report of its free memory is still used."""
 _MIN_DAYS: Final = 30
 _MIN_FREE_SHARE: Final = 0.1
 _SNAPSHOT_FILES: Final = 3
-"""The snapshot files on disk at once: two kept, and one being written. Each is smaller than the state in memory."""
+"""The number of snapshot files that are on disk at once: two kept, and one being written.
+
+Each is smaller than the state in memory.
+"""
 _MEMORY_ADVICE: Final = "add memory, or have the members vote for a shorter retention_days"
 _DISK_ADVICE: Final = "add disk space, or prune with keep_blocks ('p2pledger node storage prune')"
 
@@ -32,7 +35,7 @@ _History = Sequence[tuple[float, Usage]]
 
 
 def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
-    """Return the check ``memory``, and ``disk growth`` if there are nodes. They warn and never fail.
+    """Return the ``node doctor`` checks of memory and, if there are nodes, disk growth. They only ever warn.
 
     The nodes of one directory share a machine, so their use and their growth add up.
     """

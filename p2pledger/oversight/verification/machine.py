@@ -22,7 +22,10 @@ from p2pledger.primitives.errors import InvalidInput
 
 
 def check_machine(directory: Path) -> list[dict[str, Any]]:
-    """Returns one result for each check: name, ok, found and advice. The disk is measured in ``directory``."""
+    """Check whether this machine can run nodes. The disk is measured in ``directory``.
+
+    Return a dict for each check, with the keys ``name``, ``ok``, ``found`` and ``advice``.
+    """
     checks: list[dict[str, Any]] = []
 
     def add(name: str, ok: bool, found: str, advice: str = "") -> None:

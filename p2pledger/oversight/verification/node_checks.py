@@ -37,7 +37,11 @@ _QUORUM_ADVICE: Final = "; if a quorum is lost for good, follow 'p2pledger docs 
 
 
 def node_checks(directory: Path | None) -> list[dict[str, Any]]:
-    """Return ``damage`` and ``health`` once they are known, and the other checks only if they find something."""
+    """Return the ``node doctor`` checks of the nodes in a directory.
+
+    The checks ``damage`` and ``health`` are included whenever their result is known, and most others only if they find
+    a problem.
+    """
     folders = [] if directory is None else node_folders(directory)
     if directory is None or not folders:
         return []
@@ -77,7 +81,7 @@ def _snapshot_failure(folder: Path) -> str:
 
 
 def _idle_holds(folder: Path) -> list[Hold]:
-    """Return the holds whose exports do not run, if the node prunes."""
+    """Return the retention holds that block a node's pruning although their exports are not running."""
     idle = []
     with suppress(P2PLedgerError):
         config = load_config(folder)

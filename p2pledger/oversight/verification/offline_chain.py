@@ -55,13 +55,16 @@ _BATCH_FAULTS = {
 
 
 class BadBlock(PeerFault):
-    """A block is not valid on this chain. ``code`` names the rule that it breaks."""
+    """Raised if a block is not valid on this chain. ``code`` names the rule that it breaks."""
 
     code = "bad_block"
 
 
 class BadTransactions(InvalidInput):
-    """No block may contain some transactions. ``reasons`` has each by its index, and ``code`` names the first."""
+    """Raised if some transactions cannot be included in any block.
+
+    ``reasons`` maps each one's index to its reason, and ``code`` is the first reason.
+    """
 
     def __init__(self, reasons: Mapping[int, Reason]) -> None:
         self.reasons = dict(sorted(reasons.items()))
@@ -136,7 +139,7 @@ class BlockResult:
 
 
 class Chain:
-    """The ledger of a genesis, in memory, at height 0.
+    """An in-memory ledger that starts from a genesis, at height 0.
 
     It validates and executes blocks as a node does, under any engine. It does not check that a block is final, nor
     compare its time with a clock. ``proposer`` is the node key of a Simplex validator, which only ``build`` needs.
@@ -162,7 +165,7 @@ class Chain:
 
     @property
     def time_ms(self) -> int:
-        """The Unix time of the newest block."""
+        """The time of the newest block, in Unix milliseconds."""
         return self._block.header.time_ms
 
     @property
@@ -172,7 +175,10 @@ class Chain:
 
     @property
     def state(self) -> core.Version:
-        """The state after the newest block, with its rows and their proofs. It never changes. Do not release it."""
+        """The state after the newest block, with its rows and their proofs.
+
+        The object is immutable. The chain still uses it, so do not call its ``release``.
+        """
         return self._outcome.version
 
     def account(self, name: str) -> bytes:

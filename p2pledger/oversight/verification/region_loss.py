@@ -34,7 +34,9 @@ class _Seat:
 
 
 def region_check(directory: Path | None, manifest: Path | None) -> dict[str, Any] | None:
-    """The check ``regions``; None where there is neither a manifest nor an institution.
+    """Return the ``node doctor`` check of which regions' loss would stop the network.
+
+    Return None if there is neither a network manifest nor an institution to take regions from.
 
     Validators are those of the network in ``directory``, or else the nodes of the manifest. A manifest places them by
     name; an institution also knows the regions that validators announce.

@@ -30,11 +30,14 @@ RISKS: Final = {
     Gate.FINAL_PRICES: "An autocallable note can repay the wrong amount after a merger or a spin-off.",
     Gate.PROGRAM_NEEDS_ARE_CHECKED: "A program can take money although it needs a missing feature to pay it out.",
 }
-"""The risk that a network runs without each gate, the gravest first."""
+"""For each version gate, the risk to a network whose rules version lacks it, the gravest first."""
 
 
 def rules_check(directory: Path | None) -> dict[str, Any] | None:
-    """Return the check ``rules``, which warns and never fails; None where the directory holds no readable network."""
+    """Return the ``node doctor`` check that warns of the risks of an old rules version. It never fails.
+
+    Return None if the directory has no readable network.
+    """
     if directory is None or not (directory / GENESIS_FILE).is_file():
         return None
     try:
@@ -72,7 +75,10 @@ def rules_check(directory: Path | None) -> dict[str, Any] | None:
 
 
 def retention_check(directory: Path | None) -> dict[str, Any] | None:
-    """Return the check ``retention``, which warns while it is off; None where there is no readable network."""
+    """Return the ``node doctor`` check that warns while finished records are never retired.
+
+    Return None if the directory has no readable network.
+    """
     if directory is None or not (directory / GENESIS_FILE).is_file():
         return None
     try:

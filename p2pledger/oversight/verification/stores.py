@@ -41,10 +41,13 @@ class Audit:
     state_root: str
     findings: tuple[str, ...]
     block_ids: tuple[bytes, ...] = ()
-    """Ids of the final blocks from ``first_height`` on, to compare stores with each other."""
+    """The identifiers of the final blocks from ``first_height`` on, for comparing stores with each other."""
     first_height: int = 1
     executed_from: int = 1
-    """The first height that was re-executed, above a pruned store's anchor. ``transactions`` counts from it."""
+    """The first height that was re-executed: 1, or the height after a pruned store's snapshot.
+
+    ``transactions`` counts from this height.
+    """
 
     def differs_at(self, other: Audit) -> int | None:
         """Return the lowest height at which the two stores have different blocks, or None."""
@@ -54,7 +57,7 @@ class Audit:
 
 
 def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[str], list[str]]:
-    """Checks the store and snapshots of ``node``, or of all nodes of a directory, and compares their final blocks.
+    """Check the store and snapshots of ``node``, or of all nodes of a directory, and compare their final blocks.
 
     Returns the audits, the names of the nodes whose store could not be read, and all findings.
     """
@@ -106,7 +109,10 @@ def audit_store(
     name: str,
     progress: Callable[[int], None] = lambda height: None,
 ) -> Audit:
-    """Checks one store in full, from a copy while its node runs. WrongStore if it is another node's."""
+    """Verify one node's store in full. If the node is running, a copy is checked.
+
+    Raises WrongStore if the store belongs to another node.
+    """
     with at_rest(directory, _HOLDER) as folder:
         if rows := [str(finding) for finding in verify_directory(folder, name=_HOLDER)]:
             # Executing a damaged store would only report the first damage again.

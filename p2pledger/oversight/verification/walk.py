@@ -45,7 +45,7 @@ class Step:
     before: Outcome
     after: Outcome
     certificate: Certificate | None
-    """The finalisation of this very block, where one is stored. (Simplex.)"""
+    """The block's own finality certificate, if one is stored. Only Simplex has such certificates."""
 
 
 def genesis_step(genesis: Genesis) -> Step:
@@ -121,9 +121,10 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
 
 
 def closing_of(genesis: Genesis, store: Store, last: Step) -> tuple[tuple[Block, ...], Certificate] | None:
-    """Return the closing blocks and their finalisation, which prove a boundary block that has none of its own.
+    """Return the closing blocks and the finality certificate that prove an epoch's last block.
 
-    Returns None if none is stored. Raises PeerFault if a quorum has not signed it.
+    They are needed if that block has no certificate of its own. Returns None if none is stored. Raises PeerFault if a
+    quorum has not signed the certificate.
     """
     epochs = Epochs(genesis)
     epoch = last.block.header.epoch

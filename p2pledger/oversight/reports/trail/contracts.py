@@ -1,4 +1,4 @@
-"""The executions of a contract in one block, each with its inputs.
+"""Recomputes a contract's events in one block, each with its inputs, for an audit trail.
 
 The ledger stores a contract's state, not its events. So the events are computed again from the rows before the block,
 and count only if they lead to the stored state after it. Only single rows are read, so a proof covers every input, and
@@ -29,7 +29,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.text.dates import day_text
 
 _SERIES_BYTES: Final = 65
-"""The length of a published value's key prefix: kind, publisher and name. The day follows, counted backwards."""
+"""The length of a published value's key up to its day: the row kind, the publisher and the name's hash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,10 @@ class ContractEvent:
 
 @dataclass(frozen=True, slots=True)
 class Execution:
-    """The events of one moment. Their inputs are the signed terms, ``state_before`` and the ``observed`` values."""
+    """A contract's events at one moment, with their inputs and the resulting state.
+
+    The inputs are the signed terms, ``state_before`` and the ``observed`` prices and rates.
+    """
 
     terms_hash: bytes
     state_before: str
@@ -64,7 +67,10 @@ class Execution:
 
 
 class _DayByDay:
-    """A state that finds the newest published value by reading each day, which also proves that none is newer."""
+    """A state wrapper that finds the newest published value by reading each day's key instead of scanning.
+
+    Single reads can be proved, so a proof also shows that no value is newer.
+    """
 
     def __init__(self, state: Readable, max_age_days: int, *, has_basis: bool) -> None:
         self._has_basis = has_basis  # Only a contract with a ``basis_ms`` depends on reorganisations.
@@ -91,7 +97,10 @@ class _DayByDay:
 
 
 def executions_of(identifier: bytes, header: Header, before: Readable, after: Books) -> tuple[Execution, ...]:
-    """Return the executions of a block. A state that changed otherwise, as by a set-off, has none."""
+    """Recompute the events of a contract that a block executed.
+
+    The result is empty if they do not lead to the stored state, for example because a set-off changed it.
+    """
     row, last = (books.row(ContractRow, ContractRow.key(identifier)) for books in (Books(before), after))
     if row is None or last is None:
         return ()

@@ -29,7 +29,10 @@ Place = tuple[Table, bytes]
 
 @dataclass(frozen=True, slots=True)
 class Candidates:
-    """A block, the states before and after it, and changed rows that include all those concerning the subject.
+    """The input from which one block's evidence for an audit trail is selected.
+
+    It has the block, the states before and after it, and a superset of the changed rows that concern the trail's
+    subject.
 
     ``causes`` gets the selected rows. It returns the positions of the transactions that touched the subject, and None
     for scheduled tasks. ``receipt`` returns the receipt at a position.
@@ -45,7 +48,7 @@ class Candidates:
 
 
 def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evidence | None:
-    """Return None if nothing in the block concerns the subject, or nothing that the reader may see."""
+    """Return a block's rows and transactions that concern a subject and that the reader may see; None if none do."""
     before, after = Books(block.before), Books(block.after)
     subject = subject.within(before, after)
     changed = {
@@ -74,7 +77,10 @@ def select_evidence(block: Candidates, subject: Subject, read: Reading) -> Evide
 
 
 def _contract_causes(block: Candidates, identifier: bytes) -> set[int | None]:
-    """Return the transaction that agreed a contract, which does not name it, or None if one of its tasks was due."""
+    """Return the causes of a contract's change in a block, other than the transactions that name it.
+
+    The set has the index of the transaction that created the contract, or None if one of its scheduled tasks was due.
+    """
     before, after = Books(block.before), Books(block.after)
     old, new = (books.row(ContractRow, ContractRow.key(identifier)) for books in (before, after))
     if old is not None:

@@ -37,7 +37,10 @@ def is_indexed(past: Past, subject: Subject, after: int) -> bool:
 
 
 def indexed_evidence(past: Past, read: Reading, subject: Subject, after: int) -> Iterator[Evidence]:
-    """Yield the evidence of the blocks above height ``after``, up to the reading's. Pruned if one is gone."""
+    """Yield a subject's evidence from the index, for the blocks above ``after`` up to the height of ``read``.
+
+    Raises Pruned if the index lacks one of them.
+    """
     index, last = past.index, read.place.height
     past.require_state(max(after, subject.entry_height - 1))
     after = max(after, subject.entry_height - 1) if subject.kind == "contract" else after
@@ -59,7 +62,10 @@ def receipt_at(ids: bytes, codes: bytes, index: int) -> Receipt:
 
 
 def marked_heights(index: IndexReader, subject: Subject, after: int, last: int) -> dict[int, set[int]]:
-    """Return the numbers of an instruction's marks by height, ascending."""
+    """Return the heights at which the index lists an instruction or a contract, in ascending order.
+
+    Each maps to its entries' numbers, which say which transactions or tables mention the subject.
+    """
     found: defaultdict[int, set[int]] = defaultdict(set)
     for mark in subject.marks:
         for _, height, number in index.marks(mark[:8]):
@@ -71,7 +77,7 @@ def marked_heights(index: IndexReader, subject: Subject, after: int, last: int) 
 def _of_record(
     index: IndexReader, subject: Subject, after: int, last: int
 ) -> Iterator[tuple[int, Collection[Place], set[int]]]:
-    """Yield each marked height, the rows that may have changed there, and the numbers of the marks."""
+    """Yield (height, changed rows, index entry numbers) for each block that mentions an instruction or a contract."""
     for height, numbers in marked_heights(index, subject, after, last).items():
         places = {(Table.HOLDINGS, key) for key in subject.holdings}
         for mark in subject.marks:
@@ -87,7 +93,10 @@ def _of_record(
 def _of_period(
     index: IndexReader, subject: Subject, after: int, last: int
 ) -> Iterator[tuple[int, Collection[Place], set[int]]]:
-    """Yield every height, since a refused transaction changes no row."""
+    """Yield (height, changed rows, empty set) for every block of the period.
+
+    Blocks without changed rows are included, because a refused transaction changes no row but belongs in the trail.
+    """
 
     def changes(table: Table) -> Iterator[tuple[int, Place | None]]:
         return ((height, (table, key)) for height, key, _ in index.rows_between(table, after + 1, last))

@@ -74,7 +74,10 @@ _Prover = Callable[[int, bytes], bytes]
 
 @dataclass(frozen=True, slots=True)
 class ProvedTrail:
-    """The scope of a proof: the blocks above height ``after`` up to ``height``. ``digest``: SHA-256 of the file."""
+    """A verified audit trail, which covers the blocks above the height ``after`` up to ``height``.
+
+    ``digest`` is the SHA-256 of its file.
+    """
 
     subject: Subject
     after: int
@@ -131,7 +134,10 @@ def _certificate(past: Past, height: int) -> bytes | None:
 
 
 def provable_height(past: Past) -> int:
-    """The newest height whose state a certified header carries. InvalidInput ``wrong_engine`` without certificates."""
+    """Return the newest height whose state can be proved, because a later block has a finality certificate.
+
+    Raises InvalidInput ``wrong_engine`` if the engine makes no certificates.
+    """
     if past.genesis.engine != "simplex":
         what = f"under {past.genesis.engine} blocks have no finality certificates"
         raise InvalidInput(what, hint="The trail can be shown without a proof", code="wrong_engine")
@@ -139,9 +145,10 @@ def provable_height(past: Past) -> int:
 
 
 def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -> tuple[Reading, int]:
-    """Return the reading and the height ``after`` for ``records_of``, which needs a header for each block.
+    """Narrow the period of a trail's proof, and return the arguments ``read`` and ``after`` for ``records_of``.
 
-    The period of an instruction or contract begins with its first step, and ends before its retirement.
+    The proof contains every header of its period. For an instruction or a contract, the period therefore begins with
+    its first step and ends before its retirement.
     """
     if subject.last_height:
         read = reading_at(past, subject.last_height, read.scope)
@@ -156,9 +163,10 @@ def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -
 
 
 def records_of(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[_Record]:
-    """The proof of the trail above height ``after``, up to the reading's, which is at most ``provable_height``.
+    """Yield the records of the proof of an audit trail, above the height ``after`` up to the height of ``read``.
 
-    InvalidInput ``not_entitled`` unless the reader may read everything; ``no_certificate``.
+    That height must be at most ``provable_height``. Raises InvalidInput ``not_entitled`` unless the reader may read
+    everything, or ``no_certificate``.
     """
     if not read.scope.reads_all:
         why = "a proof that a record did not exist reveals the neighbouring record, which may be somebody else's"
@@ -301,7 +309,7 @@ def check_trail(file: IO[bytes], genesis_hash: Trusted = None) -> ProvedTrail:
 
 
 def proved_steps(file: IO[bytes]) -> Iterator[Step]:
-    """The steps in a file that has passed ``check_trail``."""
+    """Yield the steps of an audit trail from a proof file that has passed ``check_trail``."""
     return _Checker(file).steps()
 
 
@@ -324,7 +332,7 @@ class _Checker:
         self.subject = Subject(kind, name, marks, frozenset(fields.binaries("holdings", 48, most=_MOST_ITEMS)))
         self.after = self.height = 0
         self._followed: dict[_Place, tuple[bytes | None, bytes | None]] = {}
-        """For each followed row, its first value before and its last value after."""
+        """For each row whose key names the subject: its value before its first change, and after its latest one."""
 
     def steps(self) -> Iterator[Step]:
         first: Header | None = None
@@ -378,7 +386,7 @@ def _checked_step(evidence: Evidence, subject: Subject) -> Step:
 
 
 def _state(header: Header, rows: Sequence[bytes]) -> Witness:
-    """The state before a block, as far as these proofs show it."""
+    """Return the state before a block, limited to the rows that these proofs show. Reading any other row raises."""
     proved = {(table, key): row for table, key, row in (proofs.verify(header.parent_state_root, each) for each in rows)}
 
     def get(table: int, key: bytes) -> bytes | None:

@@ -1,7 +1,7 @@
 """Makes a trail from the index (``indexed.py``), or by executing a node's chain again.
 
-Executing serves the whole life of a party or an instrument, and blocks that an earlier release has indexed. It compares
-each state with the root in the next header.
+Re-execution is used for the whole life of a party or an instrument, and blocks that an earlier release has indexed. It
+compares each state with the root in the next header.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ class Replayed:
 
 
 def trail(past: Past, read: Reading, subject: Subject, after: int = 0) -> Iterator[Step]:
-    """The steps above height ``after``, as far as the reader may see them."""
+    """Yield the steps of a subject's audit trail above the height ``after``, as far as the reader may see them."""
     if is_indexed(past, subject, after):
         yield from (step_of(each, read.scope, subject) for each in indexed_evidence(past, read, subject, after))
         return

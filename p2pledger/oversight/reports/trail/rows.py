@@ -1,4 +1,4 @@
-"""Any row of the state in words. Fields come from the row's class, so a new table needs nothing here."""
+"""Describes any row of the state in words. Fields come from the row's class, so a new table needs no code here."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from p2pledger.primitives.text.rates import rate_text
 __all__ = ["Change", "FieldChange", "account_text", "change_of"]
 
 _KEY_PARTS: Final = {20: (4, 4, 12), 36: (32, 4), 48: (16, 32), 64: (32, 32), 80: (16, 32, 32)}
-"""Width of a key -> widths of its parts, in most tables."""
+"""Maps the width of a key to the widths of its parts, in bytes. ``_OTHER_KEY_PARTS`` has the exceptions."""
 _OTHER_KEY_PARTS: Final = {Table.BENEFICIARIES: (32, 16, 32), Table.CLAIMS: (32, 16, 32), Table.STATEMENTS: (16, 4)}
 _AMOUNTS: Final = frozenset(
     {"amount", "free", "locked", "issued", "redeemed", "quantity", "arrived", "departed", "issue_size", "units", "per"}
@@ -45,7 +45,7 @@ _INTERNAL: Final = frozenset(
 _KINDS: Final[dict[tuple[Table, int | None], Any]] = {
     (row.table, row.kind if issubclass(row, PartRow) else None): row for feature in FEATURES for row in feature.rows
 }
-"""(table, first byte of the key if several kinds of rows share the table) -> the class of these rows."""
+"""The class of each kind of row, by (table, kind). The kind is None for a table with only one kind of row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +74,10 @@ class RetiredField:
 
 @dataclass(frozen=True, slots=True)
 class RetiredLine:
-    """A row as it left the state in the block of ``height``. ``record`` is its kind, and ``of`` says which one."""
+    """A retired row in words, as it was when the block at ``height`` removed it from the state.
+
+    ``record`` is its kind, and ``of`` identifies it.
+    """
 
     record: str
     of: str
@@ -128,7 +131,7 @@ def sides_of(found: ProvedRecord, lines: list[RetiredLine]) -> list[tuple[str, l
 
 
 def terms_text(data: bytes) -> str:
-    """Return a contract's encoded terms in words. Those of a refused transaction may be unreadable."""
+    """Return a contract's encoded terms as text, or in hexadecimal if they are invalid, as in a refused transaction."""
     try:
         return f"({written_text(Terms.decode(data).written)})"
     except PeerFault:
@@ -147,7 +150,11 @@ def _nested(value: Any) -> str:
 
 
 def account_text(books: Books, account: bytes) -> str:
-    """A party's name; ``name/1a2b3c4d`` for another account of that party; else hexadecimal digits."""
+    """Return an account's display name.
+
+    That is the party's name for its own account, ``name/1a2b3c4d`` for its other accounts, and otherwise the account in
+    hexadecimal.
+    """
     holder = holder_of(books, account)
     party = party_named(books, holder)
     if party is None:
@@ -156,7 +163,7 @@ def account_text(books: Books, account: bytes) -> str:
 
 
 def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
-    """The fields in which a row differs between two states."""
+    """Describe in words the fields in which a row differs between two states."""
     kind = _KINDS.get((table, key[0])) or _KINDS.get((table, None))
     if kind is None:
         raw = [(books.read(table, key) or b"").hex() for books in (before, after)]
@@ -184,7 +191,7 @@ def change_of(table: Table, key: bytes, before: Books, after: Books) -> Change:
 
 
 def _asset_of(record: Any, name: str, asset: bytes) -> Any:
-    """Return the asset of which a field is an amount, or nothing. ``asset`` is the record's own."""
+    """Return the asset in which a record's field is an amount; empty if it is no amount. ``asset`` is the default."""
     money = getattr(record, "money", b"") or getattr(getattr(record, "terms", None), "money", b"")
     if money and name in _MONEY_AMOUNTS:
         return money

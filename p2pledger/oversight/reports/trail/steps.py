@@ -1,4 +1,4 @@
-"""The evidence of one block as a step of a trail. It reads single rows only, so that each can be proved."""
+"""Turns one block's evidence into a step of an audit trail. It reads single rows only, so each can be proved."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class _NotProvable(Exception):
 
 
 class Witness:
-    """A state that notes which rows were read."""
+    """A state wrapper that records which rows were read, so that they can be proved. It refuses range scans."""
 
     def __init__(self, get: Callable[[int, bytes], bytes | None]) -> None:
         self._get = get
@@ -68,7 +68,10 @@ class Executed:
 
 @dataclass(frozen=True, slots=True)
 class Evidence:
-    """The part of a block that concerns a subject. ``has_due_work``: scheduled tasks caused some of it."""
+    """The rows and transactions of one block that concern the subject of an audit trail.
+
+    ``has_due_work`` is true if scheduled tasks caused some of the changes.
+    """
 
     header: Header
     before: Witness
@@ -80,7 +83,11 @@ class Evidence:
 
 @dataclass(frozen=True, slots=True)
 class Authority:
-    """An account that had to sign. The ``keys`` of its policy that signed have ``weight``; it needs ``threshold``."""
+    """An account that had to sign a transaction.
+
+    ``keys`` are the keys of its policy that signed, ``weight`` is their total weight, and ``threshold`` is the weight
+    required.
+    """
 
     who: str
     roles: tuple[str, ...]
@@ -94,7 +101,7 @@ class Authority:
 
 @dataclass(frozen=True, slots=True)
 class Action:
-    """A transaction. ``refusal`` is empty where it succeeded."""
+    """A transaction in an audit trail: its operations in words, its signers, and its refusal (empty on success)."""
 
     transaction: bytes
     operations: tuple[str, ...]
@@ -104,7 +111,7 @@ class Action:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """One block of a trail. Values are those before and after the whole block."""
+    """One block of an audit trail. Each change shows the values before and after the whole block."""
 
     height: int
     time_ms: int
@@ -178,7 +185,7 @@ def _words(plain: Any) -> str:
 
 
 class _Decimals(Mapping[bytes, int]):
-    """Asset -> its decimals, for looking up only."""
+    """A mapping from an asset to its number of decimals. It supports look-ups, but not iteration."""
 
     def __init__(self, books: Books) -> None:
         self._books = books

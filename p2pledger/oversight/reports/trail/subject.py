@@ -36,13 +36,13 @@ __all__ = ["BOOKKEEPING", "KINDS", "OF_INSTRUCTIONS", "RECORDS", "Subject", "fin
 
 KINDS: Final = ("instrument", "party", "instruction", "contract")
 RECORDS: Final = ("instruction", "contract")
-"""The kinds of subject whose blocks the index marks."""
+"""The kinds of subject for which the index lists the relevant blocks, so that no others need to be read."""
 _MOST_NAMED: Final = 5
 _MAX_NAME: Final = 64
 """The maximum characters of a subject's name, so that it fits the first record of a proof."""
 _MAX_CANDIDATES: Final = 2_000
 _MAX_SUGGESTED: Final = 20_000
-"""The maximum number of references searched for a suggestion."""
+"""The maximum number of instruction references that are searched to suggest a correction for an unknown name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +72,7 @@ class Subject:
         return replace(self, marks=tuple(mark for mark, row in rows if row is None or row.trade_day == self.trade_day))
 
     def is_in(self, *parts: bytes | None) -> bool:
-        """Return whether any of these bytes name the subject."""
+        """Return whether any of these byte strings contains one of the subject's identifiers."""
         return any(mark in part for part in parts if part for mark in self.marks)
 
     def covers(self, table: Table, key: bytes, before: Books, after: Books) -> bool:
@@ -98,7 +98,10 @@ class Subject:
 
 
 def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
-    """Return the subject that the first mark identifies. A party also keeps the other marks that are its accounts."""
+    """Build an audit trail's subject of a kind from its identifier, ``marks[0]``.
+
+    For a party, the other ``marks`` are kept if they are its accounts.
+    """
     first = marks[0]
     if kind == "instrument":
         return Subject(kind, plain_of(first), (first,))
@@ -122,9 +125,10 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
 
 
 def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = None) -> Subject:
-    """Resolve a user's text, as one of ``KINDS`` or any. With ``past``, retired records are found too.
+    """Find the subject of an audit trail from a user's text, among one of the ``KINDS`` or all of them.
 
-    Contracts are tried last. Raises InvalidInput ``unknown_subject``, ``ambiguous_subject`` or ``not_entitled``.
+    With ``past``, retired records are found too. Contracts are tried last. Raises InvalidInput ``unknown_subject``,
+    ``ambiguous_subject`` or ``not_entitled``.
     """
     if kind not in ("", *KINDS):
         raise InvalidInput(f"{kind!r} is not a kind of subject", hint=f"Write {' or '.join(KINDS)}", code="usage")
@@ -165,7 +169,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
 
 
 def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
-    """Return the instructions that a text names. Those in the state go before retired ones."""
+    """Return the instructions that a text names. Retired ones are returned only if none in the state matches."""
     height = read.place.height
     named = dict(islice(instructions_named(past.index, text, height), _MAX_CANDIDATES)) if past else {}
     if past is None or past.index.marked_from > 0:  # Earlier entries have no marks.
@@ -181,7 +185,7 @@ def _instructions(read: Reading, text: str, past: Past | None) -> list[Subject]:
 
 
 def _contracts(read: Reading, text: str, past: Past | None) -> list[Subject]:
-    """Return the contracts that a text names and the reader may see. Those in the state go before retired ones."""
+    """Return the readable contracts that a text names. Retired ones are returned only if none in the state matches."""
     height = read.place.height
     named = dict(islice(contracts_named(past.index, text, height), _MAX_CANDIDATES)) if past else {}
     if past is None or past.index.marked_from > 0:  # Earlier contracts have no marks.
@@ -214,7 +218,7 @@ def _in_state(read: Reading, text: str) -> Iterator[bytes]:
 
 
 def _whole(past: Past, key: bytes, last: int, height: int) -> Subject:
-    """Return an instruction's subject from the last state that also has its match and its successors."""
+    """Build an instruction's subject from the last state that has it, its matched side and all its successors."""
     index = past.index
     for at in (last, *sorted({at for _, at, _ in index.marks(key[:8]) if at < last}, reverse=True)):
         with suppress(Refused):

@@ -48,7 +48,10 @@ def names_any(signed: bytes, identifiers: set[bytes]) -> bool:
 
 
 def order_change(key: bytes, before: Books, after: Books) -> Change | None:
-    """Return the change of an order in words. Its end is the change of its ``FinishedOrder``."""
+    """Describe a trading order's change in words.
+
+    Return None for a deleted row. An order's end is described by the row ``FinishedOrder`` that replaces it.
+    """
     identifier, found = _identifier(key), order_in(key, before, after)
     if found is None or after.read(Table.ORDER_BOOKS, key) is None:
         return None

@@ -20,7 +20,10 @@ from p2pledger.primitives.codec import encode
 
 
 class NotRebuilt(Exception):
-    """The index lacks rows of a table (``marks.UNKEPT_KINDS``), so only executing the blocks gives its tree."""
+    """Raised if the index cannot rebuild a table's Merkle tree, because it does not store all of the table's rows.
+
+    The proof then needs the blocks to be re-executed.
+    """
 
 
 @dataclass(slots=True)
@@ -32,7 +35,7 @@ class _Tree:
 
 
 class Trees:
-    """Proves rows at the height ``after``, and at ascending heights up to ``last``."""
+    """Builds Merkle proofs of past rows from the index, at the height ``after`` or at rising ones up to ``last``."""
 
     def __init__(self, index: IndexReader, after: int, last: int) -> None:
         self._index, self._after, self._last = index, after, last
@@ -41,7 +44,10 @@ class Trees:
         self._top = lru_cache(2 * ROOTS)(lambda height, table: Top(index.rows(SUBTREES, height, bytes([table]))))
 
     def prove(self, height: int, table: int, key: bytes) -> bytes:
-        """Return the same bytes as ``proofs.prove`` on the state after a block. Raises NotRebuilt."""
+        """Return the Merkle proof of a row in the state after the block at ``height``.
+
+        Raises NotRebuilt if the index lacks rows of that table.
+        """
         roots, top = self._roots(height), self._top(height, table)
         prefix, root, above = top.descend(key) if top.root == roots[table] else (b"", roots[table], [])
         version = self._version(int(table), prefix, height)
