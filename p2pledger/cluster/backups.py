@@ -60,7 +60,7 @@ _KEPT: Final = re.compile(
     r"|nodes/[^./][^/]*/(genesis\.bin|(config|contacts|rules)\.json|network\.toml|chain\.db"
     r"|snapshots/\d+\.snapshot|drafts/\w+/\w+\.draft)"
 )
-"""The only paths that go into a backup, and the only ones that come out of one."""
+"""A pattern of the only paths that are written to a backup, or accepted from one."""
 
 
 def back_up(institution: Institution, path: Path) -> int:

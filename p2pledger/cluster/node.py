@@ -238,7 +238,7 @@ class Node(ABC):
 
     @property
     def has_last_words(self) -> bool:
-        """Whether the node has ended by itself, and its reason has not been read yet."""
+        """Whether the node has exited by itself, and its final error report has not been read yet."""
         return self.has_ended and self._ready is not None
 
     async def last_words(self) -> NodeFailed:

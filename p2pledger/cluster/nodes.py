@@ -54,7 +54,7 @@ _NODES_PER_CORE: Final = 8
 
 
 class Nodes:
-    """The nodes of one cluster. It is empty until ``gather``."""
+    """The nodes of one local cluster. The set is empty until ``gather`` loads them from a directory."""
 
     def __init__(
         self,
@@ -347,7 +347,7 @@ class Nodes:
         return [node for node in self if node.is_running and not node.is_paused and not self.waits_for(node, seats)]
 
     def advance(self, by_ms: int) -> None:
-        """Set all clocks ahead. The skipped time is an outage only if there is no quorum."""
+        """Move all nodes' clocks forward. The ledger treats the skipped time as an outage if there is no quorum."""
         if by_ms:
             refuse_external(self.external(), "the clocks cannot be advanced on all validators")
         now_ms, has_quorum = self.now_ms(), bool(self.in_quorum())

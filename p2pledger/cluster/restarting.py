@@ -266,7 +266,7 @@ def assemble(plan: Plan, files: Sequence[Path]) -> Plan:
 def _accepting(
     plan: Plan, directory: Path, known_hash: bytes | None, institution: Institution | None, on_trust: bool
 ) -> Genesis | None:
-    """Return the genesis with the plan accepted; None if the local genesis already has it."""
+    """Verify a restart plan and return the genesis with it added; None if the local genesis already has it."""
     genesis = restartable_genesis(directory)
     if plan.new_hash in genesis.hashes:
         _require_hash(plan, known_hash)

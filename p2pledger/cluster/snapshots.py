@@ -80,7 +80,7 @@ _STAY: Final = (
 """The files that a restore leaves alone: a node's identity, configuration and logs. All others are its store."""
 _UNNAMED: Final = "~"
 _NEVER_CHANGED: Final = ".snapshot"
-"""Files with this suffix are immutable, so a hard link serves as a copy."""
+"""The suffix of snapshot files. They never change, so a hard link can serve as a copy."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -85,7 +85,7 @@ CATALOGUE: Final = Catalogue(
 FEATURES: Final = CATALOGUE.features
 
 RULES: Final = CATALOGUE.rules
-"""The rule of each operation, in all rules versions."""
+"""Maps each operation to the rule that authorises and executes it, in all rules versions."""
 
 HANDLERS: Final[Mapping[DueKind, Handler]] = MappingProxyType(
     {kind: handler for feature in FEATURES for kind, handler in feature.scheduled_tasks.items()}
@@ -96,7 +96,7 @@ OPEN_TASKS: Final = frozenset(kind for feature in FEATURES for kind in feature.r
 """The scheduled tasks that run during a market-wide stop."""
 
 ENCUMBRANCERS: Final = CATALOGUE.encumbrancers
-"""All kinds of objects that encumber units. Several may share a bucket."""
+"""All kinds of object that can encumber units, such as escrows and offers. Several may share a bucket."""
 
 encumbrancer_of: Final = CATALOGUE.encumbrancer_of
 

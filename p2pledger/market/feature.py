@@ -103,7 +103,7 @@ class View:
 
 
 def texts_of(response: Any) -> dict[str, str]:
-    """Return the string fields of a response. This is the simplest ``View.facts``."""
+    """Return the string fields of a view's response, by name. It can serve as a ``View.facts`` function."""
     return {name: value for name, value in asdict(response).items() if isinstance(value, str)}
 
 
@@ -170,7 +170,7 @@ class Identified:
 
 
 def is_public(read: Reading, identifier: bytes, row: Any) -> bool:
-    """Return True. This is the ``Identified.may_read`` of records that everybody may find."""
+    """Allow every reader to find a record. Use it as ``Identified.may_read`` for public records."""
     return True
 
 
@@ -294,7 +294,7 @@ class Stage(Enum):
     RESTATE = auto()
     """The first stage after positions have been converted to the new units. It rewrites the rows that guards read."""
     FOLLOW = auto()
-    """The last stage. It rewrites all other rows, and may move units."""
+    """The last stage of a reorganisation. It rewrites all remaining rows, and may move units."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -340,7 +340,7 @@ class ElectionFollower:
 
 @dataclass(frozen=True, slots=True)
 class NotApplicable:
-    """States why a feature has nothing to declare in a field."""
+    """A marker for a field of ``Feature`` that does not apply to the feature, with the reason."""
 
     why: str
 

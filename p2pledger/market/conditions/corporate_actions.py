@@ -147,7 +147,7 @@ class ActionRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ActionOf(PartRow):
-    """The index of corporate actions by asset. The key holds all its data."""
+    """The index of corporate actions by asset. The row has no fields: the key has the asset and the action."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 2

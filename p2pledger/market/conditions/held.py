@@ -63,7 +63,7 @@ class Held:
 
     @property
     def stay(self) -> bool:
-        """Whether the held units may leave their spot only to become the owner's free units."""
+        """Whether the order blocks the units now. They may then leave their spot only to become free units."""
         return self.outcome is Outcome.EFFECTIVE_NOW
 
 

@@ -73,7 +73,7 @@ class InstrumentRow(TableRow):
     documents: tuple[bytes, ...]
 
     def with_status(self, status: InstrumentStatus) -> Self:
-        """Return the same description with another status."""
+        """Return a copy of the instrument's reference data with another status."""
         return replace(self, status=status)
 
 

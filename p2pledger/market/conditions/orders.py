@@ -74,7 +74,7 @@ EVERYTHING: Final = U64_MAX
 """The value that stands for "unlimited" in an order's quantity or base."""
 
 EVERY_ASSET: Final = bytes(16)
-"""The asset in the key of an order that covers all assets."""
+"""The placeholder asset in the key of a regulatory order that covers all assets."""
 
 MAX_ACCOUNTS_TOGETHER: Final = 256
 """The maximum number of a party's accounts across which a regulatory order can hold a single quantity.
@@ -207,7 +207,7 @@ class OrderOver:
 
     @property
     def reaches_account(self) -> bool:
-        """Whether the order affects the subject as a single account."""
+        """Whether the order affects its subject as one account, as opposed to a party with all its accounts."""
         return bool(self.holds or self.takes or self.attached)
 
     @property
@@ -244,7 +244,7 @@ class NativeFreeze(PartRow):
 
 
 def over_key(subject: bytes, asset: bytes, order: bytes) -> bytes:
-    """Return a key of ORDERS_OVER. The rows of one subject sort together."""
+    """Return the key of an order's remaining effect on a subject and asset. One subject's keys sort together."""
     return subject + asset + order
 
 

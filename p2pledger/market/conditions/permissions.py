@@ -396,7 +396,7 @@ def put_permission(books: Books, place: BlockContext, operation: SetPermission, 
 
 
 def drop_permission(books: Books, name: str, *, is_trial: bool = False, place: BlockContext | None = None) -> None:
-    """Delete a permission, whoever has set it."""
+    """Delete a permission by name, regardless of who set it."""
     present = require_permission(books, name)
     before = _plain_scopes(books)
     books.put(Permission, permission_key(name), None)

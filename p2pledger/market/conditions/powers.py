@@ -104,7 +104,7 @@ TABLE: Final[Mapping[tuple[Bucket, Power], Outcome]] = MappingProxyType(
         (Bucket.COMMITTED, Power.RELEASE): _NOW,
     }
 )
-"""The outcome for each bucket and power."""
+"""The table of powers: the effect of a regulatory order, for each pair of bucket and power."""
 
 
 def missing_cells(

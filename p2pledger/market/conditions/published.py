@@ -106,11 +106,11 @@ class Published(Observed):
     greatest_age: int = 0
     """The maximum age of a value, in days."""
     basis_ms: int = 0
-    """Asset prices refer to the units as they were at this time; 0 means the current units."""
+    """The time in ms whose units asset prices refer to, before later splits; 0 means the current units."""
     money: str = ""
     """The name of the money in which prices of assets are quoted."""
     until_ms: int = U64_MAX
-    """Reorganisations from this time on are disregarded."""
+    """The time in ms from which reorganisations are ignored when prices are adjusted."""
 
     def value(self, code: str, moment: int, term: str) -> int:
         """Return the newest value up to a moment's day. Raise InvalidInput ``not_observed`` if none is recent."""

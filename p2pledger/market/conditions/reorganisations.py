@@ -450,7 +450,7 @@ def closed_before(books: Books, assets: Iterable[bytes], time_ms: int) -> bytes:
 
 
 def grace_period_of(books: Books, place: BlockContext, asset: bytes) -> Closure | None:
-    """Return an asset's closure, if its reorganisation is in its grace period."""
+    """Return the closure of an asset's register if its reorganisation is in its grace period; else None."""
     closure = books.row(Closure, Closure.key(asset))
     return closure if closure is not None and place.time_ms < closure.grace_end_ms else None
 

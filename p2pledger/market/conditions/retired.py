@@ -55,7 +55,7 @@ def day_key(time_ms: int, days_before: int = 0) -> bytes:
 
 
 def horizon_day(books: Books) -> int:
-    """Return the first day of the duplicate window; 0 if retention was never on."""
+    """Return the first day of the window in which duplicate identifiers are refused; 0 if retention was never on."""
     row = books.row(Horizon, _HORIZON)
     return 0 if row is None else row.day
 

@@ -28,7 +28,7 @@ _PURCHASE: Final = ("purchaseDate", "priceAtPurchaseDate")
 _TERMINATION: Final = ("terminationDate", "priceAtTerminationDate")
 _TRADED: Final = (*_PAID, *_PURCHASE, *_TERMINATION)
 LATE_PAYMENT: Final = ("gracePeriod", "delinquencyPeriod", "delinquencyRate")
-"""Terms that only the ledger applies: a projection assumes that everybody pays on time."""
+"""The terms about late payment. Only the ledger applies them: a projection assumes payment on time."""
 _INTEREST_CYCLE: Final = ("cycleAnchorDateOfInterestPayment", "cycleOfInterestPayment")
 _INTEREST: Final = (
     *_DAYS, *_INTEREST_CYCLE, "endOfMonthConvention", "initialExchangeDate", "notionalPrincipal",

@@ -36,7 +36,7 @@ __all__ = ["SPACE", "Contract", "Do", "Due", "Event", "Family", "Planned", "Stat
 SPACE: Final = 1_000
 """The gap between the ranks of two event types. It leaves room for simultaneous events of one type."""
 _MOST_EVENTS: Final = 25_000
-"""The limit on events in one agenda: two a day for thirty years."""
+"""The maximum number of a contract's scheduled events: about two a day for thirty years."""
 _BOUNDED: Final = ("PAM", "LAM", "NAM", "ANN", "LAX", "CLM", "SWPPV")
 """The contract types whose events a holiday never moves before the initial exchange or after maturity."""
 _SIGNS: Final = {"RPA": 1, "RPL": -1, "RFL": 1, "PFL": -1, "RF": 1, "PF": -1, "BUY": 1, "SEL": -1}
@@ -130,7 +130,7 @@ class Event(NamedTuple):
 
 
 class Due(NamedTuple):
-    """One scheduled event of the agenda."""
+    """One scheduled event of a contract, before it is applied."""
 
     time: int
     rank: int
@@ -170,7 +170,7 @@ class Planned(NamedTuple):
 
 
 def accrue(contract: Contract, state: State, tick: int) -> None:
-    """Accrue interest and fees up to a tick."""
+    """Accrue a contract's interest and fees up to a day-count tick."""
     elapsed = tick - state.tick
     base = state.base if contract.has_base else state.notional
     interest, state.rest = divmod(state.rate * elapsed * base + state.rest, contract.per_year)
@@ -241,7 +241,7 @@ class Contract:
         """Whether interest accrues on an amount other than the notional."""
         self._until = until
         self.is_open = is_open or CALENDARS.get(terms.calendar)
-        """The business days; None if the calendar is unknown and no term needs it."""
+        """The function that says whether a day is a business day; None if unknown and not needed."""
         is_fixed_ahead = terms.fixingPeriod and terms.fixingPeriod.days and self.has(Gate.CONTRACT_TERMS_APPLY)
         anchor, cycle = terms.cycleAnchorDateOfInterestPayment, terms.cycleOfInterestPayment
         is_eom = terms.endOfMonthConvention == "EOM"

@@ -32,7 +32,7 @@ __all__ = ["KINDS", "LIMIT_BYTES", "MOST_RATE", "Kind", "Reference", "Terms"]
 LIMIT_BYTES: Final = 65_536
 """The limit on the canonical bytes of one contract, including its inner contracts."""
 MOST_RATE: Final = 100 * ONE
-"""The highest rate. It keeps amounts bounded, however often interest is capitalised."""
+"""The highest interest rate allowed, 10,000 % a year. It bounds amounts however often interest compounds."""
 _VERSION: Final = 1
 _MOST_ITEMS: Final = 1_000
 _MOST_LETTERS: Final = 200
@@ -353,7 +353,7 @@ def _kind_in(annotation: Any) -> Kind | None:
 KINDS: Final[dict[str, Kind]] = {
     name: kind for name, hint in get_type_hints(Terms, include_extras=True).items() if (kind := _kind_in(hint))
 }
-"""The kind of each term but ``contractStructure``."""
+"""Maps the name of each term, except ``contractStructure``, to the type of its value."""
 _UNSUPPORTED: Final[Mapping[str, tuple[Kind, tuple[str, ...]]]] = {
     "penaltyType": (_one_of("O", "N", "A", "R", "I"), ("O", "N")),  # Editions of the dictionary differ on "none".
     "penaltyRate": (_NUMBER, ("0",)),

@@ -32,7 +32,7 @@ from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_
 ROOTS, RECENT, SUBTREES, POSTINGS, JOURNAL = range(64, 69)
 OF_ACCOUNT: Final = b"\0"
 OF_STREAM: Final = b"\1"
-"""The first byte of a stream's key in POSTINGS."""
+"""The byte that prefixes a stream's key, as opposed to an account's, in the key space POSTINGS."""
 PIECE_BYTES: Final = 1_024
 PIECE_KEY: Final = Struct(">QI")
 MOST_IN_BLOCK: Final = 1 << 24

@@ -22,7 +22,7 @@ A smaller table is rebuilt whole. The tables of instructions are always stored: 
 also scans their later rows.
 """
 _LEFT_OUT: Final = BOOKKEEPING | {Table.SHARED}
-"""The tables without stored subtrees, because audit trails seldom prove their rows."""
+"""The tables whose Merkle subtree hashes the index does not store, because their rows are seldom proved."""
 _EMPTY: Final = bytes(32)
 _Path = list[tuple[int, bytes]]
 
@@ -46,11 +46,11 @@ def _branch(bit: int, left: bytes, right: bytes) -> bytes:
 
 
 class Top:
-    """The branches above the subtrees of a table, made from their stored hashes."""
+    """The top eight levels of a table's Merkle tree, rebuilt from the stored hashes of its 256 subtrees."""
 
     def __init__(self, groups: Sequence[tuple[bytes, bytes]]) -> None:
         self._nodes = nodes = [_EMPTY] * 512
-        """Node 1 is the root, and node n has the children 2n and 2n + 1."""
+        """The tree's hashes as an array: node 1 is the root, and node n has the children 2n and 2n + 1."""
         for group in groups:
             for key, hashed in single_subtrees(*group):
                 nodes[256 + key[1]] = hashed

@@ -104,7 +104,7 @@ FACTS: Final[Mapping[Bucket, Fact]] = MappingProxyType(
         ),
     }
 )
-"""The ``Fact`` of each bucket. A test checks that none is missing."""
+"""The description of each bucket for the documentation. A test checks that none is missing."""
 
 
 @dataclass(frozen=True, slots=True)

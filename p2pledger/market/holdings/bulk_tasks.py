@@ -25,7 +25,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 
 CoreRatio: TypeAlias = tuple[int, int, int]
-"""A numerator, a denominator and a ``Rounding``."""
+"""A ratio in the compiled core's format: (numerator, denominator, ``Rounding`` mode)."""
 
 
 class TaskBooks(Books):
@@ -44,7 +44,7 @@ class TaskBooks(Books):
 
     @property
     def used_core(self) -> bool:
-        """Whether the task has written to the branch."""
+        """Whether the task has written to the state branch, which it does before passing work to the core."""
         return self._savepoint is not None
 
     def posted(self) -> core.Branch:

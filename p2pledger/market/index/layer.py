@@ -8,7 +8,7 @@ from typing import Any, Final, NamedTuple, Protocol
 CHUNK_ENTRIES: Final = 250
 """The number of a stream's entries decoded at once, so that reading one page does not decode a whole large block."""
 BEHIND_ALL: Final = b"\xff" * 129
-"""Sorts after every key, since none has more than 128 bytes."""
+"""A byte string that sorts after every key of the index, since no key has more than 128 bytes."""
 
 Version = tuple[bytes, int, bytes | None]
 """One version of a row: its key, the height from which it applies, and its value."""

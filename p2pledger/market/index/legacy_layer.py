@@ -33,7 +33,7 @@ ADDED_TABLES: Final = (
         "PRIMARY KEY (stream, height, last))"
     ),
 )
-"""The tables that format 2 lacks."""
+"""The SQL definitions of the tables that index format 5 added to format 2."""
 _PAGE: Final = 500
 """The maximum number of keys in one statement."""
 _ENTRIES_PAGE: Final = 32
@@ -134,7 +134,7 @@ class LegacyLayer:
                 yield from self._queries.sorted(select, values, "SELECT height, key, value FROM {sorted}", _PAGE)
 
     def newest_segments(self) -> list[tuple[int, int, int]]:
-        """Return the table, the number and the number of versions of each table's newest segment."""
+        """Return (table, segment number, count of row versions) for each table's newest segment."""
         return self._rows("SELECT tbl, max(segment), versions FROM segments GROUP BY tbl")
 
     def current(self, segment: int) -> Iterator[list[Any]]:

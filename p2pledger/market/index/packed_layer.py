@@ -32,7 +32,7 @@ _SORTED_IN_MEMORY: Final = 100_000
 _WINDOW_BYTES: Final = 32_768
 """The size of one read from a block's event journal. Events that begin within this window are read together."""
 _EVENT_BYTES: Final = 400
-"""The assumed maximum size of an event. Few are longer."""
+"""The assumed maximum size of an encoded event, in bytes, for sizing reads. A longer one needs a second read."""
 _DIRECTORY_PAGE: Final = 32
 
 

@@ -199,7 +199,7 @@ class IndexReader:
         return (found[0][0], found[0][1]) if found else None
 
     def retirement(self, height: int) -> bytes:
-        """Return the evidence for the records that a block retired; b"" if it retired none."""
+        """Return the proof and the keys of the rows that a block retired, encoded; empty if it retired none."""
         found = self._rows("SELECT retirement FROM headers WHERE height = ?", height)
         self._require_state(height)
         return found[0][0] if found else b""

@@ -102,7 +102,7 @@ def _parts(past: Past, scope: Reader, place: marks.Place, heights: range) -> Ite
 
 
 def _same_trade(past: Past, names: list[bytes], read: Reading, height: int) -> list[bytes]:
-    """Return the names that, at a height, still identify the same instruction as in ``read``."""
+    """Return those identifiers that, at a height, still belong to the same trade as in the state ``read``."""
     keys = {name: name.ljust(Table.INSTRUCTIONS.key_width, b"\0") for name in names}
     day = require_instruction(read.books, keys[names[0]]).trade_day
     return [name for name, key in keys.items() if trade_day_at(past.index, key, height) == day]

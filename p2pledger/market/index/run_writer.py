@@ -68,7 +68,7 @@ _FILTER_BITS: Final = 10
 _PRUNED_PAGES: Final = 500
 """The maximum number of pages that one step of pruning deletes."""
 _DISCARDED: Final = -1
-"""The space number that marks a run whose pages are being deleted."""
+"""The placeholder key space of a sorted run that has been discarded, and whose pages are being deleted."""
 _EMPTY_PAGE: Final = bytes(5)
 
 

@@ -32,7 +32,7 @@ from p2pledger.market.index.queries import Queries
 from p2pledger.primitives.codec import decode_own
 
 END: Final = b"\xff" * 256
-"""Sorts after every key."""
+"""A byte string that sorts after every key."""
 NEWEST: Final = 2**63 - 1
 """A height above every real one."""
 PAGE_BITS: Final = 32
@@ -280,7 +280,7 @@ class Runs:
         return [StoredRun(self, row) for row in self.queries.rows(_OVERLAPPING, space, first, last)]
 
     def of_state(self, space: int, height: int) -> list[Run]:
-        """Return the runs that make up the rows of a space at a height, oldest first."""
+        """Return the sorted runs that together hold a key space's rows at a height, oldest first."""
         with self.queries.lock:
             if height > self.known:
                 self.refresh()

@@ -74,7 +74,7 @@ _OUTCOMES_AT_ONCE: Final = 128
 _MOVEMENT: Final = 0
 _EVERYBODY: Final = bytes(32)
 _ANY_BLOCK: Final = b""
-"""The stream key of the readers that wait for any block."""
+"""The placeholder stream key under which readers wait for any new block."""
 
 
 class _NoAnswer(Exception):
@@ -128,7 +128,7 @@ class Service:
         self._clients: dict[int, Identity] = {}
         self._open: Counter[int] = Counter()
         self._news: dict[bytes, trio.Event] = {}
-        """By awaited account, an event that is set when the account has new entries."""
+        """For each account or stream that readers wait for, an event that is set when it has new entries."""
 
     def _is_validator(self, key: bytes) -> bool:
         return validators_in_force(self._follower.version, U64_MAX).signer_of(key) is not None
@@ -392,4 +392,4 @@ _KINDS: Final[dict[str, tuple[int, _Respond]]] = {
     "at": (3, Service._at),
     "retired": (2, Service._retired),
 }
-"""By query kind: the number of arguments, and the function that answers."""
+"""Maps each kind of query to (number of arguments, function that answers it)."""

@@ -52,7 +52,7 @@ __all__ = [
 MAX_HOLDING_PROOF_BYTES: Final = MAX_FINALITY_BYTES + 8 * 1024 * 1024
 _ROWS: Final = 6
 _OWNERS: Final = 3
-"""The index of the proved row that names the account's owner."""
+"""The position, among a holding proof's rows, of the row that names the account's owner."""
 
 
 @dataclass(frozen=True, slots=True)

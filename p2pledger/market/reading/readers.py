@@ -76,7 +76,7 @@ READERS: Final = "readers"
 ENTITLED: Final = "entitled"
 """The value of the claim ``readers`` by which a register's keeper votes for a closed network."""
 NODES: Final = "nodes hold everything"
-"""The reason given when a node's key may read all data."""
+"""The reason that is reported for full read access when the reader's key is a node's."""
 _ACCOUNT: Final = re.compile("[0-9a-f]{64}")
 _PRIVATE: Final = frozenset({Table.BENEFICIARIES, Table.HOLDER_SUMS})
 """The tables that are never served row by row.
@@ -302,7 +302,7 @@ class Reader:
 
 
 class Tells(Enum):
-    """The audience of some data in a closed network, in addition to readers with full access."""
+    """Who may read some data in a closed network, besides the readers with full access."""
 
     PUBLIC = "to everybody"
     NAMED = "to whoever can name it by its identifier"
@@ -341,7 +341,7 @@ QUERIES: Final[Mapping[str, Tells]] = MappingProxyType(
         "several": Tells.OWN,  # as each of its queries
     }
 )
-"""The audience of each kind of query."""
+"""Maps each kind of query to the readers that get an answer in a closed network."""
 
 
 @dataclass(frozen=True, slots=True)

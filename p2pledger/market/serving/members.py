@@ -25,7 +25,7 @@ _MOST_SEARCHED: Final = 1_024
 
 
 class Members:
-    """The members of one network."""
+    """Decides which callers a node admits, from the network's founding and later members."""
 
     def __init__(self, genesis: Genesis, *, serves_parties: bool) -> None:
         self._serves_parties = serves_parties

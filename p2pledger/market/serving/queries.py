@@ -320,7 +320,7 @@ _OF_STATES: Final[dict[str, tuple[int, Callable[[State, Fields, Reader], answers
 }
 
 OF_ANY_STATE: Final = (*_OF_STATES, "supply")
-"""The queries that ``answer_about`` answers for any state."""
+"""The kinds of query that can be answered for a past state as well as for the newest one."""
 OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK, "view", "several")
 """The queries that the market answers for a node."""
 KINDS: Final = (*NODE_KINDS, *OWN_KINDS)

@@ -60,7 +60,7 @@ class Rounds:
         file_bytes: int,
         check: Callable[[], None],
     ) -> None:
-        """Refuse an impossible export before anything is written."""
+        """Read the data set's progress, and refuse an impossible export before anything is written."""
         self._past, self._data_set, self._tables, self._filters = past, data_set, tables, filters
         self._first, self._file_bytes, self._check = first, file_bytes, check
         self._is_recovered = False

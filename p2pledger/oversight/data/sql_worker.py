@@ -57,7 +57,7 @@ class _Stream:
         self._kept: list[tuple[int, int, int]] = []
         """The offset, stored size and uncompressed size of each batch."""
         self.failure: Exception | None = None
-        """The error that ended the stream. DuckDB would pass on only its text."""
+        """The exception that ended the stream, kept here because DuckDB passes on only its text."""
 
     def __arrow_c_schema__(self) -> object:
         return self._schema.__arrow_c_schema__()

@@ -32,7 +32,7 @@ class Fulfilment(NamedTuple):
     settled: dict[LegRow, int | None]
     """The units settled of each agreed leg; None if unknown, because a side retired before the index begins."""
     pieces: list[Found]
-    """The instructions that carry the unsettled remainder."""
+    """The instructions into which the trade was finally split, or the trade itself if it was not split."""
     has_parts: bool
     """Whether any part of the trade, or of its allocations or novated sides, has settled partially."""
     is_complete: bool

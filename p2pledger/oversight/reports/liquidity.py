@@ -44,7 +44,7 @@ class Trade(NamedTuple):
 
 
 class Ended(NamedTuple):
-    """A trade that has settled or was closed out. Batches move in the order of their numbers."""
+    """A trade that has settled or was closed out. ``batch`` numbers the group that settled together, in order."""
 
     trade: Trade
     entered_ms: int
@@ -99,10 +99,10 @@ def nets_of(trades: Iterable[Trade]) -> dict[Position, int]:
 
 class _Flows(NamedTuple):
     deepest: dict[Position, int]
-    """The greatest running debit of each position."""
+    """The largest cumulative net debit that each position reached."""
     moved: dict[bytes, int]
     peak: int
-    """The greatest sum of running debits in the money."""
+    """The peak, over time, of the sum of all accounts' cumulative debits in the money."""
 
 
 def _flows(batches: Iterable[Iterable[Trade]], money: bytes = b"") -> _Flows:

@@ -48,7 +48,7 @@ _PRICES: Final = (33, 51)
 Prices often have three decimals, so in these fields 99.125 is not rejected as a possible thousands separator.
 """
 _EXCLUDE: Final = 0
-"""The pseudo field number of the column ``exclude``."""
+"""The placeholder field number of the column ``exclude``, which is not an RTS 22 field."""
 _OF_LEDGER: Final = {
     int(found[1]): each.name for each in fields(ReportedTrade) if (found := re.match(r"f(\d+)_", each.name))
 }

@@ -46,7 +46,7 @@ class Branch:
     is_certified: bool
     """Whether a quorum has certified the branch's last block as final. Only Simplex has such certificates."""
     goes_on: bool = False
-    """Whether the fork rule selects this branch. It is not computed under pow."""
+    """Whether the network should continue on this branch by the fork rule. It is always false under pow."""
     stake: int = 0
     """Under proof of stake, the stake that the branch's block producers had at the fork.
 
