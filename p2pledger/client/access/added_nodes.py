@@ -49,7 +49,7 @@ def added_nodes(directory: Path) -> dict[str, AddedNode]:
 
 
 def cluster_nodes(directory: Path, genesis: Genesis) -> dict[str, Validator]:
-    """Return the name and key of each founder and added node, whether it has a seat at present or not."""
+    """Return the name and key of each founding and added node, whether or not it is a validator at present."""
     added = {name: Validator(node.key, 1, name) for name, node in added_nodes(directory).items()}
     return {seat.name: seat for seat in genesis.validators} | added
 

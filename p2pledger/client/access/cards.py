@@ -34,7 +34,10 @@ _MOST_FILE_BYTES: Final = 48 * 2**20
 
 @dataclass(frozen=True, slots=True)
 class Card:
-    """An institution's public description. Keys are in hexadecimal; ``registers`` has its registers' codes."""
+    """An institution's public description.
+
+    Keys are in hexadecimal; ``registers`` has the codes of the registers it keeps.
+    """
 
     name: str = ""
     kind: str = "validator"
@@ -103,7 +106,7 @@ class Card:
         return self
 
     def unused(self) -> list[str]:
-        """Return a sentence for each field that has no effect for its kind."""
+        """Return a warning for each field that is set but has no effect for this kind of institution."""
         fields_given = {
             "weight": self.weight != 1 and not self.is_validator,
             "address": self.address and not self.has_node,

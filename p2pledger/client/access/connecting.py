@@ -86,7 +86,7 @@ async def _stopping_signers(
 ) -> AsyncIterator[None]:
     """Stop the external signers that were loaded from key files when the block ends.
 
-    The caller owns those in ``given``.
+    The caller remains responsible for the signers in ``given``.
     """
     try:
         yield

@@ -85,11 +85,14 @@ class Consortium:
     member_keys: Mapping[str, Keypair] = field(repr=False)
     seed: int | None = None
     parties: Callable[[], Mapping[str, bytes]] = field(default=dict, repr=False, compare=False)
-    """Returns the accounts of parties outside the genesis, by name. It is used if there is no ``resolver``."""
+    """A callback that returns the accounts of parties outside the genesis, by name.
+
+    It is used if ``resolver`` is None.
+    """
     resolver: Callable[[str], Names] | None = field(default=None, repr=False, compare=False)
-    """Fetches from the ledger the names needed to resolve a text. It is not called for a founder's name."""
+    """A callback that fetches from the ledger the names needed to resolve a text. Founders' names do not need it."""
     policy_keys: Callable[[bytes], Sequence[bytes]] = field(default=lambda account: (), repr=False, compare=False)
-    """Asks the ledger for the public keys in an account's policy."""
+    """A callback that asks the ledger for the public keys in an account's signing policy."""
 
     @classmethod
     def make(
@@ -181,7 +184,7 @@ class Consortium:
         return {name: keys[name] for name in self.validators}
 
     def keypair(self, member: str) -> Keypair:
-        """Return the key file with this name, or else a local key in the party's policy.
+        """Return the key pair from the key file with this name, or else a local key in the party's signing policy.
 
         Raises InvalidInput ``no_key``, or the errors of ``account``.
         """
@@ -200,7 +203,10 @@ class Consortium:
         return found
 
     def keys_of(self, account: bytes) -> list[Keypair]:
-        """Return the local keys in an account's present policy. A node key signs only for its own account."""
+        """Return the local keys in an account's current policy.
+
+        A node key counts only for the account derived from it.
+        """
         wanted = self.policy_keys(account)
         nodes = [key for key in self.node_keys.values() if account_of_key(key.public_key) == account]
         here = {key.public_key: key for key in (*self.member_keys.values(), *nodes)}
@@ -225,12 +231,12 @@ class Consortium:
         raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
 
     def session_name(self, member: str) -> str:
-        """Return the name under which nodes recognise a party: a member's own, or else its account in hexadecimal."""
+        """Return the name that a party presents to a node: its member name, or else its account in hexadecimal."""
         name, account = as_known(member, self.member_keys), self.account(member)
         return name if account == account_named(name) and len(name.encode()) <= 64 else account.hex()
 
     def name_of(self, account: bytes) -> str:
-        """The member's name, or the account in hexadecimal."""
+        """Return the member's name, or the account in hexadecimal."""
         return self._names.get(account) or account.hex()
 
     @property
@@ -238,7 +244,7 @@ class Consortium:
         return {member.account: member.name for member in self.genesis.members}
 
     def save(self, directory: Path) -> None:
-        """Writes keys/ (members), nodes/ (one directory for each validator) and genesis.bin into a new directory."""
+        """Write keys/ (members), nodes/ (one directory for each validator) and genesis.bin into a new directory."""
         from concurrent.futures import ThreadPoolExecutor
 
         (directory / "keys").mkdir(mode=0o700, parents=True, exist_ok=True)

@@ -44,7 +44,7 @@ __all__ = [
 STAKED: Final = ("pos", "dpos")
 """The engines in which stake decides who produces blocks."""
 _BLOCK_INTERVAL_MS: Final = 5
-"""A Simplex view seldom takes less time than this, so the load determines the block rate."""
+"""The minimum time between Simplex blocks. A view usually takes longer, so the load determines the block rate."""
 _BLOCK_MS: Final = 500
 _POS_SLOT_MS: Final = 100
 _BATCH_DELAY_MS: Final = 200
@@ -56,7 +56,10 @@ _INITIAL_DIFFICULTY: Final = 2**21
 _MONEY: Final = 10**9
 _VALIDATOR_STAKE: Final = 1_000_000
 _POS_ROWS: Final = 4
-"""Stakes for each validator under pos. When one wins, the other three keep ageing, so blocks come evenly."""
+"""The number of stakes per validator under proof of stake.
+
+When one stake wins, the others keep ageing, so blocks come evenly.
+"""
 _MEMBER_STAKE: Final = 100_000
 _LEAST_FEE: Final = 1
 _BLOCK_REWARD: Final = 1_000
@@ -110,12 +113,12 @@ def development_parameters(
 
 
 def block_ms(engine: str, parameters: Parameters) -> int:
-    """The usual time between two blocks of an engine that waits between blocks."""
+    """Return the usual time between two blocks, for an engine that waits between blocks."""
     return parameters.slot_ms * (SLOTS_PER_BLOCK if engine == "pos" else 1)
 
 
 def finality_s(engine: str, parameters: Parameters) -> float:
-    """How long a block may take to become final by its engine's clock, however fast the machine is."""
+    """Return the seconds that a block needs to become final because of the engine's block interval alone."""
     if engine == "simplex":
         return parameters.block_interval_ms / 1000
     return parameters.finality_depth * block_ms(engine, parameters) / 1000
@@ -152,7 +155,10 @@ def lasting(engine: str, parameters: Parameters, seconds: float) -> Parameters:
 
 
 def money_of(profile: str, engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]) -> tuple[Money, ...]:
-    """Return the initial native money: for members if there are fees or stakes, and for nodes if there are fees."""
+    """Return the initial balances of native money.
+
+    Members get some if there are fees or stakes, and nodes if there are fees.
+    """
     accounts = [account_named(member) for member in members] if profile == "public" or engine in STAKED else []
     if profile == "public":
         accounts += [account_of_key(keypair.public_key) for keypair in node_keys.values()]

@@ -83,7 +83,7 @@ class ProcessIdentity:
 
     @property
     def is_alive(self) -> bool:
-        """Whether this process is still running. A zombie is not."""
+        """Return whether this process is still running. A zombie is not."""
         fields = _stat(self.pid)
         return fields is not None and int(fields[19]) == self.started and fields[0] != "Z"
 
@@ -227,12 +227,12 @@ def clocks_ahead_ms(directory: Path) -> int:
 
 
 def is_cluster(directory: Path) -> bool:
-    """Whether a cluster was made in this directory."""
+    """Return whether a cluster was made in this directory."""
     return (directory / "genesis.bin").is_file()
 
 
 def is_institution(directory: Path) -> bool:
-    """Whether this is the directory of one institution (``institution.py``)."""
+    """Return whether this is the directory of one institution (``institution.py``)."""
     return (directory / CARD_FILE).is_file()
 
 

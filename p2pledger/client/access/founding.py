@@ -48,7 +48,11 @@ _MAX_AHEAD_MS: Final = 3_600_000
 
 @dataclass(frozen=True)
 class Founding:
-    """A founding file. ``money``: native money per founder and validator node. ``stake``: per unit of weight."""
+    """A founding file: the founders' cards and the settings of a new network.
+
+    ``money`` is the initial native money of each founder and validator node, and ``stake`` the stake per unit of
+    validator weight.
+    """
 
     name: str
     time_ms: int
@@ -64,7 +68,8 @@ class Founding:
     def make(cls, head: Mapping[str, Any], parameters: Mapping[str, Any], members: Sequence[Card]) -> Founding:
         """Build a founding file.
 
-        ``head`` needs name and time_ms. Raises BadConfiguration unless the genesis is valid.
+        ``head`` has the file's top-level fields, of which ``name`` and ``time_ms`` are required. Raises
+        BadConfiguration unless the genesis is valid.
         """
         require_known(head, _HEAD, "field")
         for name, kind in _HEAD.items():
@@ -171,7 +176,10 @@ class Founding:
         return FOUNDING_TAG + tagged_hash(FOUNDING_TAG, self.genesis.hash + self.text.encode())
 
     def signed_by(self, own: Card, keypairs: Sequence[Keypair]) -> Signature:
-        """Sign as a founder. Raises InvalidInput unless the file matches its own card, apart from the weight."""
+        """Sign the file as the founder whose card is ``own``.
+
+        Raises InvalidInput unless the file lists that card unchanged, apart from its weight.
+        """
         listed = next((card for card in self.members if card.name == own.name), None)
         if listed is None:
             hint = "Give your card.toml to whoever drafts the file"
@@ -254,7 +262,7 @@ def _differences(found: Mapping[str, Any], expected: Mapping[str, Any]) -> Itera
 
 @dataclass(frozen=True, slots=True)
 class Signature:
-    """The text that one founder signed, and its signatures by public key."""
+    """A signature file: the text that one founder signed, and the founder's signatures by public key."""
 
     founder: str
     text: str

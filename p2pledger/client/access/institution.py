@@ -75,7 +75,7 @@ class Institution:
         token: Pkcs11Token | None = None,
         **settings: Any,
     ) -> Institution:
-        """Makes the keys that ``card`` lacks, and the directory, which must be new or empty.
+        """Create an institution's directory, which must be new or empty, and generate the keys that ``card`` lacks.
 
         ``member_key``: a key file to use instead of a new key. ``settings`` are those of ``ServerConfig``.
         ``encrypt``: the new keys are written under passphrases, from the environment or the terminal.
@@ -144,7 +144,7 @@ class Institution:
 
     @property
     def folder(self) -> Path:
-        """The directory of its node. Raises InvalidInput ``no_node`` if it has none."""
+        """The directory of the institution's node. Raises InvalidInput ``no_node`` if it runs no node."""
         if not self.card.has_node:
             raise InvalidInput(
                 f"{self.card.name} is a client, and has no node", where=str(self.directory), code="no_node"
@@ -162,12 +162,12 @@ class Institution:
         write_durably(self.member_key_file, path.read_bytes(), mode=0o600)
 
     def keypairs(self) -> list[Keypair]:
-        """The institution's member key and node key, if it has them."""
+        """Return the institution's member key and node key, if it has them."""
         member = [KeyFile.load(self.member_key_file).keypair] if self.card.is_member else []
         return member + ([load_keypair(self.folder)] if self.card.has_node else [])
 
     def network(self) -> NetworkFile:
-        """The network file by which it joined. Raises BadConfiguration ``not_joined`` before ``join``."""
+        """Return the institution's network file. Raises BadConfiguration ``not_joined`` before ``join``."""
         load_genesis(self.directory)
         return NetworkFile.load(self.directory / NETWORK_JSON)
 
@@ -184,8 +184,9 @@ class Institution:
         return genesis
 
     def contacts(self) -> list[Contact]:
-        """Return the known validators with their addresses and regions, including the institution's own node if it is
-        one.
+        """Return the known validators with their addresses and regions.
+
+        The institution's own node is included if it is a validator.
         """
         known = Contacts.load(self.folder if self.card.has_node else self.directory)
         if known is None:
@@ -198,13 +199,13 @@ class Institution:
         return list(known.by_key.values())
 
     def place(self) -> Place:
-        """Return the address and key by which local clients reach its node."""
+        """Return the address and key by which local clients reach the institution's node."""
         config = load_config(self.folder)
         return Place(local_host(config.listen_host), config.listen_port, bytes.fromhex(self.card.node_key))
 
     @contextmanager
     def stopped(self) -> Iterator[None]:
-        """Keep its node from starting during a ``with`` block. Raises DirectoryInUse if the node is running."""
+        """Keep the institution's node from starting during a ``with`` block. Raises DirectoryInUse if it is running."""
         lock = DirectoryLock(self.folder, "p2pledger node")
         try:
             yield

@@ -118,7 +118,10 @@ def _exists(path: Path) -> InvalidInput:
 
 
 def key_path(folder: Path, name: str) -> Path:
-    """Return the file for the key of any name, directly inside the folder. Different names get different files."""
+    """Return the path of the key file for a name.
+
+    The path is always directly inside the folder, and different names get different files.
+    """
     stem = re.sub(r"^\.|[/\\%\x00-\x1f]", lambda found: quote(found[0], safe="").replace(".", "%2E"), name)
     if len(data := stem.encode()) > _MAX_STEM_BYTES:
         stem = f"{data[:128].decode(errors='ignore')}%%{sha256(data).hexdigest()}"

@@ -1,6 +1,6 @@
 """The validators that a client has learnt of since it got its network file or its first address.
 
-A client believes its node about who the validators are. Each address is signed by its validator.
+A client trusts its node's list of validators. Each address is signed by its validator.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ class KnownNodes:
         return list(dict.fromkeys(known + learnt))
 
     async def learn(self, node: Failover) -> None:
-        """Ask a node for the validators. PeerFault if its answer is malformed."""
+        """Ask a node for the validators' addresses, and remember them. Raises PeerFault if its answer is malformed."""
         answer = await node.ask_node("contacts")
         if answer.code:
             return

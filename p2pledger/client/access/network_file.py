@@ -29,7 +29,11 @@ _PUBLIC_DEGREE: Final = 8
 
 @dataclass(frozen=True, slots=True)
 class NetworkFile:
-    """A network file. ``nodes`` were the validators at ``height``. All nodes must share the setting ``degree``."""
+    """The public file with which a node joins a network.
+
+    ``nodes`` were the validators at ``height``. ``degree`` is the node setting of that name, which all nodes must
+    share.
+    """
 
     genesis: Genesis
     nodes: tuple[Contact, ...]

@@ -43,7 +43,7 @@ async def health_of(own_node: Questions) -> Health:
 
 
 def other_places(institution: Institution) -> list[tuple[str, Place]]:
-    """The other validators with their names, those of its own region first."""
+    """Return the names and addresses of the other validators, those in this institution's region first."""
     card = institution.card
     fixed = load_config(institution.folder).peer_addresses if card.has_node else {}
     contacts = sorted(institution.contacts(), key=lambda one: (one.region != card.region, one.key))
@@ -56,7 +56,10 @@ def other_places(institution: Institution) -> list[tuple[str, Place]]:
 
 @asynccontextmanager
 async def reach(institution: Institution, consortium: Consortium, member: str, node: str) -> AsyncIterator[Client]:
-    """Yield a client, as ``Remote.connect`` does. If no node accepts it, raises CannotConnect or a node's refusal."""
+    """Connect to a node for an institution, and yield the client.
+
+    If no node accepts the session, raises CannotConnect or a node's refusal.
+    """
     card, named = institution.card, other_places(institution)
     names = [name for name, _ in named] + [card.name] * card.has_node
     if node and node not in names:

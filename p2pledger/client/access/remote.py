@@ -67,7 +67,7 @@ class Remote:
 
     @cached_property
     def names(self) -> Names:
-        """The resolver for all parties, nodes and local keys. A node is asked at its first use."""
+        """The name resolver for all parties, nodes and local keys. It is fetched from a node on first use."""
         return self.with_local_names(self._ask(all_names))
 
     def names_for(self, text: str) -> Names:
@@ -91,7 +91,10 @@ class Remote:
             return thread.submit(copy_context().run, lambda: trio.run(ask)).result()
 
     def with_local_names(self, names: Names) -> Names:
-        """Add the key files and the institution's own node, which has no name on the ledger of a public network."""
+        """Return ``names`` with the local key files and the institution's own node added.
+
+        In a public network, the ledger has no name for that node.
+        """
         names = replace(names, keys={name: key.public_key for name, key in self.consortium.member_keys.items()})
         if self.institution is None or not (card := self.institution.card).has_node:
             return names
@@ -103,7 +106,7 @@ class Remote:
         return state.ahead_ms if state else 0
 
     async def keypairs(self, client: Client, members: Iterable[str]) -> list[Keypair]:
-        """Return ``Consortium.keypairs`` of these parties, each key once, using a session that is open."""
+        """Return the local keys of these parties without duplicates, reading their policies through ``client``."""
         accounts = {name: self.consortium.account(name) for name in members}
         policies = {account: await policy_keys(client, account) for account in accounts.values()}
         known = replace(self.consortium, policy_keys=policies.__getitem__)
@@ -121,17 +124,19 @@ class Remote:
         return next((name for name in names if account_named(name) == account), "")
 
     def payer(self, member: str) -> str:
-        """Return the fee payer: ``member``, or the institution itself if ``member`` is the default and its key is not
-        local.
+        """Return the name of the member that pays the fee.
+
+        This is ``member``, except that an institution pays itself if ``member`` is the default payer and has no usable
+        local key.
         """
         if self.institution is not None and member == DEPOSITORIES[0] and not self.if_here(member):
             return self.institution.card.name
         return member
 
     def if_here(self, member: str) -> str:
-        """Return the member's name if its key is local and every node admits it.
+        """Return ``member`` if its key is local and every node admits it, or else "".
 
-        Otherwise return "", for the directory's own session.
+        An empty name selects the directory's default identity for a session.
         """
         consortium = self.consortium
         if (known := as_known(member, consortium.member_keys)) not in consortium.member_keys:
@@ -141,11 +146,14 @@ class Remote:
         return member if is_welcome or consortium.account(known) == account_named(known) else ""
 
     def signer_for(self, account: bytes) -> str:
-        """Return the name of an account if one of its keys is here, and else ""."""
+        """Return the name of an account if one of its keys is local, or else ""."""
         return (self.names.name_of(account) or account.hex()) if self.consortium.keys_of(account) else ""
 
     def _nodes(self) -> tuple[NodeState, ...]:
-        """Return the nodes' present states. All may be down for a time, while callers keep waiting for outcomes."""
+        """Return the nodes' states from cluster.json.
+
+        Stopped nodes are no error, since callers may wait for their restart.
+        """
         state = ClusterState.load(self.directory)
         return self.state.nodes if state is None else state.nodes
 
@@ -323,7 +331,7 @@ def require_asset(decimals: Mapping[bytes, int], asset: bytes) -> int:
 
 
 async def issuer_of(client: Client, asset: bytes) -> bytes | None:
-    """The account that issues an asset; None if there is no such asset."""
+    """Return the account that issues an asset, or None if there is no such asset."""
     after = b""
     while lines := (await client.assets(after=after)).lines:
         for line in lines:
@@ -364,7 +372,7 @@ async def table_rows(client: Client, tables: Sequence[int]) -> tuple[int, dict[i
 
 
 class TableReader:
-    """Presents rows fetched from a node as a state, for ledger rules that only read."""
+    """A read-only ledger state made of rows fetched from a node, so that a client can run ledger rules on them."""
 
     def __init__(self, tables: Mapping[int, Mapping[bytes, bytes]]) -> None:
         self._tables = tables

@@ -48,7 +48,7 @@ _CAUSES: Final = {
     "arrival": "arrival from another register",
     "departure": "departure to another register",
 }
-"""The released wording of ``Line.what`` for movements that no operation of the owner caused."""
+"""Maps a movement's cause to its ``Line.what``, where no operation of the owner caused it. The words are released."""
 _KEEPERS: Final = {
     "settling": "instruction",
     "escrowed": "escrow",
@@ -57,11 +57,11 @@ _KEEPERS: Final = {
     "pledged": "pledge",
     "committed": "venue position",
 }
-"""The usual kind of record that encumbers each bucket, for records that the account's positions do not show."""
+"""Maps each bucket to the kind of record that usually encumbers it. It is the fallback for naming a record."""
 _TRADING: Final = ("enter_trading_order", "cancel_trading_order")
 _DEALINGS: Final = {int(kind): kind.name.lower() for kind in DealingKind}
 _WAIT_MS: Final = 1
-"""The index has all blocks of a statement, so there is nothing to wait for."""
+"""How long the index may wait for new events. It is minimal, since the index has all blocks of a statement."""
 _TABLES: Final = """
 CREATE TABLE lines (
     number INTEGER PRIMARY KEY, account BLOB, asset TEXT, bucket TEXT, height INTEGER, time_ms INTEGER, what TEXT,
@@ -74,13 +74,15 @@ _ADD_NAME: Final = """
 INSERT INTO names VALUES (?, ?)
 ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
 """
-"""The statement that names a transaction after its record. One that changes several records gets no name."""
+"""The SQL that stores a record's name for a transaction or reference. Conflicting names leave the name empty."""
 _UNNAMED: Final = """
 SELECT account, dealing, min(height - (amount LIKE '-%')) FROM lines LEFT JOIN names USING (dealing)
 WHERE name IS NULL AND bucket IN ('escrowed', 'paid_in', 'pledged') AND otherwise LIKE '% ' || substr(dealing, 1, 8)
 GROUP BY account, dealing
 """
-"""The query for unnamed encumbrances in buckets that several features share, each with a height at which it held units.
+"""The SQL that finds encumbrances that still lack a name, each with a height at which it held units.
+
+It covers the buckets that several features share.
 """
 _LINES: Final = """
 SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id,
@@ -88,7 +90,7 @@ SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise),
 FROM lines LEFT JOIN names USING (dealing) ORDER BY account, asset, number
 """
 _Place = tuple[bytes, str, str]
-"""An account, an asset and a bucket."""
+"""The key of a balance: an account, an asset and a bucket."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -172,7 +174,7 @@ class AccountStatement:
         return int(self._file.execute("SELECT count(*) FROM lines WHERE business_cause = ''").fetchone()[0])
 
     def lines(self) -> Iterator[Line]:
-        """All lines, by account and asset, in the order in which things happened."""
+        """Yield all lines of the statement by account and asset, in chronological order."""
         balances = {(each.account, each.asset, each.bucket): each.opening for each in self.balances}
         for row in self._file.execute(_LINES):
             account, asset, bucket, height, time_ms, what, reference, counterparty, amount, id_, *why = row
@@ -237,7 +239,7 @@ def _day(text: str) -> int:
 
 
 async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: int | None) -> list[Span]:
-    """Group the registers into spans by their opening and closing blocks. ``past`` is at the newest block."""
+    """Group the registers by the blocks that open and close their period. ``past`` must be at the newest block."""
     found: defaultdict[tuple[Moment, Moment], list[bytes]] = defaultdict(list)
     for register in registers:
         opening = await past.moment(day_text(first - 1) if first else 0, register=register)
@@ -248,7 +250,7 @@ async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: in
 
 
 async def entries_in(past: Earlier, account: bytes, asset: bytes, spans: Sequence[Span]) -> AsyncIterator[BlockEntries]:
-    """Yield an account's entries from the first opening to the last close, which the index has reached."""
+    """Yield an account's index entries block by block, from the earliest opening to the latest close of ``spans``."""
     position, last = position_of(min(span.opening.height for span in spans)), max(span.closing.height for span in spans)
     while position.height <= last:
         answer = await past.explained_events(account, position, asset=asset, wait_ms=_WAIT_MS)
@@ -261,7 +263,7 @@ async def entries_in(past: Earlier, account: bytes, asset: bytes, spans: Sequenc
 
 
 class _Lines:
-    """Writes the lines of a statement into its file. ``moved`` has their sums."""
+    """Writes the lines of a statement into its temporary database. ``moved`` has the net movement of each balance."""
 
     def __init__(
         self,
@@ -320,7 +322,7 @@ class _Lines:
 
 
 async def _name_encumbrances(past: Earlier, file: sqlite3.Connection) -> None:
-    """Name the remaining encumbrances after their kind of object, from the positions at the time."""
+    """Name each unnamed encumbrance by its kind of record, as the account's positions showed it at that time."""
     for account, reference, height in file.execute(_UNNAMED).fetchall():
         past.of = await past.moment(height)
         try:
@@ -334,7 +336,7 @@ async def _name_encumbrances(past: Earlier, file: sqlite3.Connection) -> None:
 
 
 def _what(event: Moved) -> str:
-    """Return ``Line.what``."""
+    """Return the coarse cause of a movement, for ``Line.what``."""
     cause = "settlement" if event.operation == "settle" else event.cause
     is_ordered = cause == "owner" and event.operation
     return event.operation.replace("_", " ") if is_ordered else _CAUSES.get(cause, cause)
@@ -359,7 +361,7 @@ def _kept_for(event: Moved, called: Mapping[bytes, str]) -> str:
 async def _held(
     past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
 ) -> defaultdict[_Place, Decimal]:
-    """Return the balances in the state, each register at its own height."""
+    """Return the accounts' balances. ``ends`` gives the block at which each group of registers is read."""
     held: defaultdict[_Place, Decimal] = defaultdict(Decimal)
     for moment, those in ends:
         past.of = moment

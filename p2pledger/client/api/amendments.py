@@ -46,7 +46,9 @@ def note_on_omitted_terms(operation: str) -> str:
 
 
 async def with_present_terms(client: Questions, operation: Operation, named: Collection[str]) -> Operation:
-    """Return an operation in which the fields that are not ``named`` have their present values, if it amends terms.
+    """Fill in the current values of the fields that the caller has not ``named``, if the operation amends terms.
+
+    Other operations are returned unchanged.
 
     Raises RequestFailed if terms may exist that cannot be read.
     """
@@ -83,9 +85,9 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
 
 
 async def _are_first_terms(client: Questions, operation: Operation) -> bool:
-    """Return whether these terms are new, by reading their row from a node of rules version 5 or earlier.
+    """Return whether an operation sets terms for the first time, by reading their row directly.
 
-    The row keys never change.
+    This serves nodes that lack the view ``present_terms`` (rules version 5 or earlier), whose row keys never change.
     """
     from p2pledger.engine.ledger.tables import Table
     from p2pledger.primitives.market.cap_table import SetShareClass

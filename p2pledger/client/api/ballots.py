@@ -1,4 +1,4 @@
-"""Reads holders' votes: all pages of their views, and their lines by names and decimal amounts."""
+"""Reads holders' votes and ballots from a node, and returns them with party names and decimal amounts."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def vote_of(line: HoldersVote) -> Vote:
 
 
 def ballot_of(line: BallotLine, names: Names) -> Ballot:
-    """Return a ballot by names and decimal amounts."""
+    """Convert a line of a node's response to a ``Ballot``, with party names and decimal amounts."""
 
     def who(account: bytes) -> str:
         return names.name_of(account) or account.hex() if account else ""
@@ -141,7 +141,7 @@ class BallotCalls(LedgerBase):
 
     @checked
     async def ballots(self, vote: str | bytes, who: str = "") -> list[Ballot]:
-        """Return who voted how; or all votes that a party has as a holder, a customer or a proxy, cast or not."""
+        """Return the ballots of a vote, or a party's voting rights, used or not, as a holder, a customer or a proxy."""
         names = await self.names(fresh=True)
         party = await self._account(who, names) if who else b""
         answer = await self._answered(lambda: ballots_of(self.client, vote, party))

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 __all__ = ["Ended", "filled_in", "kept_block", "taken_in", "transactions_of"]
 
 Ended = tuple["SignedTransaction", int]
-"""A transaction, and the code with which it ended."""
+"""A transaction and its receipt code."""
 _BLOCKS_BACK: Final = 10_000
 """How many earlier blocks are searched for an offer."""
 
@@ -59,7 +59,7 @@ async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer)
 
 
 async def filled_in(client: Client, height: int) -> list[SettledLine] | None:
-    """Return both legs of each trade in an order book in a block. None if no index has them."""
+    """Return both legs of each order-book trade in a block, or None if no index has them."""
     from p2pledger.client.api.client import RequestFailed
     from p2pledger.client.api.retired import NO_ANSWER, history_of
     from p2pledger.primitives.responses.views import Settled

@@ -1,4 +1,4 @@
-"""Reads the over-the-counter board: all pages of its views, and their lines by names and decimal amounts."""
+"""Reads the over-the-counter board from a node, and returns its postings with party names and decimal amounts."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def _by_security_and_age(line: PostingLine) -> tuple[bytes, int]:
 
 
 def postings_of(answer: Viewed[Postings], names: Names) -> list[Posting]:
-    """Return the lines of an answer by names and decimal amounts."""
+    """Convert a node's response to postings with party names and decimal amounts."""
 
     def who(account: bytes) -> str:
         return names.name_of(account) or account.hex()

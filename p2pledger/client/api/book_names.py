@@ -108,7 +108,7 @@ async def _book_line(client: Questions, identifier: bytes) -> BookLine:
 
 
 async def with_books(client: Questions, names: Names, operations: Iterable[Operation]) -> Names:
-    """Return ``names``, able to describe the books of these operations. An unknown book stays an identifier."""
+    """Return ``names`` extended with the order books that these operations refer to. Unknown books are skipped."""
     books = dict(names.order_books)
     named = {one.book for one in operations if isinstance(one, EnterTradingOrder | SetBookPhase | HaltBook)}
     for identifier in named - books.keys():
@@ -150,7 +150,7 @@ async def trading_order_named(client: Questions, names: Names, name: str | bytes
 async def with_trading_fields(
     client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """Return the fields of an operation with whole identifiers, and the quantity in smallest units.
+    """Complete the fields of an order-book operation: resolve identifiers, and convert the quantity to smallest units.
 
     ``by`` defaults to the book's venue, or to the account of the order that is cancelled or replaced. A replacement
     keeps the terms that it does not give, and so does a change of a book. Other operations keep their fields.

@@ -15,7 +15,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
 _PREPARING: Final = 256
-"""Items whose names are resolved at a time, so that their reads share requests."""
+"""The number of items whose names are resolved concurrently, so that their reads share requests."""
 _GROUP: Final = 64
 _GROUPS_IN_FLIGHT: Final = 32
 

@@ -36,7 +36,7 @@ class Viewer(Protocol):
 class Chain:
     """A chain of certificates, the oldest first.
 
-    ``unread`` has the linked ones that are hidden, or beyond the limit of 500.
+    ``unread`` lists the linked certificates that the reader may not see, or that exceed the limit of 500.
     """
 
     lines: tuple[CertificateLine, ...]
@@ -79,7 +79,7 @@ async def _by_date(source: Viewer, kind: type[_Dated], name: str, company: bytes
 
 
 async def cap_table_with_records(source: Viewer, company: bytes) -> tuple[Viewed[CapTable], tuple[RecordLine, ...]]:
-    """Return ``cap_table_of`` and the lines of ``records_of``."""
+    """Return a company's cap table, and its open SAFEs, notes, warrants and vesting shares."""
     table = await cap_table_of(source, company)
     try:
         return table, (await records_of(source, company)).statement.lines

@@ -1,4 +1,4 @@
-"""Cap tables, certificates and option grants by names, dates and decimal amounts."""
+"""Cap tables, certificates and option grants as ``Ledger`` returns them: with names, dates and decimal amounts."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ class Ownership:
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """A share certificate. ``issued_by`` and ``ended_by`` are occasions such as transfer."""
+    """A share certificate. ``issued_by`` and ``ended_by`` name the kind of event, such as a transfer."""
 
     label: str
     holder: str
@@ -146,7 +146,7 @@ def _record(line: RecordLine, names: Names) -> CapTableRecord:
 
 
 def ownership_of(table: CapTable, names: Names, records: Iterable[RecordLine] = ()) -> Ownership:
-    """Return a cap table by names and decimal amounts."""
+    """Convert a node's cap table to an ``Ownership``, with party names and decimal amounts."""
     classes = tuple(
         ShareClass(
             each.name,
@@ -178,7 +178,7 @@ def ownership_of(table: CapTable, names: Names, records: Iterable[RecordLine] = 
 
 
 def certificate_of(line: CertificateLine, names: Names) -> Certificate:
-    """Return a certificate by names, dates and decimal amounts."""
+    """Convert a line of a node's response to a ``Certificate``, with names, dates and decimal amounts."""
     return Certificate(
         line.label,
         _name(names, line.holder),
@@ -194,7 +194,7 @@ def certificate_of(line: CertificateLine, names: Names) -> Certificate:
 
 
 def grant_of(found: Vesting, names: Names) -> Grant:
-    """Return a grant by names, dates and decimal amounts."""
+    """Convert an option grant in a node's response to a ``Grant``, with names, dates and decimal amounts."""
     line = found.grant
     return Grant(
         line.label,
@@ -218,7 +218,10 @@ class CompanyCalls(LedgerBase):
 
     @checked
     async def cap_table(self, company: str) -> Ownership:
-        """Return a company's classes, pools, holders and records. ``p2pledger.services.ocf`` has past dates."""
+        """Return a company's current classes, pools, holders and records.
+
+        For past dates, use ``p2pledger.services.ocf``.
+        """
         account = await self._account(company, names := await self.names(fresh=True))
         answer, records = await self._answered(lambda: cap_table_with_records(self.client, account))
         return ownership_of(answer.statement, names, records)

@@ -63,7 +63,7 @@ _UNRECORDED: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY
 _LATER: Final = (Reason.BUSY, Reason.NOT_READY)
 _PARAMETERS: Final = 0
 _BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
-"""The query arguments that read the fee's row: its table, and the preceding key.
+"""The row key just before that of the fee parameter, from which a ``rows`` query reads the fee.
 
 Unlike views, rows are served by all releases.
 """
@@ -90,23 +90,23 @@ class NotFinalInTime(TimedOut, InvalidInput):
 
 
 class WentBack(P2PLedgerError):
-    """A snapshot was restored while the transaction was pending, so it is gone."""
+    """Raised if the cluster was restored to a snapshot while the transaction was pending, which discards it."""
 
     code = "went_back"
 
 
 @dataclass(slots=True)
 class Intent:
-    """A transaction to be signed, unless one was already signed under ``once``."""
+    """A transaction to be signed, unless one was already signed under the idempotency key ``once``."""
 
     operations: Sequence[Operation]
     payer: bytes
     keypairs: Sequence[Keypair]
     once: str = ""
     digest: bytes = b""
-    """The ``digest_of`` the operations, if ``once`` is set."""
+    """The digest of the operations (``digest_of``), or empty without an idempotency key."""
     request: bytes = b""
-    """The digest of the call as written (``Kept.request``)."""
+    """The digest of the call's arguments before names were resolved (``Kept.request``)."""
     outcome: Outcome | None = None
     fee_age_s: float = 0.0
     """The maximum age of a cached fee for this transaction. Using the cache saves a round trip."""
@@ -121,16 +121,22 @@ class Deliveries(Submissions):
         self._claimed: dict[str, trio.Event] = {}
         """The idempotency keys of the running calls. Another call with such a key waits for the event."""
         self._sent_once: set[bytes] = set()
-        """The ids of newly signed transactions that no node has accepted before the current attempt."""
+        """The ids of newly signed transactions that are in their first submission, so cannot have settled earlier."""
         self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
         self._admissions = SendWindow()
-        """Limits the transactions that the node has not yet accepted or refused."""
+        """The send window for transactions that the node has not yet accepted or refused."""
         self._deferrals = SendWindow(MIN_WINDOW)
-        """Limits resubmissions after a full block, until their next outcome. They delay no other transactions."""
+        """The send window for transactions that are resubmitted after a full block.
+
+        It is separate, so that they delay no other transactions.
+        """
         self._last_fee = 0, -inf
-        """The fee that was last read for signing, and when."""
+        """The fee that was last read for signing, and the Trio time of that read."""
         self.submitted_at_once = 64
-        """The most transactions that ``submit_and_wait`` puts into one message, whose order a node keeps."""
+        """The maximum number of transactions that ``submit_and_wait`` sends in one message.
+
+        A node keeps the order within a message.
+        """
 
     def keep_outbox(self, path: str | Path) -> None:
         """Store signed transactions and the outcomes of ``once`` calls in this file, and load its contents."""
@@ -353,7 +359,7 @@ class Deliveries(Submissions):
         return await self.submit_kept([Kept.of(data) for data in transactions], timeout_s=timeout_s)
 
     async def submit_kept(self, given: Sequence[Kept], *, timeout_s: float = 60.0) -> list[Outcome]:
-        """Like ``submit_and_wait``, for a signer that knows the identifiers. It does not decode the transactions."""
+        """Like ``submit_and_wait``, but take ``Kept`` records, whose known ids save decoding the transactions."""
         found = await self._deliver_within(given, timeout_s)
         return [found[kept.id] for kept in given]
 
@@ -375,7 +381,10 @@ class Deliveries(Submissions):
         return late
 
     async def _deliver(self, given: Sequence[Kept], found: dict[bytes, Outcome] | None = None) -> dict[bytes, Outcome]:
-        """Return the outcomes of kept transactions, by id. ``found`` gets them as they arrive."""
+        """Submit transactions until all have outcomes, and return these by id.
+
+        ``found`` receives them as they arrive.
+        """
         times_restored, found = self.times_restored, {} if found is None else found
         transactions = {kept.id: kept.signed for kept in given if kept.outcome is None}
         found.update({kept.id: kept.outcome for kept in given if kept.outcome is not None})
@@ -404,7 +413,10 @@ class Deliveries(Submissions):
             raise WentBack("a snapshot was restored while the transaction was pending")
 
     async def _submit_in_turn(self, transactions: list[bytes], times_restored: int) -> Submission:
-        """Submit when the window has room. After a restore, send nothing and answer *busy*, so that callers recheck."""
+        """Submit transactions when the send window has room.
+
+        If a snapshot was restored meanwhile, send nothing and report *busy*, so that the callers notice the restore.
+        """
         window, count = self._admissions, len(transactions)
         await window.wait()
         if times_restored != self.times_restored:

@@ -73,12 +73,12 @@ class Draft:
 
     @property
     def id(self) -> bytes:
-        """The id of the transaction, which is all that a signature covers."""
+        """The id of the transaction. Signatures cover only this id."""
         return self.transaction.id
 
     @property
     def shown_operations(self) -> list[Operation]:
-        """Its operations, and those of the posted drafts that it signs."""
+        """The operations that signers are shown: the draft's own, and those of the posted drafts that it signs."""
         return [*self.transaction.operations, *(one for _, _, each in agreed_drafts(self) for one in each)]
 
     @property
@@ -233,7 +233,10 @@ class Draft:
 
 
 def agreed_drafts(draft: Draft) -> Iterator[tuple[bytes, PostDraft | None, list[Operation]]]:
-    """Return each posted draft that this one signs, with its operations, or None if the file lacks them."""
+    """Yield the id, posting and operations of each posted draft that ``draft`` signs.
+
+    If the file lacks a posting, it is None and has no operations.
+    """
     own = draft.transaction.operations
     known = {one.id: one for one in (*draft.posted, *own) if isinstance(one, PostDraft)}
     for identifier in dict.fromkeys(one.draft for one in own if isinstance(one, SignDraft)):

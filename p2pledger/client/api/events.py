@@ -59,11 +59,17 @@ __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 _WAIT_MS: Final = 3_000
 """How long the index holds a query for future events."""
 _LOOK_MS: Final = 100
-"""The shorter wait for a stream with an end height, since no event announces that height."""
+"""How long the index holds a query if the stream has an end height.
+
+It is short, since no event signals that the height was reached.
+"""
 _PAUSE_S: Final = 0.1
 """The pause before reconnecting to a lost node."""
 _RETURNS_S: Final = 30.0
-"""How long a new stream waits for an unreachable node, which may have the index. With a cursor it waits for ever."""
+"""How long a new stream waits for an unreachable node that may have an index.
+
+A stream with a cursor waits without limit.
+"""
 _BUCKETS: Final = tuple([bucket.name.lower() for bucket in Bucket])
 
 

@@ -38,7 +38,7 @@ from p2pledger.primitives.text.typed_times import read_day, read_time
 __all__ = ["Earlier", "Index", "earlier", "index_of", "read_moment"]
 
 _PAGE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
-"""The entries in one request. Each is smaller than a kilobyte."""
+"""The number of entries that one request asks for. Each entry is smaller than a kilobyte."""
 _PAUSE_S: Final = 0.1
 """The pause before asking again a node whose index is starting."""
 _STALE_PAUSE_S: Final = 1.0
@@ -65,7 +65,7 @@ class Index(Questions):
             self._source[1].hang_up()
 
     async def needed_height(self) -> tuple[int, Staleness | None]:
-        """Return the height that this index must have to be current, and a mark if its node is not current."""
+        """Return the height that the index needs to be current, and a ``Staleness`` if its node is not current."""
         if self._source is None:
             return 0, None
         client, node = self._source
@@ -114,7 +114,7 @@ class Index(Questions):
         return await self.outcomes_so_far(ids)
 
     async def outcomes_so_far(self, ids: Sequence[bytes]) -> OutcomesAnswer:
-        """Like ``outcomes_of``, however far behind the index is."""
+        """Like ``outcomes_of``, but do not wait for the index to catch up."""
         return await self._reply(OutcomesAnswer, "outcomes", tuple(ids))
 
     async def happened_to(
@@ -142,7 +142,10 @@ class Index(Questions):
     async def executions(
         self, account: bytes, position: Position, *, limit: int = _PAGE, wait_ms: int = 0
     ) -> EventsAnswer:
-        """Like ``happened_to``, for executions. An entry is its place, an ``ExecutionEntry`` and a ``BookLabel``."""
+        """Return a page of an account's order executions after a position, waiting as ``happened_to`` does.
+
+        Each entry has its position, an ``ExecutionEntry`` and a ``BookLabel``.
+        """
         place = position.height, position.block, position.skip
         return await self._reply(EventsAnswer, "executions", account, *place, limit, wait_ms)
 
@@ -247,7 +250,7 @@ async def index_of(client: Connection, *, patience_s: float = 0.0) -> Index:
 
 
 async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
-    """Like ``index_of``, for a session of this class."""
+    """Open a session with an index as ``index_of`` does, but as an instance of the given class."""
     began_s, refused_s = trio.current_time(), None
     while True:
         refusal: Exception = CannotConnect("no node is running")

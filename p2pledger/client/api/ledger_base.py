@@ -52,10 +52,13 @@ _OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
 _asset_id: Final = lru_cache(1_024)(asset_id)
 _OF_A_TRANSFER: Final = {"source", "target", "asset", "amount"}
 _UNKNOWN: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
-"""Errors that newer names or key files may resolve. An unknown name in a list or policy makes a ``bad_field``."""
+"""The error codes after which a call is retried with fresh names and key files.
+
+An unknown name in a list or policy is reported as ``bad_field``.
+"""
 
 Written = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
-"""A value as people write it. None omits a field."""
+"""A field's value as a user writes it. None omits the field."""
 
 
 class Holdings(dict[str, Decimal]):
@@ -165,10 +168,9 @@ class LedgerBase:
 
     @checked
     async def lodge_tickets(self, who: str, asset: str, *, timeout_s: float = 60.0) -> None:
-        """Lodge a party's tickets with an asset's keeper, so that others can pay it confidentially in that keeper's
-        assets.
+        """Deposit a party's tickets (signed one-time keys) with an asset's register keeper.
 
-        The party's own confidential payments lodge tickets too.
+        Others can then pay the party confidentially in that keeper's assets.
         """
         await (await self._wallet(who)).lodge(asset_id(asset), timeout_s=timeout_s)
 
@@ -227,7 +229,7 @@ class LedgerBase:
     ) -> Intent:
         """Resolve a call's names, and find its payer and keys.
 
-        ``guesses`` receives the reads that it expects to make.
+        The queries that this will probably need are appended to ``guesses``, so that they can share one request.
         """
         plain = self._plain(operations := list(operations or ()))
         request = _digest_as_written(operations) if once else b""
@@ -261,7 +263,7 @@ class LedgerBase:
         return time.time_ns() // 1_000_000 + self._ahead_ms()
 
     def _plain(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[tuple[str, Mapping[str, Any]]]:
-        """Return operations as ``operation_of`` takes them, with two transfers for a trade."""
+        """Convert operations to the names and fields that ``operation_of`` takes. A trade becomes two transfers."""
         if not operations:
             raise InvalidInput("there is no operation", hint="Name one, such as ('transfer', {...})", code="usage")
         spoken: list[tuple[str, Mapping[str, Written]]] = []
@@ -330,7 +332,7 @@ class LedgerBase:
         return await with_present_terms(self.client, operation, plain)
 
     def _note(self, note: str) -> None:
-        """Log that a plain integer was read as smallest units.
+        """Log the note as a warning if it says that a plain integer was read as smallest units.
 
         Unlike ``warnings``, logging cannot break an existing application.
         """
@@ -436,7 +438,7 @@ def _plain_transfer(plain: Mapping[str, Any], names: Names) -> Transfer | None:
 
 
 def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written]]]:
-    """The two transfers of a trade."""
+    """Return the two transfers of a trade."""
     for name in () if tuple(fields) == _OF_A_TRADE else [*fields, *_OF_A_TRADE]:
         if name in fields and name in _OF_A_TRADE:
             continue

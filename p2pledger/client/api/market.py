@@ -30,11 +30,18 @@ IMPLIED: Final = {
     "set_book_phase": ("", "by"),
     "set_calendar": ("zone", "utc_offset"),
 }
-"""By operation: a field that the caller must give, if any, and the required fields that a ``Ledger`` then fills in."""
+"""The required fields that a ``Ledger`` can fill in, by operation.
+
+Each value is a pair: the field that the caller must give for this (or ""), and the names of the filled fields.
+"""
 
 
 class Market(Operations[_T]):
-    """``market.issue(asset="CNY@ICBC", target="broker-1", amount="12.50")`` is ``do("issue", ...)`` of its ledger."""
+    """The ledger's operations as methods.
+
+    For example, ``market.issue(asset="CNY@ICBC", target="broker-1", amount="12.50")`` calls ``ledger.do("issue",
+    ...)``.
+    """
 
     def __init__(self, do: Callable[..., _T]) -> None:
         self._do = do

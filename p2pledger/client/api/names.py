@@ -35,7 +35,7 @@ async def all_decimals(client: Client) -> dict[bytes, int]:
 
 
 async def named_nodes(client: Client) -> dict[bytes, str]:
-    """Return ``node_names`` of every node that has had a seat or is a reader."""
+    """Return the names, by node key, of all past and present validators and of the read-only nodes."""
     seats = []
     for data in (await rows_of_kind(client, _VALIDATORS)).values():
         for values in _only_field(data).array("seats", most=1_024):
@@ -48,9 +48,9 @@ async def named_nodes(client: Client) -> dict[bytes, str]:
 
 
 async def imitated_accounts(client: Client, names: Iterable[str]) -> frozenset[bytes]:
-    """Return the accounts whose hexadecimal identifiers appear among these names.
+    """Return the existing accounts whose hexadecimal identifier is used as one of these names.
 
-    An unreadable account counts as existing.
+    An account that the client may not read counts as existing.
     """
     found = set()
     for account in {bytes.fromhex(name) for name in names if re.fullmatch(" *[0-9a-fA-F]{64} *", name)}:

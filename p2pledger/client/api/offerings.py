@@ -1,4 +1,4 @@
-"""Reads offerings and campaigns by names and decimal amounts, and repeats lotteries."""
+"""Reads offerings and campaigns with party names and decimal amounts, and recomputes lotteries to check them."""
 
 from __future__ import annotations
 
@@ -98,9 +98,10 @@ class Subscription:
 
 @dataclass(frozen=True, slots=True)
 class CheckedDraw:
-    """A lottery as the client has repeated it. ``winners`` are the numbers of the subscriptions that must win.
+    """A lottery as the client has recomputed it. ``winners`` are the numbers of the subscriptions that must win.
 
-    ``is_valid``: both secrets have their committed hashes, and the ledger has awarded its lots to exactly these.
+    ``is_valid`` is true if both secrets match their committed hashes, and the ledger awarded the lots to exactly these
+    winners.
     """
 
     seed: str
@@ -135,7 +136,7 @@ async def subscriptions_of(
 
 
 async def checked_draw(client: Questions, offering: str | bytes) -> CheckedDraw:
-    """Repeat a finished lottery from its secrets and entries."""
+    """Recompute a finished lottery from its secrets and entries."""
     identifier = await identifier_named(client, "offering", offering)
     page = (await all_pages(partial(client.lottery, identifier))).statement
     entries, awarded = [each.number for each in page.lines], [each.number for each in page.lines if each.has_won]
@@ -231,5 +232,5 @@ class OfferingCalls(LedgerBase):
 
     @checked
     async def check_draw(self, offering: str | bytes) -> CheckedDraw:
-        """Repeat a finished lottery on this machine, and compare it with the ledger's result."""
+        """Recompute a finished lottery on this machine, and compare the result with the ledger's."""
         return await self._answered(lambda: checked_draw(self.client, offering))

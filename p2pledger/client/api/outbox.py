@@ -40,7 +40,7 @@ _KEPT: Final = 1
 _KNOWN: Final = 2
 _BACK: Final = 3
 _COUNTS: Final = {4: 4, 3: 3}
-"""The field counts of the entries that are not outcomes."""
+"""The valid lengths of a file entry that is not an outcome, each mapped to itself. An outcome has 8 fields."""
 _HEADER_BYTES: Final = 4
 _ENTRY_LIMIT_BYTES: Final = 1_048_576
 _outcome_fields: Final = attrgetter("id", "height", "time_ms", "code", "operation", "rule", "open_until")
@@ -56,21 +56,21 @@ class Kept:
     digest: bytes = b""
     outcome: Outcome | None = None
     objects: tuple[str, ...] = ()
-    """The identifiers that its operations create."""
+    """The identifiers of the records that the transaction's operations create."""
     is_urgent: bool = False
     """Whether a node lets the transaction overtake queued trades.
 
     It must then be submitted without other transactions.
     """
     request: bytes = b""
-    """A digest of the call as written.
+    """A digest of the call's arguments before names were resolved.
 
     It recognises a repeated call even if its names or durations now resolve differently.
     """
 
     @classmethod
     def of(cls, signed: bytes, name: str = "") -> Kept:
-        """Decode a signed transaction. Only one with a name needs a digest."""
+        """Build a record by decoding a signed transaction. The digest is computed only if it has an idempotency key."""
         known = SignedTransaction.decode(signed, limit_bytes=len(signed))
         operations = known.transaction.operations
         digest = digest_of(operations) if name else b""
@@ -93,7 +93,7 @@ class _Write:
 
     entries: list[bytes] = field(default_factory=list)
     outcomes: list[bytes] = field(default_factory=list)
-    """The entries among them that are outcomes."""
+    """The outcome entries of this write, which are kept for the next write if this one fails."""
     is_durable: bool = False
     done: trio.Event = field(default_factory=trio.Event)
     error: OSError | None = None

@@ -15,7 +15,10 @@ _Page = TypeVar("_Page")
 async def all_pages(
     ask: Callable[..., Awaitable[Viewed[_Page]]], *, key: Callable[[Any], Any] | None = None
 ) -> Viewed[_Page]:
-    """Return the last page with the lines of all, sorted by ``key`` if given. ``ask`` takes the cursor as ``after``."""
+    """Fetch all pages of a view, and return one response with all their lines, sorted by ``key`` if given.
+
+    ``ask`` fetches one page, and takes the cursor as ``after``. The other fields are those of the last page.
+    """
     page: Any = await ask(after=b"")
     lines = [*page.statement.lines]
     while page.statement.next:

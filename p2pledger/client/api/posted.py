@@ -61,12 +61,12 @@ class PostedDraft:
 
     @property
     def id(self) -> bytes:
-        """A hash of poster, operations and deadline."""
+        """The draft's identifier: a hash of its poster, operations and deadline."""
         return self.line.id
 
     @property
     def status(self) -> str:
-        """``open``, ``executed``, ``declined`` or ``expired``."""
+        """The draft's status: ``open``, ``executed``, ``declined`` or ``expired``."""
         return self.line.status
 
     @property
@@ -110,7 +110,10 @@ class PostedDrafts:
         self.client, self.names = client, names
         self._keypairs, self._timeout_s = tuple(keypairs), timeout_s
         self.confirm: Callable[[Client, Sequence[Operation]], Awaitable[None]] = confirm_upgrades
-        """Raises if operations must not be sent."""
+        """The check that runs before operations are sent, and raises to stop them.
+
+        The default refuses risky upgrades.
+        """
 
     async def get(self, identifier: bytes, *, has_sent: bool = False) -> PostedDraft:
         async def ask() -> PostedDraft:

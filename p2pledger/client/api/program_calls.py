@@ -86,12 +86,15 @@ Allow: TypeAlias = str | Sequence[str]
 
 _MAX_TRACE_PAGES: Final = 8
 _SIGNING_BYTES: Final = 4_096
-"""Room in a transaction for its head and signatures."""
+"""The bytes reserved in a transaction for its header fields and signatures."""
 
 
 @dataclass(frozen=True, slots=True)
 class Prepared:
-    """An operation that runs code, with the files that explain it. ``entry`` is its function, if that is known."""
+    """A deployment or call, with the source and ABI needed to explain its result.
+
+    ``entry`` is the called function, if that is known.
+    """
 
     operation: RunningOperation
     program: bytes
@@ -120,7 +123,10 @@ class Prepared:
         return self.coder.result(self.entry, self.operation.data, output)
 
     def failure(self, output: bytes, stated: str, line: int) -> Failure:
-        """Describe a failed run. ``stated`` is the ledger's short description."""
+        """Describe a failed run from its output and source line.
+
+        ``stated`` is the ledger's short reason for the failure.
+        """
         coder = self.coder
         if self.entry is not None and isinstance(self.operation, CallProgram):
             coder = coder.beside_arguments(self.entry, self.operation.data[4:])
@@ -264,7 +270,7 @@ async def simulation_of(client: Questions, prepared: Prepared, *, traces: bool) 
 def explained(
     simulation: Simulation, prepared: Prepared, run: ProgramRun, steps: Sequence[TraceStep], is_cut: bool
 ) -> Simulation:
-    """Add a run and its trace to a simulation."""
+    """Return a simulation with the run's gas, result, events, failure and trace filled in."""
     lines, has_returned = _traced_lines(prepared, steps), run.status == "returned"
     line = prepared.line_at(run.pc) or (lines[-1].line if lines and not is_cut else 0)
     return replace(
@@ -320,9 +326,9 @@ async def _failure(client: Questions, prepared: Prepared, output: bytes, stated:
 
 
 async def forecast(client: Questions, prepared: Prepared) -> ProgramRun | None:
-    """Simulate a call, and return the expected run.
+    """Simulate a call and return the expected run, or None if the node refuses.
 
-    Its events and output are used only if the receipt confirms them.
+    The run's events and output are used later only if the receipt confirms them.
     """
     with suppress(RequestFailed):
         return next(iter((await simulated(client, prepared)).run), None)
@@ -332,7 +338,7 @@ async def forecast(client: Questions, prepared: Prepared) -> ProgramRun | None:
 async def outcome_of(
     client: Questions, prepared: Prepared, outcome: Outcome, expected: ProgramRun | None
 ) -> ProgramOutcome:
-    """Add the details from the receipt, which the state keeps until the transaction expires."""
+    """Return the outcome with the details of the run's receipt, which the state keeps until the transaction expires."""
     plain = replace(ProgramOutcome(*astuple(outcome)), warnings=(prepared.warning,) if prepared.warning else ())
     lines = (await client.identifiers("transaction", outcome.id.hex())).statement.lines if outcome.height else ()
     if not lines:
@@ -369,7 +375,10 @@ async def _output_and_events(
 
 
 def _fits(receipt: RunReceipt, run: ProgramRun) -> bool:
-    """Return whether a run matches a receipt. Rules version 5 proves only a long output's start and length."""
+    """Return whether a run matches a receipt.
+
+    Under rules version 5, only the start and length of a long output can be compared.
+    """
     hashes = events_hash(run.events), events_hash(run.events, run.output)
     is_same_output = len(run.output) == receipt.output_bytes and run.output.startswith(receipt.output)
     return is_same_output and receipt.events_hash in hashes

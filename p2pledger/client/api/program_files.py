@@ -28,12 +28,12 @@ from p2pledger.primitives.responses.programs import ProgramFile, ProgramLine, Pr
 
 EXPELLED_WARNING: Final = "the program's deployer has been expelled from the network"
 MAX_GETTERS: Final = 64
-"""The getters that are read to show a program's state."""
+"""The maximum number of getters that are called to show a program's state."""
 
 
 @dataclass(frozen=True, slots=True)
 class OpenedProgram:
-    """A program with its published files. Those that are not published are empty."""
+    """A program with its published files. A file that is not published is empty."""
 
     line: ProgramLine
     source: bytes
@@ -50,7 +50,7 @@ def program_name(line: ProgramLine, names: Names) -> str:
 
 
 def warning_of(line: ProgramLine) -> str:
-    """Return the warning that a caller must see before signing, or nothing."""
+    """Return the warning to show before signing if the program's deployer is expelled, or else ""."""
     return EXPELLED_WARNING if line.is_deployer_expelled else ""
 
 
@@ -94,7 +94,7 @@ async def program_named(client: Questions, names: Names, name: str | bytes) -> P
 
 
 async def file_of(client: Questions, program: bytes, file: str) -> bytes:
-    """Return a program's code, bytecode, source or abi; nothing if it is not published."""
+    """Return a program's code, bytecode, source or ABI file; empty bytes if it is not published."""
     try:
         return (await client.view(ProgramFile, "program_file", program, file)).statement.content
     except RequestFailed as refusal:
@@ -119,12 +119,12 @@ async def open_program(
 
 
 def asset_in(run: ProgramRun) -> bytes:
-    """Return the asset that a getter has returned, or nothing."""
+    """Return the asset name in a getter's output, or empty bytes if the run returned none."""
     return run.output[:16] if run.status == "returned" and len(run.output) == 32 else b""
 
 
 def interface_of(abi: bytes) -> Interface:
-    """Return the interface of a published file. One that is not valid describes nothing."""
+    """Parse a published ABI file. An invalid file gives an empty interface."""
     with suppress(InvalidInput):
         return Interface.decode(abi)
     return Interface()
@@ -156,7 +156,7 @@ async def read_data(client: Questions, program: bytes, caller: bytes, data: byte
 async def viewed_read(
     client: Questions, program: bytes, caller: bytes, data: bytes, time_ms: int
 ) -> Viewed[ProgramRun]:
-    """Make a static call. A reader that may not choose the time gets that of the newest block."""
+    """Call a program read-only at ``time_ms``, or at the newest block's time if the reader may not choose a time."""
     ask = partial(client.view, ProgramRun, "program_read", program, caller, data)
     try:
         return await ask(time_ms)
@@ -179,7 +179,7 @@ async def state_of(client: Questions, opened: OpenedProgram, caller: bytes = b""
 
 
 async def with_terms(client: Questions, names: Names, operations: Sequence[Operation]) -> Names:
-    """Return ``names``, able to describe the order books, calls and deployed templates of these operations."""
+    """Return ``names`` extended with descriptions of the order books, calls and templates in these operations."""
     names, calls = await with_books(client, names, operations), dict(names.program_calls)
     warnings = dict(names.program_warnings)
     for one in operations:

@@ -123,7 +123,7 @@ class Run:
 
 @dataclass(frozen=True, slots=True)
 class Payment:
-    """Units that a run moves."""
+    """A transfer of units that a program's run makes."""
 
     source: str
     target: str

@@ -28,7 +28,7 @@ _CODE: Final = "bad_proposal"
 
 @dataclass(frozen=True, slots=True)
 class ProposalFile:
-    """The tables of a proposal. ``where`` names their source in errors."""
+    """The parsed tables of a proposal file. ``where`` names the file or other source in error messages."""
 
     tables: Mapping[str, Any]
     where: str = ""
@@ -45,7 +45,7 @@ class ProposalFile:
         return cls(toml_of(text_of(data, str(path), code=_CODE), str(path), "the proposal", code=_CODE), str(path))
 
     def proposal(self, by: bytes, salt: bytes, names: Names) -> Propose:
-        """Build the operation. Raises InvalidInput, naming the option, change and field."""
+        """Build the operation that submits the proposal. Raises InvalidInput, naming the option, change and field."""
         try:
             _require_keys(self.tables, ("title", "height", "change", "option"))
             if ("change" in self.tables) == ("option" in self.tables):

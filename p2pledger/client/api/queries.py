@@ -21,19 +21,19 @@ class Questions(FeatureViews, Views):
 
     @checked
     async def identifiers(self, kind: str, digits: str) -> Viewed[Identifiers]:
-        """Return up to 10 records of a kind, such as ``repo``, whose identifiers begin with 4 or more digits."""
+        """Return up to 10 records of a kind, such as ``repo``, whose identifiers begin with ``digits`` (at least 4)."""
         return await self.view(Identifiers, "identifiers", kind, digits)
 
     @checked
     async def directory(self, *, after: bytes = b"") -> Viewed[Directory]:
-        """Parties and their accounts, a page of them."""
+        """Return a page of parties with their accounts."""
         return await self.view(Directory, "directory", after)
 
     async def readers(self) -> Viewed[Readers]:
-        """Whether the network is open or closed, and each register keeper's decision."""
+        """Return whether the network is open or closed to readers, and each register keeper's decision on that."""
         return await self.view(Readers, "readers")
 
     @checked
     async def signers(self, operations: Sequence[bytes]) -> Viewed[Signers]:
-        """The accounts that must sign these operations (canonical arrays) in the current state."""
+        """Return the accounts that must sign these operations (canonical arrays) in the current state."""
         return await self.view(Signers, "signers", tuple(operations))

@@ -27,9 +27,9 @@ __all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
 INSTRUCTION: Final = "instruction"
 """The name of the field by which operations refer to an instruction."""
 TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
-"""The arguments of the running command. ``all_names`` looks up the account prefixes in them."""
+"""The arguments of the running command. ``all_names`` resolves any account prefixes that occur in them."""
 _MOST_PAGES: Final = 10
-"""The pages of instructions that are searched for a mistyped reference."""
+"""The maximum number of pages of instructions that are searched to suggest a correction for a mistyped reference."""
 _MAX_NAMESAKES: Final = 1_000
 """The maximum number of instructions with the same reference that are considered."""
 _DELIBERATE_DIGITS: Final = 8
@@ -59,7 +59,7 @@ def _needs_lookup(kind: str, text: str) -> bool:
 
 
 async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
-    """Return the one record, transaction or block whose identifier begins with these digits, or all of them."""
+    """Return the one record, transaction or block whose identifier equals or begins with ``text``."""
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.responses.identifiers import MIN_DIGITS, IdentifierLine
 
@@ -107,7 +107,7 @@ async def _contracts_named(client: Questions, reference: str, *, is_needed: bool
 
 
 async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
-    """Return the matches in the state and in the past, and whether the past could be searched."""
+    """Return the current and past records whose identifiers begin with ``digits``, and whether an index answered."""
     from p2pledger.client.api.retired import past_identifiers
     from p2pledger.engine.rpc.connection import RequestFailed
 
@@ -124,7 +124,7 @@ async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[Iden
 
 
 async def with_accounts(client: Questions, names: Names, given: object) -> Names:
-    """Return ``names``, able to resolve the account prefixes that occur in a text, or in lists and tables of texts."""
+    """Return ``names`` extended to resolve the account prefixes in ``given``: a text, or lists and tables of texts."""
     from p2pledger.engine.rpc.connection import RequestFailed
 
     found = {}
@@ -166,7 +166,10 @@ def _has_account(field: Field) -> bool:
 async def completed(
     client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
-    """Return the fields of an operation with whole identifiers, and ``names`` for its accounts."""
+    """Expand the identifier prefixes and references in an operation's fields.
+
+    Return the fields, and ``names`` extended with the accounts that they mention.
+    """
     from p2pledger.primitives.notation.operations import list_items
     from p2pledger.primitives.notation.values import is_core_operation, operation_kind
     from p2pledger.primitives.schema.fields import PublicKey
@@ -215,8 +218,9 @@ async def _with_terms(client: Questions, names: Names, operation: str, fields: d
 
 
 async def _with_share(client: Questions, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
-    """Add the sale's share to the fields of a first refusal or a tag-along, so that the quantity is
-    read in its units.
+    """Add the sale's share to the fields of a first refusal or a tag-along.
+
+    The quantity is then read in that share's units.
     """
     from p2pledger.primitives.names import asset_text
 
@@ -315,7 +319,7 @@ async def instruction_named(
 
 
 async def _instructions_referenced(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine]:
-    """Return the instructions with a reference. Without the indexes, even an empty page may have a successor."""
+    """Return the instructions with a reference. All pages are read, since an empty page need not be the last."""
     lines: list[InstructionLine] = []
     after = b""
     while 0 < len(text.encode()) <= 35:
@@ -373,7 +377,7 @@ async def _instructions_beginning(client: Questions, digits: str) -> list[Instru
 
 
 async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
-    """Return a retired instruction's identifier, unless a later instruction has reused it."""
+    """Return a retired instruction's identifier. Raises InvalidInput if a later instruction has reused it."""
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.text.dates import day_text
 
@@ -426,7 +430,10 @@ async def instruction_meant(client: Questions, names: Names, operation: str, fie
 
 
 async def record_named(client: Questions, names: Names, name: str | bytes, *, by: bytes = b"") -> bytes:
-    """Return the identifier of a retired record of any kind. Either side stands for a matched pair of instructions."""
+    """Resolve a name to the identifier of a retired record of any kind.
+
+    A matched pair of instructions counts as one record.
+    """
     from p2pledger.client.api.retired import past_identifiers, retired_instructions
     from p2pledger.primitives.chain.transactions import all_operations
 

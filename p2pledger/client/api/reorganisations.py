@@ -1,4 +1,4 @@
-"""Reads reorganisations and their outturns by names and decimal amounts."""
+"""Reads reorganisations and their outturns, and returns them with party names and decimal amounts."""
 
 from __future__ import annotations
 
@@ -37,7 +37,10 @@ class Reorganisation:
 
 @dataclass(frozen=True, slots=True)
 class ExpectedOutturn:
-    """What an account ``receives`` for some units; a payment is negative. ``option`` is 0 without an election."""
+    """The proceeds that an account ``receives`` for some of its units in a reorganisation.
+
+    An amount that it must pay is negative. ``option`` is 0 without an election.
+    """
 
     action: str
     kind: str
@@ -64,7 +67,7 @@ def _amounts(amounts: Iterable[AssetAmount]) -> dict[str, Decimal]:
 
 
 def reorganisation_of(found: ReorganisationStatus, names: Names) -> Reorganisation:
-    """Return a reorganisation by names and decimal amounts."""
+    """Convert a node's response to a ``Reorganisation``, with party names and decimal amounts."""
     return Reorganisation(
         found.action.hex(),
         found.kind,
@@ -79,7 +82,7 @@ def reorganisation_of(found: ReorganisationStatus, names: Names) -> Reorganisati
 
 
 def outturn_of(line: OutturnLine, names: Names) -> ExpectedOutturn:
-    """Return an outturn by names and decimal amounts."""
+    """Convert a line of a node's response to an ``ExpectedOutturn``, with party names and decimal amounts."""
     return ExpectedOutturn(
         line.action.hex(),
         line.kind,
@@ -103,7 +106,7 @@ class ReorganisationCalls(LedgerBase):
 
     @checked
     async def outturns(self, who: str) -> list[ExpectedOutturn]:
-        """Return a party's elections, and what announced reorganisations would bring it."""
+        """Return a party's elections, and its expected proceeds from announced reorganisations."""
         party = await self._account(who, names := await self.names(fresh=True))
         answer = await self._answered(lambda: outturns_of(self.client, party))
         return [outturn_of(line, names) for line in answer.statement.lines]

@@ -37,7 +37,7 @@ from p2pledger.primitives.responses.queries import PartyAnswer, RowsAnswer
 _T = TypeVar("_T")
 _LOOKALIKES: Final = 22
 _PARTY_NAME: Final = 2
-"""The table of registered names, and the kind of a party's."""
+"""The code for a party's name in the ledger's table of registered names."""
 _MAX_CACHED: Final = 65_536
 _STALE_PAUSE_S: Final = 0.25
 _NEED_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
@@ -54,10 +54,14 @@ class _NeedsDirectory(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _SomeNames(Names):
-    """Resolves the texts in ``fixed`` and ``asked`` as the whole directory would, and raises for any other."""
+    """A partial name resolver.
+
+    It resolves the texts in ``fixed`` and ``asked`` as the whole directory of parties would, and raises for any other
+    text.
+    """
 
     fixed: Mapping[str, bytes] = field(kw_only=True)
-    """The founders, except those whose names look like identifiers or nodes."""
+    """The founders' accounts by name, except for names that look like an identifier or a node."""
     asked: Collection[str] = field(default=(), kw_only=True)
 
     def find_account(self, text: str) -> bytes | None:
@@ -79,14 +83,17 @@ class _Displaying(Names):
 
 
 def for_display(present: Names, directory: Names) -> Names:
-    """Return names that read accounts by ``present``, and display them by a directory that may be older."""
+    """Return a resolver that parses names with ``present``, and displays accounts with ``directory``.
+
+    The directory may be older.
+    """
     return _Displaying(
         directory.accounts, directory.decimals, nodes=directory.nodes, keys=present.keys, present=present
     )
 
 
 class Resolver:
-    """The caches of one ``Ledger``. ``directory`` reads the names of all parties anew."""
+    """Resolves and caches the names and keys for one ``Ledger``. ``directory`` fetches the names of all parties."""
 
     def __init__(
         self,
@@ -170,7 +177,7 @@ class Resolver:
             return self._base or await self.load()
 
     async def load(self) -> _SomeNames:
-        """Read the key files and the decimals anew, and return the names that need no lookup."""
+        """Reload the key files and the assets' decimals, and return a resolver for the names that need no lookup."""
         keys, decimals = self.read_key_files(), await all_decimals(self._client)
         founders = self._founders
         fixed = {name: account for name, account in founders.items() if not (_is_node(name) or _is_digits(name))}

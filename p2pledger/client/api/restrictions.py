@@ -1,4 +1,4 @@
-"""Reads transfer restrictions and sales by names and decimal amounts."""
+"""Reads transfer restrictions and sales, and returns them with party names and decimal amounts."""
 
 from __future__ import annotations
 
@@ -89,7 +89,7 @@ def _name(names: Names, account: bytes) -> str:
 
 
 def restrictions_of(line: Restrictions, names: Names) -> ShareRestrictions:
-    """Return the terms of a share by names and decimal amounts."""
+    """Convert a share's transfer restrictions in a node's response to party names and decimal amounts."""
     return ShareRestrictions(
         asset_text(line.asset),
         asset_text(line.money),
@@ -115,7 +115,7 @@ def restrictions_of(line: Restrictions, names: Names) -> ShareRestrictions:
 
 
 def sale_of(line: SaleLine, names: Names) -> Sale:
-    """Return a sale by names and decimal amounts."""
+    """Convert a sale in a node's response to a ``Sale``, with party names and decimal amounts."""
     return Sale(
         line.sale.hex(),
         line.kind,
@@ -153,7 +153,7 @@ class RestrictionCalls(LedgerBase):
 
     @checked
     async def sales(self, who: str) -> list[Sale]:
-        """Return the open sales and drag-alongs by a party, to it, or on which it may have a right."""
+        """Return the open sales and drag-alongs in which a party is the seller or buyer, or may have a right."""
         names = await self.names(fresh=True)
         party = await self._account(who, names)
         answer = await self._answered(lambda: sales_of(self.client, party))

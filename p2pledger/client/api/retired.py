@@ -31,7 +31,7 @@ PATIENCE_S: Final = 15.0
 _PAUSE_S: Final = 0.1
 _MAX_PARTS: Final = 4_096
 NO_ANSWER: Final = ("no_index", "cannot_connect")
-"""The codes with which ``history_of`` says that no index can be asked."""
+"""The error codes that ``history_of`` raises if no index is available."""
 
 
 async def retirement_of(client: Questions) -> Retirement:
@@ -97,7 +97,10 @@ async def retired_view(
 
 
 async def settled_at(client: Questions, answer: Viewed[Settled], skip: int) -> Viewed[Settled]:
-    """Return the node's answer to the view ``settled`` if nothing of that block can have retired, else an index's."""
+    """Return a block's settled movements.
+
+    The node's ``answer`` is used unless records of that block may have retired; then an index is asked.
+    """
     height, last = answer.statement.height, await retirement_of(client)
     if not 0 < height < last.height:
         return answer
@@ -116,7 +119,7 @@ async def settled_at(client: Questions, answer: Viewed[Settled], skip: int) -> V
 
 
 async def retired_instructions(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine] | None:
-    """Return the retired instructions with this reference or these first digits.
+    """Return the retired instructions whose reference is ``text``, or whose identifier begins with it.
 
     Returns None if no index can be asked, or if a pruned one finds none.
     """

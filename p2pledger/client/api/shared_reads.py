@@ -33,7 +33,10 @@ Asked: TypeAlias = tuple[str, tuple[Value, ...]]
 """The kind and the arguments of a query."""
 _BUSY_PAUSE_S: Final = 0.02
 _AHEAD_S: Final = 1.0
-"""Time for which a call may use an answer that it has read ahead. It may wait for a passphrase meanwhile."""
+"""How long a call may use an answer that it has read ahead.
+
+The limit matters because a passphrase prompt can delay the call.
+"""
 
 
 class _Answered:
@@ -54,7 +57,10 @@ class _Answered:
 
 
 class ReadAhead:
-    """In this block, the first shared read also sends ``guesses``. Their answers serve later reads, once each."""
+    """A ``with`` block that prefetches: its first shared read also sends the queries in ``guesses``.
+
+    Each prefetched answer serves one later read.
+    """
 
     __slots__ = ("_token", "answers", "client", "guesses", "until_s")
 
@@ -84,7 +90,10 @@ class SharedReads(Questions):
         self._session_without_several: Session | None = None
 
     async def read_shared(self, kind: type[_ReplyT], queries: Sequence[Asked]) -> list[_ReplyT | RequestFailed]:
-        """Return the reply or the refusal of each query. All are sent after this call, or its ``ReadAhead``, began."""
+        """Return the reply or the refusal of each query.
+
+        No answer is older than the start of this call, or of its ``ReadAhead`` block.
+        """
         try:
             keys = [encode(query) for query in queries]
         except (TypeError, ValueError) as error:

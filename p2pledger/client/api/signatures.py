@@ -1,4 +1,4 @@
-"""The methods of ``Ledger`` for drafts, which collect signatures outside the ledger, and key recovery."""
+"""The methods of ``Ledger`` for key recovery, and for drafts that collect signatures outside the ledger."""
 
 from __future__ import annotations
 

@@ -41,14 +41,14 @@ __all__ = [
 
 _T = TypeVar("_T")
 MAX_SUBMITTED: Final = 4_096
-"""Most transactions in one submission."""
+"""The maximum number of transactions in one submission."""
 _SOON_S: Final = 1.0
 """How long to wait for pending outcomes before searching the blocks for ones that were evicted from memory."""
 _SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
 """The maximum bytes of transactions in one submission. The rest of the message is for framing."""
 _WAKE_TOGETHER: Final = 64
 _MAX_TURN: Final = 3
-"""Staggers waiting calls into up to four groups.
+"""The highest group number when waiting calls are woken in groups, so there are up to four groups.
 
 Otherwise busy tasks would all submit together, and all idle during a block.
 """
@@ -60,7 +60,10 @@ _QUEUED_BYTES: Final = 4 * 1_048_576
 
 @dataclass(frozen=True, slots=True)
 class Submission:
-    """One code per transaction, where 0 means accepted. ``retry_after_ms`` accompanies *busy*."""
+    """A node's answer to a submission: one code per transaction, where 0 means accepted.
+
+    ``retry_after_ms`` is the pause that a busy node asks for.
+    """
 
     codes: tuple[int, ...]
     retry_after_ms: int
@@ -291,7 +294,7 @@ class Submissions(SharedReads):
         self._forgotten = range(known.start, min(known.stop, height + 1))
 
     def forget(self, stream: _Stream[Any]) -> None:
-        """Stop feeding a stream."""
+        """Unregister a stream, so that it receives no further reports."""
         if stream in self._listeners:
             self._listeners.remove(stream)
         if stream in self._followers:

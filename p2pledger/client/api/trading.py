@@ -82,7 +82,7 @@ class Level:
 
 @dataclass(frozen=True, slots=True)
 class Indicative:
-    """The result that an auction would have now, with the fields of ``IndicativeLine``."""
+    """The result that an auction would have if it ran now. The fields are those of ``IndicativeLine``."""
 
     price: Decimal | None
     volume: Decimal
@@ -148,9 +148,9 @@ if TYPE_CHECKING:
 
     @dataclass(frozen=True, slots=True)
     class _AcceptedOrder(OrderOutcome):
-        """An outcome whose order is normally present.
+        """The outcome of an accepted order, whose ``order`` is None only if it could not be read.
 
-        The type ``| Any`` lets callers test for None without requiring it.
+        The type ``| Any`` lets callers test for None, without a type checker requiring the test.
         """
 
         order: TradingOrder | Any = None
@@ -168,7 +168,7 @@ class OrderFields(TypedDict, total=False):
 
 
 def _converted(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T:
-    """Build a record from the fields of the same names in responses."""
+    """Build a ``kind`` from the equally named fields of response lines, converting party names and amounts."""
     values = {name: value for line in lines for name, value in plain_of(line).items()}
     for each in fields(kind):  # type: ignore[arg-type]
         if each.name in ("venue", "account"):
@@ -207,7 +207,10 @@ def order_terms(price: object, market: bool, time_in_force: str, **others: objec
 def replacement_terms(
     order: object, by: str, quantity: object, price: object, time_in_force: str, expires: object, reference: str
 ) -> dict[str, Any]:
-    """Return the fields of a replacement that are given. It must change something."""
+    """Return the fields that replace an order, omitting those not given.
+
+    Raises InvalidInput if nothing would change.
+    """
     changes = _given(price, quantity=quantity, time_in_force=time_in_force, expires_ms=expires, reference=reference)
     if not order or not changes:
         hint = "Name the order, and a new quantity, price, time in force, expiry or reference"

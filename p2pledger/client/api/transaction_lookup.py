@@ -31,9 +31,9 @@ _Receipt: TypeAlias = tuple[bytes, int, int, int]
 
 
 async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
-    """Add ``open_until`` to a refusal that the ledger does not record.
+    """Return the outcome, with ``open_until`` set if the transaction was refused but may still settle.
 
-    If this copy has expired, look up whether an earlier one was executed. A later copy's outcome replaces it too.
+    If another submission of the same transaction was executed earlier or later, return that outcome instead.
     """
     if outcome.ok or not outcome.height:
         return outcome

@@ -29,14 +29,14 @@ if TYPE_CHECKING:
 _PATIENCE_S: Final = 5.0
 _MAX_NAMED: Final = 10
 _MAY_UPGRADE: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
-"""By name, so that other operations do not load their modules."""
+"""The operations that can support a rules upgrade. They are listed by name, to avoid importing their modules."""
 _log: Final = logging.getLogger("p2pledger")
 _is_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
 
 
 @contextmanager
 def accept_risk() -> Iterator[None]:
-    """Within this block, a ``Ledger`` proposes, supports and submits rules that a quorum of validators cannot run.
+    """Let a ``Ledger`` propose, support and submit rules that no quorum of validators can run, within this block.
 
     Elsewhere such a call raises InvalidInput ``risk_not_accepted``, since the ledger would halt. The block covers the
     task or thread that enters it and the tasks started in it, with all three clients.
@@ -59,10 +59,9 @@ async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> N
 
 
 async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: Callable[[str], None]) -> list[str]:
-    """Return a warning if the operations support rules that no quorum can run. ``warn`` is called if only a minority
-    cannot.
+    """Return a warning if the operations support rules that no quorum can run.
 
-    Every supporting vote counts, since the deciding one may come from a release without this check.
+    ``warn`` is called if only a minority of validators cannot run them.
     """
     if client.genesis.engine != "simplex" or _MAY_UPGRADE.isdisjoint(type(each).__name__ for each in operations):
         return []
@@ -133,7 +132,7 @@ async def _posted_operations(client: Client, operations: Sequence[Operation]) ->
 
 
 async def _newest_validators(client: Client) -> Validators:
-    """Return the last set that is scheduled, which will run the new rules."""
+    """Return the last scheduled validator set, which will run the new rules."""
     from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 
     lines = (await client.rows(int(Table.VALIDATORS))).lines
@@ -143,7 +142,10 @@ async def _newest_validators(client: Client) -> Validators:
 
 
 async def _releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeRelease]:
-    """Return what the client's node knows of these nodes, and ask the others unless it is bound to that node."""
+    """Return the releases of these nodes by key.
+
+    The client's node is asked first, and then the missing nodes directly, unless the client is bound to one node.
+    """
     known = {client.node.node_key: await _release_of(client)}
     with suppress(RequestFailed):
         [text] = await client.query("health")

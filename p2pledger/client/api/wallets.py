@@ -27,7 +27,7 @@ class Deal:
 
 @dataclass(frozen=True, slots=True)
 class NoteBalance:
-    """An account's smallest units in a pool, and the number of its notes."""
+    """An account's balance in a confidential pool, in smallest units, and the number of its notes."""
 
     asset: bytes
     decimals: int
@@ -53,11 +53,14 @@ class Wallet(Protocol):
 
 
 OpenWallet: TypeAlias = Callable[[Client, bytes, Sequence[Keypair]], Wallet]
-"""Returns the wallet of an account, given the local keys."""
+"""A function that returns the wallet of an account, given the local keys."""
 
 
 async def trade_sides(wallets: Sequence[Wallet], deal: Deal, once: str, timeout_s: float) -> Outcome:
-    """Settle the sides of a deal whose keys are local. Raises InvalidInput ``no_key`` if neither side's are."""
+    """Settle each side of a deal for which the keys are local.
+
+    Raises InvalidInput ``no_key`` if neither side has keys.
+    """
     outcomes: list[Outcome] = []
     errors: list[P2PLedgerError] = []
 

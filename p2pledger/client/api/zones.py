@@ -37,7 +37,7 @@ class ZoneOffsets:
     changes: tuple[OffsetChange, ...]
 
     def __str__(self) -> str:
-        """Such as ``Europe/Berlin is +01:00, with 256 changes of the clock until 2154-03-31``."""
+        """Describe the offsets, such as ``Europe/Berlin is +01:00, with 256 changes of the clock until 2154-03-31``."""
         told = f"{self.name} is {offset_text(self.utc_offset)}"
         if not self.changes:
             return f"{told}, all year round"

@@ -29,12 +29,15 @@ from p2pledger.primitives.responses.confidential import NoteLine, Notes, PoolLin
 
 _ATTEMPTS: Final = 3
 _NOTES_AT_ONCE: Final = 61
-"""Notes in one query, which has room for 64 rows including those of the pool, its asset and its holding."""
+"""The number of notes proved by one query.
+
+A query holds 64 rows, of which the pool, its asset and its holding take three.
+"""
 
 
 @dataclass(frozen=True, slots=True)
 class PoolAudit:
-    """A pool after the block of ``height``. ``units`` are in the asset's smallest unit."""
+    """The audit of a confidential pool after the block of ``height``. ``units`` are in the asset's smallest unit."""
 
     asset: bytes
     decimals: int
@@ -104,7 +107,10 @@ async def _listed(asked: Questions, asset: bytes) -> _Listing | None:
 
 
 async def _whole_listing(client: Client, asset: bytes) -> _Listing:
-    """List the notes of one state. A node answers from its newest, so a large and busy pool needs an index."""
+    """List a pool's notes in one consistent state.
+
+    A node serves only its newest state, so a large and busy pool needs an index.
+    """
     for _ in range(_ATTEMPTS):
         if listing := await _listed(client, asset):
             return listing
@@ -145,7 +151,7 @@ def _imbalance(pool: PoolLine, commitments: dict[bytes, bytes]) -> str:
 async def _certified(
     past: PastBlocks, listed: PoolAudit, pool: PoolLine, commitments: dict[bytes, bytes]
 ) -> PoolAudit | None:
-    """Compare a listing with the certified rows. Return None if the pool has moved on."""
+    """Compare a list of notes with the certified rows. Return None if the pool has changed since it was listed."""
     asset, notes, height = listed.asset, list(commitments), None
     held = pool.money if pool.redemption and len(pool.money) == len(asset) else asset
     totals = (Table.NOTES, Pool.key(asset)), (Table.ASSETS, asset)

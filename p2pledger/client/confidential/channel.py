@@ -28,13 +28,13 @@ class KeeperDown(CannotConnect):
 
 
 class Channel:
-    """An open session, for one task."""
+    """An open session with a keeper's service. Only one task may use it."""
 
     def __init__(self, session: Session, payloads: trio.MemoryReceiveChannel[bytes]) -> None:
         self._session, self._payloads = session, payloads
 
     async def ask(self, request: Request, kind: type[_Reply]) -> _Reply:
-        """Return the response. Raises KeeperRefused, ConnectionLost or PeerFault."""
+        """Send a request to the keeper, and return the response. Raises KeeperRefused, ConnectionLost or PeerFault."""
         self._session.send(encode_request(request))
         async for payload in self._payloads:
             return decode_response(payload, kind)
@@ -43,7 +43,10 @@ class Channel:
 
 @asynccontextmanager
 async def received(session: Session, *, cancels: bool = False) -> AsyncIterator[trio.MemoryReceiveChannel[bytes]]:
-    """Run a session, and yield its payloads. With ``cancels``, its end cancels the body."""
+    """Run a session, and yield a channel of its incoming payloads.
+
+    With ``cancels``, the end of the session cancels the ``with`` block.
+    """
     sender, payloads = trio.open_memory_channel[bytes](1)
     body = trio.CancelScope()
 

@@ -82,7 +82,7 @@ async def write_opening(
 
 
 class _Writer:
-    """Collects the parts of one file."""
+    """Collects the parts of one opening file."""
 
     def __init__(self, client: Client, past: PastBlocks, height: int, keypairs: list[Keypair]) -> None:
         self._client, self._past, self._height = client, past, height

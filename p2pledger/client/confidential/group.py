@@ -49,7 +49,7 @@ def derive_scalar(secret: bytes, purpose: bytes, data: bytes = b"") -> bytes:
 
 @lru_cache(maxsize=64)
 def lift(element: bytes) -> Point:
-    """Return the point of a ristretto255 encoding. ValueError if it is none."""
+    """Return the point of a ristretto255 encoding. Raises ValueError if the encoding is invalid."""
     return Point(core.ristretto_to_edwards(element))
 
 

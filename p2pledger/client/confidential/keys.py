@@ -43,9 +43,9 @@ class ViewingKey:
     """The key with which a keeper or a regulator reads notes. It cannot spend them."""
 
     public: bytes
-    """The ElGamal key H/s."""
+    """The public ElGamal key H/s, where s is the secret scalar and H the blinding generator."""
     box_key: bytes
-    """The X25519 key to which boxes are sealed."""
+    """The X25519 public key to which the notes' encrypted contents (boxes) are sealed."""
     secret: bytes = field(repr=False)
     box_secret: bytes = field(repr=False)
 
@@ -59,7 +59,7 @@ class ViewingKey:
 
     @classmethod
     def find(cls, seed: bytes, asset: bytes, version: int, *public: bytes) -> ViewingKey | None:
-        """Return the seed's key that is one of ``public`` and was registered at or before a version, if any.
+        """Derive the seed's keys from ``version`` down to 1, and return the first whose public key is in ``public``.
 
         A pool's version rises when either reader replaces its key, so the other's key dates from an earlier one.
         """
@@ -68,7 +68,7 @@ class ViewingKey:
 
     @classmethod
     def of(cls, seed: bytes, asset: bytes, keys: PoolKeys) -> ViewingKey | None:
-        """Return the seed's key among one version of a pool's keys, or None if it has none of them."""
+        """Return the regulator's or keeper's key in ``keys`` that derives from this seed, or None if neither does."""
         return cls.find(seed, asset, keys.version, keys.regulator_key, keys.keeper_key)
 
     def pool_key(self) -> PoolKey:

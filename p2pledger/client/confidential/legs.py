@@ -64,7 +64,7 @@ def prove_leg(
 
 
 def spent_notes(inputs: Mapping[bytes, Contents]) -> tuple[SpentNote, ...]:
-    """Return the inputs as a leg names them."""
+    """Return the public descriptions of a leg's input notes, sorted by identifier."""
     return tuple(SpentNote(note, inputs[note].ticket.key, inputs[note].commitment) for note in sorted(inputs))
 
 

@@ -42,9 +42,9 @@ MAX_TICKETS: Final = 32
 MAX_LISTED_NOTES: Final = 128
 MAX_FORMER: Final = 32
 REFERENCE_BYTES: Final = 16
-"""The part of a marker that stands for the payment's reference."""
+"""The length of the first part of a payment's marker, which is derived from the payment's reference."""
 VALID_MS: Final = 60_000
-"""The time after which a signed leg expires."""
+"""How long a signed leg stays valid."""
 
 _Reply = TypeVar("_Reply", bound=Reply)
 _Ticket: TypeAlias = Annotated[bytes, within(0, 1_024)]
@@ -153,7 +153,10 @@ class Settle(Reply):
 
 @dataclass(frozen=True, slots=True)
 class Meet(Reply):
-    """A request to pair a trade. ``terms`` hashes both assets and amounts. The counterparty is to pay ``ticket``."""
+    """A request that pairs the two parties of a trade at the keeper.
+
+    ``terms`` is a hash of both assets and amounts. ``ticket`` is the ticket that the counterparty must pay to.
+    """
 
     seller: Account
     buyer: Account
@@ -208,7 +211,10 @@ _REQUESTS: Final[dict[str, type[Request]]] = {
 
 
 def consent_message(transaction: Transaction, account: bytes) -> bytes:
-    """Return the message by which an account consents. No validator would accept its signature."""
+    """Return the message that an account signs to consent to a transaction.
+
+    Its tag makes the signature invalid for the transaction itself.
+    """
     return CONSENT_TAG + transaction.id + account
 
 

@@ -37,7 +37,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.confidential import PoolKeys
 
 MAX_APPROVALS: Final = 4
-"""The signatures that fit in a box."""
+"""The maximum number of ticket signatures that fit in a note's encrypted box."""
 
 _SEALED_BYTES: Final = 80
 _BODY_AT: Final = 3 * _SEALED_BYTES
@@ -49,7 +49,10 @@ _MAX_ENCODED_BYTES: Final = 1_024
 
 @dataclass(frozen=True, slots=True)
 class SignedTicket:
-    """Ties a one-time ``key`` to an account. ``reader`` is the X25519 key of the wallet that owns it."""
+    """An account's signed statement that the one-time ``key`` is its own.
+
+    ``reader`` is the X25519 key of the owning wallet.
+    """
 
     account: bytes
     key: bytes
@@ -60,7 +63,7 @@ class SignedTicket:
 
     @property
     def digest(self) -> bytes:
-        """The hash that a note shows."""
+        """The hash of the ticket, which is public in the note."""
         return ticket_hash(self.account, self.key, self.salt)
 
     def message(self, network_id: bytes) -> bytes:
@@ -214,7 +217,7 @@ def _body_key(secret: bytes, ticket: bytes, low: bytes, box: bytes) -> bytes:
 
 
 def _sealed(secret: bytes, place: int, reader: bytes) -> bytes:
-    """Return what ``crypto_box_seal`` does, but with a derived ephemeral key."""
+    """Encrypt a secret as ``crypto_box_seal`` does, but with an ephemeral key that is derived instead of random."""
     ephemeral = group.derive(secret, b"ephemeral", bytes([place]) + reader)
     public = bindings.crypto_scalarmult_base(ephemeral)
     return public + bindings.crypto_box(secret, blake2b(public + reader, digest_size=24).digest(), reader, ephemeral)
@@ -250,7 +253,7 @@ def read_as_payer(note: NewNote, seed: bytes, inputs: Iterable[bytes]) -> Conten
 
 
 def read_as_viewer(note: NewNote, key: ViewingKey) -> Contents | None:
-    """Return a note's contents to its regulator or keeper. None if the box is inconsistent, or sealed to other keys."""
+    """Decrypt a note as its regulator or keeper. Return None if the box is inconsistent, or sealed to other keys."""
     return _read(note, 1, key.box_key, key.box_secret) or _read(note, 2, key.box_key, key.box_secret)
 
 

@@ -78,7 +78,11 @@ class Opening:
 
 @dataclass(frozen=True, slots=True)
 class Settlement:
-    """A transaction's body, the header of its block, and its receipt's path under the next, final header."""
+    """The proof that a transaction settled.
+
+    It has the transaction's body, its block's header, and the Merkle path of its receipt under the next header, which
+    is final.
+    """
 
     body: bytes
     header: bytes

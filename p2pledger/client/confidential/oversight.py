@@ -21,9 +21,9 @@ from p2pledger.primitives.responses.confidential import NoteLine
 
 @dataclass(frozen=True, slots=True)
 class RegisterEntry:
-    """A note as a reader sees it.
+    """A note as the pool's keeper or regulator sees it.
 
-    ``ticket`` is None if its box is inconsistent, and ``key`` too if it is sealed to other keys.
+    ``ticket`` is None if the note's box is inconsistent. ``key`` is None too if the note is sealed to other keys.
     """
 
     line: NoteLine
@@ -81,7 +81,7 @@ def seizures(
     target: bytes,
     document: bytes,
 ) -> list[SeizeNote]:
-    """Return the orders that take so many units from the regulator's entries, the largest notes first.
+    """Return the regulatory orders that seize ``units`` from these notes, the largest notes first.
 
     The rest of the last note goes to its owner in public. Raises InvalidInput ``insufficient_notes``, or
     ``frozen_rest`` if that would free frozen units.

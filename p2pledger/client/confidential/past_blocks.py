@@ -130,7 +130,7 @@ class PastBlocks:
         return StateRows(header.encode(), answer.finalisation, answer.proofs), rows
 
     async def _hint(self, ask: Callable[[Earlier], Awaitable[int]], height: int) -> int:
-        """Return an index's answer about the states up to a height, or that height if it has none."""
+        """Return the height at which to start a search: an index's answer to ``ask``, or else ``height``."""
         with suppress(RequestFailed):
             async with history_of(self._client, height) as past:
                 return await ask(past)

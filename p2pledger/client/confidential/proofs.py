@@ -159,7 +159,7 @@ def _transcript(instruction: bytes) -> core.Transcript:
 
 
 def _announce(transcript: core.Transcript, **points: Point) -> bytes:
-    """Append points under their names, and return their encodings."""
+    """Append points to the Fiat-Shamir transcript under their argument names, and return their joined encodings."""
     encodings = {label: encode(point) for label, point in points.items()}
     for label, encoding in encodings.items():
         transcript.append(label.encode(), encoding)

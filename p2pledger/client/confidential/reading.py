@@ -56,7 +56,7 @@ async def whole_table(client: Client, table: int) -> dict[bytes, bytes]:
 
 
 def local_seeds(policy: Policy, keypairs: Iterable[Keypair], network_id: bytes) -> dict[bytes, bytes]:
-    """Return, by public key, the seeds of an account's local keys, and of other keys that may once have been its own.
+    """Return the wallet seeds, by public key, of an account's local keys and of its possible former keys.
 
     Other keys that are encrypted or external are left out, because they would prompt.
     """

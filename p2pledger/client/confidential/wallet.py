@@ -61,7 +61,10 @@ from p2pledger.primitives.text.amounts import amount_text
 _T = TypeVar("_T")
 _PAUSE_S: Final = 0.25
 _OVERTAKEN: Final = frozenset({"unknown_note", "stale_pool_key", "expired", "leg_expired"})
-"""The refusals caused by another payment, a new pool key or the clock. A new attempt can succeed."""
+"""The refusal codes after which a new attempt can succeed.
+
+Their causes are another payment, a new pool key or the clock.
+"""
 _PASSING: Final = _OVERTAKEN | {"busy", "attempt_pending", "ticket_used", "counterparty_left", "repeat"}
 
 
@@ -96,9 +99,9 @@ def _marker(seed: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> b
 
 
 def change_ticket(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amount: int, once: str) -> bytes:
-    """Return the ticket hash that shows on the ledger that a transfer has settled.
+    """Return the ticket hash of a payment's change note, whose presence on the ledger shows that the payment settled.
 
-    Without a receiver, it is for entering the pool.
+    An empty ``receiver`` means a payment into the pool.
     """
     terms: tuple[Value, ...] = ("transfer", receiver, amount) if receiver else ("enter", amount)
     return new_ticket(seed, payer, _marker(seed, asset, once, terms)).digest
@@ -106,7 +109,7 @@ def change_ticket(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amou
 
 @dataclass(slots=True)
 class _Attempt:
-    """One attempt at a payment: a session with the asset's keeper, and what that keeper has said."""
+    """One attempt at a payment: a session with the asset's keeper, and the keeper's responses."""
 
     pools: dict[bytes, PoolLine]
     pool: PoolLine
@@ -153,7 +156,10 @@ class Wallet:
         return lines
 
     async def lodge(self, asset: bytes, *, timeout_s: float = 60.0) -> None:
-        """Give an asset's keeper the tickets by which others can pay this account. Every payment does that too."""
+        """Give an asset's keeper the tickets by which others can pay this account.
+
+        Every payment also lodges tickets.
+        """
 
         async def attempt() -> None:
             async with self._attempt(asset, secrets.token_hex(16), (), []):
@@ -459,7 +465,10 @@ class Wallet:
     def _check_trade(
         self, own: _Attempt, transaction: Transaction, leg: Operation, ticket: SignedTicket, pool: PoolLine, amount: int
     ) -> None:
-        """Raise PeerFault ``bad_trade`` unless the transaction has the own leg, and one that pays the ticket."""
+        """Raise PeerFault ``bad_trade`` unless the transaction consists of this wallet's leg and a leg that pays it.
+
+        The other leg must pay ``amount`` to ``ticket``.
+        """
         others = [operation for operation in transaction.operations if operation != leg]
         if len(transaction.operations) == 2 and len(others) == 1 and transaction.network_id == self._network_id:
             other, seed = others[0], self._seeds[own.keys[0].public_key]

@@ -58,7 +58,7 @@ _FIELD: Final = re.compile(r"(?:\((.*)\)|(\w+))((?:\[[0-9]*\])*)(?:\s+(\w+))?", 
 class Compiled:
     """A source, its creation code without arguments, and its ABI file (``interface.py``).
 
-    ``unit_faults`` are the wrong declarations of units in a source that is deployed already.
+    ``unit_faults`` lists the invalid unit declarations, which are tolerated only in a source that is already deployed.
     """
 
     name: str
@@ -73,7 +73,7 @@ class Compiled:
 
     @property
     def abis(self) -> tuple[bytes, bytes]:
-        """The ABI file, and the one that release 0.3.0 made of the same source."""
+        """The current ABI file, and the ABI file that release 0.3.0 produced for the same source."""
         return self.abi, _without_details(self.abi)
 
 
@@ -219,7 +219,7 @@ def _without_details(abi: bytes) -> bytes:
 
 
 def _errors(texts: list[str]) -> list[dict[str, Any]]:
-    """Return the ABI entry of each text that is a signature. Of several with the same types, the first counts."""
+    """Return an ABI entry for each text that is an error signature. If several have one selector, the first is kept."""
     found: dict[bytes, dict[str, Any]] = {}
     for text in texts:
         if text.count("(") < MAX_DEPTH // 2 and (signature := _SIGNATURE.fullmatch(text)):
@@ -289,7 +289,10 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
 def _numbers(
     parameters: list[dict[str, Any]], owner: dict[str, Any], assets: set[str]
 ) -> Iterator[tuple[str, dict[str, Any], set[str]]]:
-    """Yield each number with its name, and the assets that it can see. A result has the name of its function."""
+    """Yield each integer parameter with its name, and the names of the assets in its scope.
+
+    An unnamed result takes the name of its function.
+    """
     assets = assets | {each["name"].removesuffix("_") for each in parameters if each["type"] == "bytes16"}
     for each in parameters:
         if "components" in each:

@@ -46,7 +46,7 @@ class Parameter:
     coded_as: str
     """The type with integers for fixed-point numbers, and bytes for strings."""
     size: int = 32
-    """The bytes of its coding; 0 if it is dynamic."""
+    """The size of the parameter's ABI encoding in bytes; 0 if it is dynamic."""
     unit: str = ""
     item: Parameter | None = None
     length: int = 0
@@ -55,7 +55,7 @@ class Parameter:
     places: int = 0
     """The decimal places of a fixed-point number."""
     flags: tuple[str, ...] = ()
-    """The names of its bits, the lowest first."""
+    """The member names of a flag type, the lowest bit first."""
     limit: int = 0
     """The most items or bytes that the program takes, if that is known."""
 
@@ -126,7 +126,7 @@ class Interface:
         return found
 
     def function(self, name: str, count: int) -> Entry:
-        """Return the function of this name; of several, the first with so many parameters."""
+        """Return the function with this name. Among overloads, prefer the first that has ``count`` parameters."""
         found = self.overloads(name)
         return next((each for each in found if len(each.inputs) == count), found[-1])
 
@@ -153,14 +153,17 @@ class Interface:
 
 
 def encode_values(parameters: Sequence[Parameter], values: Sequence[Any]) -> bytes:
-    """Return the ABI coding of values that fit their parameters."""
+    """Return the ABI encoding of values that fit their parameters."""
     from eth_abi.abi import encode  # It loads slowly.
 
     return encode([each.coded_as for each in parameters], values)
 
 
 def decode_values(parameters: Sequence[Parameter], data: bytes) -> tuple[Any, ...] | None:
-    """Return the values of which ``data`` is the exact coding, or None. So no other value can hide in the bytes."""
+    """Decode ABI data, or return None unless it is the canonical encoding.
+
+    The check keeps extra data from hiding in the bytes.
+    """
     from eth_abi.abi import decode
     from eth_abi.exceptions import DecodingError
 

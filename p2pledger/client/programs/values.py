@@ -44,18 +44,18 @@ from p2pledger.primitives.text.typed_text import narrow, plain_number
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
 SCALED_UNITS: Final = ("price", "rate", "time")
-"""The units that are no assets."""
+"""The units that are not assets."""
 Arguments: TypeAlias = Mapping[str, Any] | Sequence[Any]
-"""By name, or in the order of the parameters."""
+"""A function's arguments: a mapping by name, or a sequence in the order of the parameters."""
 
 _ONE_DIGITS: Final = 18
 _SPAN: Final = re.compile(r"([0-9]{1,7}) ?([smhd])")
 _SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 _TODAY: Final = re.compile(r"today(?:\+([0-9]{1,5}))?")
 _MAX_TIME: Final = 253_402_300_799
-"""The end of the year 9999."""
+"""The last second of the year 9999, in Unix time."""
 _GROUPED: Final = re.compile(r"(?<![\w.])[0-9]{1,3},(0[0-9]{2}(?![0-9])|[0-9]{3}\.[0-9])")
-"""In a list of numbers, a comma that more likely separates thousands."""
+"""Matches a comma in a list of numbers that is probably a thousands separator."""
 _ERROR: Final = Entry("Error", (Parameter("reason", "string", "bytes", 0),), digest=bytes.fromhex("08c379a0"))
 _PANIC: Final = Entry("Panic", (Parameter("code", "uint256", "uint256"),), digest=bytes.fromhex("4e487b71"))
 _PANICS: Final = {
@@ -70,7 +70,7 @@ _PANICS: Final = {
     0x41: "too much memory",
     0x51: "call of a function variable that is not set",
 }
-"""Solidity's codes."""
+"""The descriptions of Solidity's panic codes."""
 
 
 class Amount(Decimal):
@@ -102,14 +102,14 @@ class Event:
 
 @dataclass(frozen=True, slots=True)
 class Coder:
-    """Codes the values of one program. ``assets`` has the results of its ``asset_getters``, by their names."""
+    """Encodes and decodes one program's ABI values. ``assets`` has the results of its ``asset_getters``, by name."""
 
     interface: Interface
     names: Names
     assets: Mapping[str, bytes] = field(default_factory=dict)
     now_ms: int = 0
     accounts_at: Callable[[bytes], Sequence[bytes]] | None = None
-    """Finds the accounts with an address; by default among ``names``."""
+    """A callback that returns the accounts with a given address. By default the accounts in ``names`` are searched."""
     _by_address: dict[bytes, list[bytes]] = field(default_factory=dict, repr=False)
 
     def encode(self, entry: Entry, arguments: Arguments) -> bytes:
@@ -199,7 +199,7 @@ class Coder:
         return str(error)
 
     def beside_arguments(self, entry: Entry, data: bytes) -> Coder:
-        """Return a coder that also knows the assets among these arguments."""
+        """Return a coder that also knows the assets among a call's arguments, which amounts may use as units."""
         return self._beside(entry.inputs, decode_values(entry.inputs, data))
 
     def _beside(self, parameters: Sequence[Parameter], values: Sequence[Any] | None) -> Coder:
@@ -445,7 +445,7 @@ def _checked_address(digits: str) -> bytes:
 
 
 def value_text(value: Any) -> str:
-    """Return a value as one line, in which a program's own texts are harmless."""
+    """Format a value as one line. Texts that come from a program are escaped, so that they are safe to print."""
     match value:
         case Amount():
             return f"{value:,f} {value.asset}"

@@ -20,7 +20,7 @@ _MAX_MEMORY_BYTES: Final = 2**31
 _FORMATS: Final = ["bytecode", "bytecode_runtime", "abi", "devdoc", "source_map", "source_map_runtime"]
 _MAIN_SOURCE: Final = -1
 _BLOCK_ENDS: Final = (0x00, 0x56, 0xF3, 0xFD, 0xFE)
-"""STOP, JUMP, RETURN, REVERT and INVALID."""
+"""The opcodes that end a basic block: STOP, JUMP, RETURN, REVERT and INVALID."""
 
 
 def compiled(source: str) -> dict[str, Any]:
@@ -48,9 +48,10 @@ def compiled(source: str) -> dict[str, Any]:
 
 
 def _separate_uses_of_arguments() -> None:
-    """Vyper shares one IR node among all uses of an argument, so its source map gives them all the line of the last.
+    """Patch Vyper so that each use of an argument keeps its own source line. The bytecode stays the same.
 
-    A copy for each use keeps its own line. The bytecode stays the same.
+    Vyper shares one IR node among all uses of an argument, so its source map would give them all the line of the last
+    use. The patch copies the node for each use.
     """
     record = import_module("vyper.codegen.context").VariableRecord
     shared = record.as_ir_node
@@ -71,7 +72,7 @@ def _describe_flags_and_limits() -> None:
 
 
 def _lines(code: str, source_map: dict[str, Any], source: str) -> list[int]:
-    """Return position, line, position, line ... for each change of line.
+    """Return the source map as a flat list of code positions and line numbers, with a pair for each change of line.
 
     Vyper maps only some instructions, so a line lasts to the end of its block. Line 0 is the compiler's own code.
     """

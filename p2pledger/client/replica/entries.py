@@ -57,9 +57,9 @@ class Entry:
 
 @dataclass(frozen=True, slots=True)
 class Cursor:
-    """The place after an entry, which is number ``skip`` of the channel's entries in the block of ``height``.
+    """A reader's position in a channel: after ``skip`` of the channel's entries in the block of ``height``.
 
-    ``opened_height`` tells the channel from an earlier one of the same name, and is 0 before the first entry.
+    ``opened_height`` distinguishes the channel from an earlier one of the same name, and is 0 before the first entry.
     """
 
     opened_height: int = 0
@@ -69,7 +69,7 @@ class Cursor:
     skip: int = 0
 
     def after(self, record: bytes, opened_height: int) -> tuple[Entry, Cursor]:
-        """Decode the next record, which must have been verified."""
+        """Decode the next record, which must have been verified, and return its entry and the cursor after it."""
         values: Any = decode_own(record, what="entry")
         _, height, time_ms, transaction, author, header, data, transfers = values
         paid = tuple([Transfer(*each) for each in transfers])

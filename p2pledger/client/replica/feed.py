@@ -54,14 +54,16 @@ _PAGE: Final = 256
 _NO_HEIGHT: Final = 2**62
 """A height beyond every block, which requests the proof without entries."""
 _MEMORY_BYTES: Final = 4 * 1_048_576
-"""A larger backlog goes to the disk."""
+"""The size up to which the backlog stays in memory. A larger backlog goes to a temporary file."""
 _REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
 _WENT_BACK: Final = ("wrong_validators", "node_behind", "finality_violated")
 """The errors of a light client that has verified blocks which a restore has undone."""
 
 
 async def verified(light: LightClient, check: Callable[[LightClient], Awaitable[_T]]) -> _T:
-    """Return the result of a check. If it contradicts the light client's state, verify again from the genesis.
+    """Run ``check`` with the light client.
+
+    If the node contradicts the client's stored state, run it again from the genesis.
 
     That state is only a cache. The running hash detects whether a replica's entries were undone.
     """
@@ -120,7 +122,7 @@ class Feed:
         self._trusted = trusted
         self._cursor, self._next = cursor, (cursor.height, cursor.skip)
         self._height = cursor.height
-        """The newest state up to which the feed has all entries."""
+        """The height up to which the feed has all entries."""
         self._start_height = client.seen_height
         """The height that the first download must reach; 0 after it."""
         self._row = ChannelRow((), (), 0, cursor.position)
@@ -130,7 +132,7 @@ class Feed:
         self._session: tuple[Place, Client] | None = None
         self._is_fetching = False
         self._behind_since = inf
-        """When the feed first found a current node behind it, in this round over the nodes."""
+        """The Trio time at which the feed first found a current node lagging behind it; infinite if none has."""
         self.trouble = ""
         """The reason why the feed left its last node."""
 
@@ -247,7 +249,10 @@ class Feed:
         raise TimedOut(f"node {node.node.name} does not answer or is not up to date")
 
     async def _certified_row(self, node: Client, answer: LogAnswer) -> tuple[int, ChannelRow]:
-        """Return the channel's certified row, after the last height for which it holds. Raises PeerFault."""
+        """Verify a node's proof, and return the last height for which it holds and the channel's row.
+
+        Raises PeerFault.
+        """
         if not answer.headers:
             raise PeerFault("the proof of the channel has no header", code="broken_chain")
         last = Header.of(decode(answer.headers[-1], limit_bytes=len(answer.headers[-1]), what="header"))

@@ -35,7 +35,10 @@ class Payment:
 
 
 async def proved_account(client: Client, light: LightClient, name: str) -> bytes:
-    """Return the account of a name, which the node cannot forge. Raises InvalidInput ``unknown_account``."""
+    """Return the account of a name, verified so that the node cannot forge it.
+
+    Raises InvalidInput ``unknown_account``.
+    """
     while True:
         try:
             account = await verified(light, lambda each: each.account(client, name))

@@ -53,7 +53,7 @@ MachineT = TypeVar("MachineT", bound=StateMachine)
 SNAPSHOT_FILE: Final = "replica.snapshot"
 _LIGHT_FILE: Final = "validators.light"
 _SAVE_SHARE: Final = 0.05
-"""The largest share of its time that the event loop spends on saved snapshots."""
+"""The maximum fraction of the event loop's time that is spent on saving snapshots."""
 _TIMEOUT_S: Final = 60.0
 _log: Final = logging.getLogger("p2pledger")
 _used_machines: Final = WeakValueDictionary[int, StateMachine]()
@@ -119,7 +119,7 @@ class Replica(Generic[MachineT]):
         self._failure: Exception | None = None
         self._has_caught_up = False
         self._height = 0
-        """The state reflects all entries up to this height."""
+        """The height up to which the state reflects all entries."""
         self._is_confirmed = False
         """Whether the ledger has confirmed the cursor, so that a state from ``start_from`` may replace the saved one.
         """
@@ -225,7 +225,7 @@ class Replica(Generic[MachineT]):
     async def _append(self, header: bytes, data: bytes, transfers: Sequence[Transfer]) -> Result | None:
         """Append an entry, and wait until the verified feed confirms it. The node is trusted only about a refusal.
 
-        Return None if the key has paid before, and the replica has no result for it.
+        Return None if an earlier entry has paid under the same idempotency key, and the replica has no result for it.
         """
         self._require_running()
         waiters = self._waiters.setdefault(header, [])

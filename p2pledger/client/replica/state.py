@@ -46,7 +46,7 @@ class StateMachine(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class Disagreement:
-    """The account ``author`` has published another digest of the state after ``position`` than this replica's."""
+    """A report that the account ``author`` published a different state digest for ``position`` than this replica."""
 
     position: int
     author: bytes
@@ -61,7 +61,10 @@ class Result(NamedTuple):
 
 @dataclass(slots=True)
 class Checkpoint:
-    """This replica's digest after a position, and the first one that each author has published for it."""
+    """This replica's state digest after ``position``.
+
+    ``published`` has each author's first digest for that position.
+    """
 
     position: int
     digest: bytes
@@ -157,7 +160,7 @@ class ReplicaState:
             )
 
     def _replicated(self) -> Value:
-        """Return the part that is equal in all replicas."""
+        """Return the part of the state that is equal in all replicas."""
         results = [
             (author, *((header, *each) for header, each in own.items())) for author, own in self._results.items()
         ]

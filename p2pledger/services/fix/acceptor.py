@@ -92,19 +92,18 @@ class Acceptor:
         self._logon_timeout_s, self._write_timeout_s = logon_timeout_s, write_timeout_s
         self._threads = trio.CapacityLimiter(_AUTHENTICATION_THREADS)
         self._turns: WeakKeyDictionary[Session, trio.Semaphore] = WeakKeyDictionary()
-        """A semaphore per session.
+        """A semaphore per session, which limits that session to half of the authentication threads.
 
-        It limits each to half of the authentication threads, so that a flood of wrong passwords cannot lock out other
-        sessions.
+        A flood of wrong passwords for one session therefore cannot lock out the others.
         """
         self._strangers: dict[trio.CancelScope, None] = {}
-        """Connections without a session, the oldest first."""
+        """The cancel scopes of the connections that have not logged on yet, the oldest first."""
         self._connected: dict[Session, trio.CancelScope] = {}
         for session in sessions:
             self.add(session)
 
     def add(self, session: Session) -> None:
-        """Serve one more session, also while running."""
+        """Add a session to serve. This may be called while the acceptor is running."""
         settings = session.settings
         key = (settings.begin_string, settings.sender_comp_id, settings.target_comp_id)
         if self._sessions.setdefault(key, session) is not session:

@@ -27,7 +27,7 @@ DATA_FIELDS: Final[Mapping[int, int]] = {
     },
     **{length + 1: length for length in (1578, 1733, 2351, 2715)},
 }
-"""The standard data fields, which may hold any byte, each with the length field that precedes it."""
+"""Maps each standard data field, which may hold any byte, to the length field that precedes it."""
 
 _START: Final = b"8=FIX"
 _HEAD: Final = re.compile(rb"8=FIX[^\x01]{1,8}\x019=([0-9]{1,20})\x01(?=35=)")
@@ -50,7 +50,7 @@ class Garbled(NamedTuple):
 class Oversized(NamedTuple):
     """A notice that a frame's declared length exceeds the limit.
 
-    Its type and number are empty and 0 if its header does not show them.
+    If the header does not show them, the message type is empty and the sequence number is 0.
     """
 
     body_bytes: int
@@ -153,9 +153,10 @@ def split(raw: bytes, data_fields: Mapping[int, int] = DATA_FIELDS) -> tuple[lis
 
 
 class EncodedGroup(tuple[Fields, ...]):
-    """A group that many messages share. As a message's last field it is not encoded again.
+    """A repeating group that is encoded once and shared by many messages.
 
-    Its entries must not change, nor have data fields.
+    The stored encoding is reused when the group is a message's last field. Its entries must not change, nor have data
+    fields.
     """
 
     def __init__(self, entries: Iterable[Fields]) -> None:

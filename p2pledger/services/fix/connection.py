@@ -22,7 +22,10 @@ _LINGER_S: Final = 1.0
 async def run_connection(
     session: Session, stream: trio.abc.Stream, framer: Framer, write_timeout_s: float = WRITE_TIMEOUT_S
 ) -> None:
-    """Run a session on which ``accept`` or ``initiate`` was called until its connection ends. Raises StorageFailed."""
+    """Run a session over a stream until the connection ends.
+
+    Call ``accept`` or ``initiate`` on the session first. Raises StorageFailed.
+    """
     woken = trio.Event()
     reason = "the connection was lost"
 
@@ -74,7 +77,7 @@ async def run_connection(
 
 
 async def close_stream(stream: trio.abc.Stream) -> None:
-    """Close without destroying the last messages, as closing a socket with unread bytes would."""
+    """Close a stream so that the last messages still arrive. Closing a socket with unread bytes would discard them."""
     try:
         is_plain = isinstance(stream, trio.abc.HalfCloseableStream)
         with trio.move_on_after(_LINGER_S if is_plain else _LINGER_S / 10), suppress(*STREAM_ERRORS):

@@ -52,7 +52,10 @@ _FORMATS: Final[Mapping[str, Callable[[str], object]]] = {
 
 
 class Field(NamedTuple):
-    """A field's type and values. ``format`` returns None for malformed text. Empty ``values`` allow any."""
+    """A FIX field's type and allowed values.
+
+    ``format`` parses a text, and returns None if it is malformed. If ``values`` is empty, any value is allowed.
+    """
 
     type: str
     format: Callable[[str], object] | None

@@ -18,7 +18,10 @@ CLIENTS: Final = {FIX44: "TW44", FIXT11: "TW50SP2"}
 
 
 class Echo(Application):
-    """Sends NewOrderSingle and SecurityDefinition back, except an order marked PossResend that it saw since logon."""
+    """A test application that echoes NewOrderSingle and SecurityDefinition messages.
+
+    An order marked PossResend is not echoed if it was already seen since logon.
+    """
 
     def __init__(self, store: Store) -> None:
         with store.transaction() as db:

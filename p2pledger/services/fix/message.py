@@ -30,11 +30,14 @@ _TIMESTAMP: Final = re.compile(r"([0-9]{8})-" + TIME)
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 
 Value: TypeAlias = "str | int | Decimal | bytes | date | Sequence[Fields | Mapping[int, Value]] | None"
-"""``bool`` becomes Y or N, ``datetime`` a UTC timestamp, and a list a repeating group. None and "" omit the field."""
+"""A value that can be assigned to a field.
+
+``bool`` becomes Y or N, ``datetime`` a UTC timestamp, and a list a repeating group. None and "" omit the field.
+"""
 
 
 class Reason(IntEnum):
-    """SessionRejectReason (373)."""
+    """The values of SessionRejectReason (373)."""
 
     INVALID_TAG_NUMBER = 0
     REQUIRED_TAG_MISSING = 1
@@ -59,7 +62,7 @@ class Reason(IntEnum):
 
 
 class BusinessReason(IntEnum):
-    """BusinessRejectReason (380)."""
+    """The values of BusinessRejectReason (380)."""
 
     OTHER = 0
     UNKNOWN_ID = 1
@@ -203,7 +206,7 @@ class Fields:
         return isinstance(other, Fields) and self.values == other.values
 
     def __repr__(self) -> str:
-        """The fields as on the wire, without passwords."""
+        """Return the fields as on the wire, without passwords."""
         secret = (Tag.Password, Tag.NewPassword, Tag.RawData)
         return "|".join(
             f"{tag}={'***' if tag in secret else self.get(tag)}"
@@ -272,7 +275,7 @@ class Message(Fields):
 
     @staticmethod
     def of(type: str, body: dict[int, Any], header: dict[int, Any]) -> Message:
-        """Return a message that takes over two dictionaries of plain tags and texts, without converting them."""
+        """Build a message that uses these dictionaries of tags and texts as they are, without copying or converting."""
         message, fields = object.__new__(Message), object.__new__(Fields)
         message.type, message.values, message.header, fields.values = type, body, fields, header
         return message

@@ -21,7 +21,10 @@ from p2pledger.services.fix.tags import Tag
 _CHUNK_BYTES: Final = 65_536
 _MAX_RESENDS: Final = 16
 _MAX_SCANNED: Final = 4_096
-"""The most stored messages scanned for one chunk of a resend. It bounds the pause for other connections."""
+"""The maximum number of stored messages scanned for one chunk of a resend.
+
+It bounds the pause for other connections.
+"""
 _STALE_MS: Final = 30_000
 _GAP_FILLED: Final = ADMIN_TYPES - {"3"}
 """The types that a resend replaces by a gap fill: all session messages but Reject.
@@ -31,7 +34,10 @@ They leave the store when their connection ends.
 _STAMPED: Final = frozenset({8, 9, 34, 35, 43, 49, 52, 56, 122})
 """The header fields that only the session sets."""
 _CARRIED: Final = "+"
-"""The prefix of the type of a message from before a reset. Its stored frame still has the old number."""
+"""The prefix that marks the stored type of a message carried over from before a sequence reset.
+
+Its stored frame still has the old number.
+"""
 
 
 class Outbound:
@@ -45,12 +51,12 @@ class Outbound:
         self.stop()
 
     def stop(self) -> None:
-        """Forget the connection."""
+        """Reset the sending state that belongs to the current connection."""
         self._front = b""
         self._resends: deque[tuple[int, int]] = deque()
         self._next = 1
         self.last: int | None = 0
-        """The last number that this connection may carry; None while it carries whatever is stored."""
+        """The last sequence number that this connection may send; None if it may send every stored message."""
 
     def _stamp(self, number: int, time_ms: int) -> str:
         return f"34={number}\x01{self._comp_ids}52={format_timestamp(time_ms)}\x01"
@@ -81,7 +87,10 @@ class Outbound:
         return number
 
     def resend(self, first: int, last: int) -> None:
-        """Send a range again; ``last`` is 0 for all. Messages that are still to be sent follow anyway."""
+        """Queue a range of sequence numbers for resending; ``last`` is 0 for no end.
+
+        Messages that were never sent are left out, since they follow anyway.
+        """
         last = min(last or self._next, self._next - 1)
         if first > last:
             return
@@ -98,7 +107,7 @@ class Outbound:
 
     @property
     def unsent(self) -> int:
-        """How many messages the connection has yet to carry for the first time."""
+        """The number of stored messages that the connection has not sent yet, not counting resends."""
         return self._log.numbers.next_out - self._next
 
     def take(self) -> bytes:

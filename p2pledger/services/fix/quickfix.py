@@ -103,7 +103,7 @@ class _File:
         return Dictionary(self.version, header, trailer, messages, self._fields, self._fields, self._data_fields)
 
     def checked(self, dictionary: Dictionary) -> Dictionary:
-        """Return the dictionary if a session can run on it."""
+        """Return the dictionary after checking that it has the session messages and the required header and trailer."""
         if missing := ADMIN_TYPES - dictionary.messages.keys():
             self.refuse(f"it lacks the session messages {', '.join(sorted(missing))}")
         if not dictionary.header.members.keys() >= {8, 9, 34, 35, 49, 52, 56} or 10 not in dictionary.trailer.members:

@@ -62,19 +62,25 @@ MAX_QUEUED_BYTES: Final = 2**20
 """The maximum size of messages that wait for a gap to be filled. Further ones are dropped, and resent later."""
 _ENTRY_BYTES: Final = 64
 _MAX_NEW_NUMBER: Final = 10**17
-"""The highest new sequence number. It leaves room to count on within the 18 digits of an integer field."""
+"""The highest sequence number that a counterparty may set.
+
+It leaves room to keep counting within the 18 digits of an integer field.
+"""
 _MAX_HEARTBEAT_S: Final = 86_400
 _MIN_MESSAGE_BYTES: Final = 2_048
 """The smallest accepted MaxMessageSize. Only lists, and answers that echo a counterparty's long values, are larger."""
 _BESIDE_A_LIST_BYTES: Final = 1_024
 _MAX_UNSENT: Final = 64
 _MIN_RESET_PAUSE_S: Final = 10.0
-"""The minimum time between resets in a connection. Each copies all unconfirmed messages, while others wait."""
+"""The minimum time between sequence resets in one connection.
+
+Each reset copies all unconfirmed messages, which blocks other sessions.
+"""
 _MAX_RESEND_REQUESTS: Final = 3
 _MIN_RESEND_WAIT_S: Final = 10.0
 _TEST_AFTER: Final = 1.2
 _DROP_AFTER: Final = 2.4
-"""The heartbeat intervals of silence after which a connection is dropped."""
+"""The number of heartbeat intervals of silence after which a connection is dropped."""
 _FIX50SP2: Final = "9"
 _UNANSWERED: Final = ADMIN_TYPES - {"1"}
 _ONLY_OF_SESSION: Final = ADMIN_TYPES - {"1", "3"}
@@ -89,7 +95,7 @@ class State(Enum):
     ACTIVE = auto()
     LOGOUT_SENT = auto()
     CLOSING = auto()
-    """Nothing more is read. The connection ends when ``data_to_send`` is empty."""
+    """The session reads nothing more, and ends the connection when ``data_to_send`` is empty."""
 
 
 class Application:
@@ -104,20 +110,23 @@ class Application:
         raise BusinessReject(BusinessReason.UNSUPPORTED_MESSAGE_TYPE)
 
     def on_reject(self, session: Session, reject: Message) -> None:
-        """The counterparty refused one of our messages with a Reject (3) or a BusinessMessageReject (j)."""
+        """Handle the counterparty's refusal of one of our messages: a Reject (3) or a BusinessMessageReject (j)."""
         _log.warning("%s: the counterparty rejected a message: %r", session.name, repr(reject)[:500])
 
     def on_logon(self, session: Session) -> None:
-        """Both Logons have been exchanged."""
+        """Handle a completed logon, after both Logon messages have been exchanged."""
 
     def on_logout(self, session: Session) -> None:
-        """The connection of a logged-on session has ended, for ``session.close_reason``."""
+        """Handle the end of a logged-on session's connection. ``session.close_reason`` says why it ended."""
 
     def on_gap(self, session: Session) -> None:
-        """The counterparty has asked for a resend, which leaves out the ``transient_types`` of the settings."""
+        """Handle the counterparty's request for a resend.
+
+        Messages of the settings' ``transient_types`` are not resent, so the counterparty may have missed some.
+        """
 
     def on_reset(self, session: Session) -> bool:
-        """The sequence numbers have restarted. Return whether to send the unconfirmed business messages again.
+        """Return the sequence numbers have restarted. Return whether to send the unconfirmed business messages again.
 
         By default an acceptor does, so that no report is lost, and an initiator does not: its orders may be stale.
         """
@@ -143,7 +152,10 @@ class Session:
         self.close_reason = ""
         """Why the latest connection ended, or is ending."""
         self.wake: Callable[[], None] = lambda: None
-        """Set by the owner of the connection, and called when there may be something to send."""
+        """A callback that the session calls when there may be something to send.
+
+        The owner of the connection sets it.
+        """
         self._clock = clock or Clock()
         self._log = store.log(self.name)
         self._out = Outbound(settings, self.dictionary, self._log, self._clock)

@@ -31,21 +31,24 @@ class Settings:
     """One session, from our side: ``sender_comp_id`` is ours. Raises BadConfiguration."""
 
     begin_string: str
-    """``FIX44``, or ``FIXT11`` for FIX 5.0 SP2."""
+    """The session's BeginString: ``FIX44``, or ``FIXT11`` for FIX 5.0 SP2."""
     sender_comp_id: str
     target_comp_id: str
     dictionary: Dictionary | None = None
     """The counterparty's dictionary; by default the built-in one."""
     reset_on_logon: bool = False
-    """Restart both sequence numbers at each logon. An initiator asks for that with ResetSeqNumFlag."""
+    """Whether both sequence numbers restart at each logon. An initiator asks for that with ResetSeqNumFlag."""
     max_message_bytes: int = MAX_MESSAGE_BYTES
     max_clock_difference_s: int = 120
     history: int = 100_000
     """How many confirmed messages stay available for resends. Unconfirmed messages are never deleted."""
     quota_bytes: int = DEFAULT_QUOTA_BYTES
-    """The size limit of stored messages. The history gets at most half. Beyond it an acceptor takes no requests."""
+    """The size limit of stored messages, of which confirmed ones take at most half.
+
+    An acceptor takes no requests while it is exceeded.
+    """
     confirm_delivery: bool = True
-    """Send a TestRequest when business messages have been unconfirmed for a heartbeat interval."""
+    """Whether to send a TestRequest when business messages have been unconfirmed for a heartbeat interval."""
     is_test: bool = False
     """Whether this is a test session. Its messages have no effect, so a Logon may have TestMessageIndicator."""
 
@@ -54,10 +57,16 @@ class Settings:
     username: str = ""
     password: str = field(default="", repr=False)
     send_next_expected: bool = False
-    """Recover at logon through NextExpectedMsgSeqNum (789), which an acceptor uses whenever the initiator does."""
+    """Whether an initiator sends NextExpectedMsgSeqNum (789) to recover gaps at logon.
+
+    An acceptor uses the field whenever the initiator does.
+    """
 
     transient_types: frozenset[str] = frozenset()
-    """Business messages that lose their value, such as market data. Like session messages, they are never resent."""
+    """The types of business messages that go stale, such as market data.
+
+    Like session messages, they are never resent.
+    """
 
     def __post_init__(self) -> None:
         standard_dictionary(self.begin_string)

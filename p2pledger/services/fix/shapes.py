@@ -26,7 +26,10 @@ class _Shape(NamedTuple):
 
 
 class ShapeReader:
-    """A faster ``read`` with the dictionary's results. Each session has its own, so no other can evict its shapes."""
+    """Reads messages as the dictionary does, but faster, by caching the tag sequences that were valid.
+
+    Each session has its own reader, so no other session can evict its cache.
+    """
 
     def __init__(self, dictionary: Dictionary) -> None:
         self._dictionary = dictionary

@@ -44,7 +44,7 @@ _VALUES: Final = {
     Tag.OrdType: "123456789ABCDEFGHIJKLMPQRS",
     Tag.TimeInForce: "0123456789ABC",
 }
-"""The values of either version. Which of them a venue supports is for the application to say."""
+"""The allowed values of enumerated fields, in either FIX version. The application decides which of them it supports."""
 
 _HEADER: Final = """BeginString! BodyLength! MsgType! SenderCompID! TargetCompID! MsgSeqNum! SendingTime!
     5:ApplVerID 5:ApplExtID 5:CstmApplVerID PossDupFlag PossResend OrigSendingTime LastMsgSeqNumProcessed

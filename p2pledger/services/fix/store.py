@@ -32,11 +32,14 @@ from p2pledger.engine.storage.lock import DirectoryLock
 
 FILE: Final = "fix.sqlite"
 _FORMAT: Final = 3
-"""The store's format. It has the tables of format 2, but a gateway of that format would miss the journal's rows."""
+"""The version of the store's file format.
+
+The tables are those of format 2, but a gateway that writes format 2 would overlook the rows in the journal.
+"""
 _LOG_BYTES: Final = 4_300_000
-"""Slightly more than the size at which SQLite restarts the write-ahead log."""
+"""The size to which the write-ahead log is preallocated: slightly more than the size at which SQLite restarts it."""
 _INLINE_S: Final = 0.001
-"""If a flush took less than this, the next runs in the event loop, since a thread would save almost nothing."""
+"""The flush duration below which the next flush runs in the event loop, since a thread would save almost nothing."""
 _JOINED: Final = nullcontext()
 _TABLES: Final = f"""
 BEGIN IMMEDIATE;
@@ -68,9 +71,9 @@ class Numbers(NamedTuple):
     next_in: int = 1
     next_out: int = 1
     written: int = 0
-    """Every business message up to this number was handed to a connection."""
+    """The sequence number up to which every business message was handed to a connection."""
     confirmed: int = 0
-    """The counterparty has shown that it received every message up to this number."""
+    """The sequence number up to which the counterparty has shown that it received every message."""
     stored_bytes: int = 0
     """The total size of the session's stored frames."""
 
@@ -83,7 +86,7 @@ class StoredMessage(NamedTuple):
 
 
 class _Transaction:
-    """A context manager without a generator, because each inbound message enters one."""
+    """The context manager of a store transaction. It is a class for speed, since each inbound message enters one."""
 
     def __init__(self, begin: Callable[[], sqlite3.Connection], end: Callable[[BaseException | None], None]) -> None:
         self._begin, self._end = begin, end
@@ -164,7 +167,10 @@ class Store:
         return self._transaction
 
     def joined(self) -> AbstractContextManager[object]:
-        """Like ``transaction``, but inside another one the block has no rollback of its own, which is faster."""
+        """Open a transaction, or join the running one.
+
+        Joining is faster than nesting, but the block then has no rollback of its own.
+        """
         return _JOINED if self._marks else self._transaction
 
     def changed(self, write: Callable[[], None], undo: Callable[..., object], *arguments: object) -> None:

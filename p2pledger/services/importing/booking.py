@@ -21,7 +21,10 @@ from p2pledger.services.importing.vocabulary import CANCEL
 
 MAX_VERSION: Final = 64
 REPLACE: Final = "replace"
-"""The action of a cancellation that a row with another reference requests. Its terms are those of that row."""
+"""The action that cancels a trade because a row with another reference replaces it.
+
+The cancellation has the terms of that row.
+"""
 _MAX_SHOWN_DIGITS: Final = 11
 """The maximum digits that a spreadsheet shows without an exponent."""
 _LEADING_ZEROS: Final = re.compile(r"^0+(?=\d+$)")
@@ -41,7 +44,7 @@ def version_salt(salt: bytes, version: int) -> bytes:
 
 
 class Trade(NamedTuple):
-    """A checked row. ``amount`` is 0 for a delivery free of payment.
+    """A validated row of the trades table. ``amount`` is 0 for a delivery free of payment.
 
     ``action``: "", ``AMEND``, ``CANCEL`` or ``REPLACE``. With ``needs_original``, the trade that it corrects must be
     on the ledger. ``written``: the reference as the file has it, if that is not its plain form.
@@ -73,7 +76,7 @@ class Trade(NamedTuple):
 
     @property
     def terms(self) -> tuple[Any, ...]:
-        """The fields from the trade date to the calendar."""
+        """The trade's terms for comparison: its fields from the trade date to the calendar."""
         return self[2:11]
 
     def spellings(self) -> list[str]:
@@ -106,9 +109,10 @@ class Trade(NamedTuple):
 
 
 class Plan(NamedTuple):
-    """How a row undoes the trade ``booked``. ``step`` is ``cancel``, ``reverse``, or "" if it is undone already.
+    """The plan by which a row undoes the trade ``booked`` on the ledger.
 
-    ``was`` is the first term that the row changes. ``cancellers`` are the ``participants`` that have yet to cancel.
+    ``step`` is ``cancel``, ``reverse``, or "" if the trade is undone already. ``was`` is the first term that the row
+    changes. ``cancellers`` are the ``participants`` that have yet to cancel.
     """
 
     booked: Trade

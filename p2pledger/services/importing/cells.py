@@ -59,16 +59,16 @@ _WEEKDAY: Final = re.compile(
     r"^(?:(?:mon|tue|wed|thu|fri|sat|sun|die|mit|don|fre|sam|son)[a-z]*|mo|di|mi|do|fr|sa|so)\.?,? | ?星期.$", re.I
 )
 _LAST_SAFE_HOUR: Final = {"trade_date": 20, "settlement_date": 11}
-"""The last unambiguous UTC hour, by column.
+"""By date column, the last UTC hour at which a timestamp's date is unambiguous.
 
-A later time may be on the sender's next day, because a market is open there or it is local midnight.
+A later time may fall on the sender's next day, because a market is open there or it is local midnight.
 """
 _SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|NV|REF!|BEZUG!|VALUE!|WERT!|DIV/0!|NAME\?|NUM!|NULL!|SPILL!|CALC!|#+)")
 _ROUNDED: Final = re.compile(r"\d([.,]\d+)?E\+\d+")
 _MADE_A_DATE: Final = re.compile(r"\d\d?(?:-|\. )([A-Z][a-zä]{2})|([A-Z][a-zä]{2})[- ]\d\d", re.ASCII)
 _SAVED_NUMBER: Final = re.compile(r"\+?(\d+|[1-9]\d{0,2}(?:,\d{3})+)(?:[.,]00?)?", re.ASCII)
 _PLAIN_NUMBER: Final = re.compile(r"(?:0|[1-9][0-9]{0,30})(?:([.,])[0-9]{1,2})?")
-"""The common case, which has no thousands and can mean only one number."""
+"""Matches a number that has no thousands separator and only one possible meaning, which is the common case."""
 _DRESSED_NUMBER: Final = re.compile(
     r"([^\d.,]*)((?:(?<!\w)[.,])?\d(?:[\d.,' ]*\d)?(?:E[+-]?\d+)?)(?:[.,]-+)?(.*)", re.I
 )
@@ -179,7 +179,7 @@ class Spelling:
         return cell[1]
 
     def _reference(self, column: Column, cell: Cell) -> str:
-        """Return the reference as it is written: an earlier release may have entered it so."""
+        """Validate a reference cell, and return it as written, since an earlier release may have entered it so."""
         text = cell if isinstance(cell, str) and not cell.startswith("#") else self._untyped(cell)
         plain = _checked(column, plain_reference(text))
         if text.startswith("=") and plain.startswith("="):
@@ -248,7 +248,7 @@ class Spelling:
 
 
 def text_in(cell: Cell) -> str:
-    """Return a cell as a text, whatever its type; "" for a fault."""
+    """Return a cell's value as text, whatever its type; "" for an unreadable cell."""
     return cell if isinstance(cell, str) else "" if cell[0] == "fault" else cell[1]
 
 
@@ -306,7 +306,7 @@ def _offset(zone: str) -> timedelta | None:
 
 @lru_cache(maxsize=1_024)
 def _moment(cell: str) -> tuple[dict[str, str], timedelta, str]:
-    """Return the ``_dates`` of a text, its time of day, and its zone."""
+    """Parse a timestamp into its possible dates (as ``_dates`` returns them), its time of day and its time zone."""
     text = narrow(unwrapped(cell))
     if (time := _TIME.search(text)) is None:
         return _dates(text), timedelta(), ""
@@ -319,7 +319,10 @@ def _moment(cell: str) -> tuple[dict[str, str], timedelta, str]:
 
 @lru_cache(maxsize=1_024)
 def _dates(text: str) -> dict[str, str]:
-    """Return the dates that a text may mean, by the order that each assumes; "" if it assumes none."""
+    """Return the dates that a text may mean, keyed by field order (dmy, mdy or ymd).
+
+    The key is "" if the order is clear.
+    """
     text = _WEEKDAY.sub("", text)
     written: dict[str, str] = {}
     if found := _NUMERIC.fullmatch(text):

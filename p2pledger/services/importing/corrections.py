@@ -27,8 +27,9 @@ _STATES: Final = {State.DRAFTED: "drafted", State.WAITING: "waiting", State.FAIL
 
 
 class Corrections:
-    """Carries out the plans that ``Search`` has made, last row first, since a later trade may have resold an earlier
-    one's units.
+    """Carries out the corrections that ``Search`` has planned.
+
+    The last row goes first, since a later trade may have resold an earlier one's units.
     """
 
     def __init__(self, market: Market, staging: Staging) -> None:
@@ -43,7 +44,7 @@ class Corrections:
         return (each for page in self._pages(*states) for each in page)
 
     def check_funds(self, left: Counter[Position]) -> None:
-        """Simulate the reversals on the free balances, and refuse those that lack units."""
+        """Simulate the reversals on the free balances in ``left``, and fail the rows whose parties lack the units."""
         market = self._market
         for row, plan in self.plans(State.NEW):
             changes = list(plan.reversal().changes()) if plan.step == "reverse" else []
@@ -139,9 +140,9 @@ class Corrections:
 
 
 def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:
-    """Whether an operation is the first booking of a trade that a row corrects.
+    """Return whether an operation is the first booking of a trade that a row corrects.
 
-    Other parties may use the same references.
+    The parties are compared too, since others may use the same reference.
     """
     if not isinstance(operation, Instruct) or operation.salt != salt:
         return False

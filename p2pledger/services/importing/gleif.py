@@ -39,7 +39,7 @@ _PATHS: Final = {path: tuple(path.split("/")) for path in (*_ENTITY, *_RELATIONS
 _PATH_OF: Final = {names: path for path, names in _PATHS.items()}
 _RECORDS: Final = ("LEIRecord", "RelationshipRecord")
 _DELETION: Final = "Extension/Deletion"
-"""A delta file removes a record by repeating it unchanged, with this element."""
+"""The element that marks a record in a delta file as deleted. The record is otherwise repeated unchanged."""
 DELETED: Final = "DELETED"
 """The registration status that is given to a record which a delta file removes."""
 _STATUSES: Final = {
@@ -51,7 +51,7 @@ _STATUSES: Final = {
     ),
 }  # fmt: skip
 _STANDING: Final = ("PUBLISHED", "LAPSED", "PENDING_TRANSFER", "PENDING_ARCHIVAL", "TRANSFERRED")
-"""The registration statuses with which a relationship counts."""
+"""The registration statuses under which a relationship is treated as in force."""
 _IN_GOOD_STANDING: Final = ("ISSUED", "PENDING_TRANSFER", "PENDING_ARCHIVAL")
 _LIST: Final = re.compile(r'^\s*\[|"(?:records|relations)"\s*:\s*\[')
 _SPACE: Final = re.compile(r"[\s,]*")
@@ -86,7 +86,7 @@ class Relationship:
 
     @property
     def is_in_force(self) -> bool:
-        """Whether the relationship counts. A lapsed record does, since nobody has reported another parent."""
+        """Whether the relationship is in force. A lapsed record still is, since nobody has reported another parent."""
         return self.status != "INACTIVE" and self.registration_status in _STANDING
 
 

@@ -29,7 +29,7 @@ class Holdings:
         self._issued = {asset: line.issued for asset, line in market.assets.items()}
 
     def stated(self, *states: State) -> dict[Position, int]:
-        """Return the units of the rows in these states."""
+        """Return the opening units that the rows in these states give, by account and asset."""
         return {row.data[:2]: row.data[2] for row in self._staging.rows("holdings", *states)}
 
     async def check(self) -> None:
@@ -61,7 +61,10 @@ class Holdings:
         return self._staging.rewrite(row, row.data, State.NEW if amount else State.PRESENT)
 
     async def check_empty(self, opening: Mapping[Position, int]) -> None:
-        """Refuse opening holdings of positions that have units from elsewhere. ``opening`` excludes the trades."""
+        """Fail the new opening holdings of accounts that already hold the asset from outside the files.
+
+        ``opening`` has the ledger's holdings without the effect of the files' trades.
+        """
         for row in self._staging.rows("holdings", State.NEW):
             account, asset, _ = row.data
             if not opening.get((account, asset)):

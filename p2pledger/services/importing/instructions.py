@@ -33,7 +33,7 @@ SETTLED: Final = "settled"
 PENDING: Final = "pending"
 CANCELLED: Final = "cancelled"
 RETIRED: Final = "retired"
-"""The status of a trade of which only the identifier is left. It is assumed settled; its terms are unknown."""
+"""The status of a trade of which the ledger keeps only the identifier. It is assumed settled; its terms are unknown."""
 CANCELLING: Final = "cancelling"
 """The status of a pending trade that must not be settled, because its row cancels it."""
 _NOT_THERE: Final = ("unknown_instruction", "not_entitled", "retired", "pruned")
@@ -59,7 +59,7 @@ class Options(NamedTuple):
         return self.references == "daily"
 
     def salt(self, reference: str, trade_day: int) -> bytes:
-        """Return the identity of a trade, however its reference is written."""
+        """Return the salt that identifies a trade. It is the same for all spellings of the reference."""
         return reference_salt(plain_reference(reference), trade_day if self.is_daily else None)
 
 
@@ -95,7 +95,10 @@ class Search:
         """The holdings that the corrected trades change."""
         self._own = set(market.own)
         self.blind_day = -1
-        """The last settlement day whose trades may have retired without an index that can show their references."""
+        """The last settlement day whose trades may be impossible to find by reference.
+
+        They may have retired, and no index has them.
+        """
         self._retired_day = -1
         """The last UTC day on which a retired trade can have ended.
 
@@ -128,7 +131,7 @@ class Search:
     async def again(self, rows: Iterable[Row], count: int = 0) -> None:
         """Refresh the status of trades that are on the ledger.
 
-        If their ``count`` is large, it scans the table instead.
+        If ``count``, the number of rows, is large, the table of instructions is scanned instead of looking up each row.
         """
         self._may_plan = False
         if count > _PAGE and self._market.reads_all and not (await retirement_of(self._market.client)).height:
@@ -141,7 +144,7 @@ class Search:
                 await self._look_up(row, past, by_reference=True)
 
     async def _index(self, stack: AsyncExitStack) -> Questions | None:
-        """Open an index, if records have retired and a node has one."""
+        """Open a session with an index, if records have retired and a node has one."""
         client = self._market.client
         try:
             height = (await retirement_of(client)).height
@@ -380,7 +383,10 @@ class Search:
 
 
 def _version(trade: Trade, found: InstructionStatement) -> int | None:
-    """Return the version of an instruction that an import has entered, whether or not its references were daily."""
+    """Return the booking version from which an instruction's id was derived, or None if no import entered it.
+
+    Salts with and without the trade date are tried.
+    """
     line, plain = found.line, plain_reference(found.line.reference)
     salts = {trade.salt, reference_salt(line.reference), reference_salt(plain), reference_salt(plain, found.trade_day)}
     for version, salt in product(range(MAX_VERSION + 2), salts):
@@ -433,7 +439,7 @@ def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int,
 
 
 async def _outcome(asked: Questions, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
-    """Return the status of an instruction together with its pieces, and what has settled of them.
+    """Return the overall status of an instruction and its parts and successors, and the holding changes that settled.
 
     A missing side counts like a ``RETIRED`` trade: if it did not settle, the reconciliation shows a break.
     """

@@ -51,7 +51,10 @@ class Heading(NamedTuple):
 
 
 class Layout:
-    """The table that a row fits best as a header. ``table`` is "" unless the row names two of its columns."""
+    """A row read as the header of the import table that it fits best.
+
+    ``table`` is "" unless the row names at least two of that table's columns.
+    """
 
     def __init__(self, row: Sequence[Cell], format: Format) -> None:
         self._format = format
@@ -75,7 +78,7 @@ class Layout:
         self.table = table if len(self.places) > 1 else ""
         self.missing = self._missing(table, self.headings)
         self.charges = [at for at, each in enumerate(self.headings) if each.meaning == CHARGE and not is_net]
-        """The positions of the fees and the interest that the amount may lack."""
+        """The positions of the columns of fees and interest. It is empty if the amount is net, and so includes them."""
 
     def meanings(self) -> dict[str, str]:
         """Return the meaning of each header, as a report shows it."""

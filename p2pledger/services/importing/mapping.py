@@ -27,14 +27,13 @@ VALUES_OF: Final = {
     **{name: name for name in ("instrument", "currency", "register", "calendar", "roles", "country")},
     **{name: name for name in ("side", "action", "status", "cancelled")},
 }
-"""A column -> the table of ``Format.values`` that translates its cells."""
+"""Maps each column to the table of ``Format.values`` that translates its cells."""
 _POWERS_OF_TEN: Final = [10**power for power in range(13)]
 
 
 @dataclass(frozen=True, slots=True)
 class Format:
-    """Format options, for whatever the files themselves leave ambiguous. Raises InvalidInput for a value that is not
-    known.
+    """Options that settle what the files leave ambiguous. Raises InvalidInput for an unknown value.
 
     ``decimal``: ``.`` or ``,``. ``dates``: ``dmy``, ``mdy`` or ``ymd``. ``encoding``: that of CSV files which are not
     Unicode, such as ``gb18030``. ``ignore``: the names of columns and sheets to leave out. The other fields are the

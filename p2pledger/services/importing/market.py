@@ -114,7 +114,7 @@ class Market:
             self._by_code[code].append(line.asset)
 
     def skeleton(self, name: str) -> str:
-        """Return a name's skeleton, by which the ledger refuses names that look alike."""
+        """Return the normalised form of a name that the ledger compares to refuse names that look alike."""
         return spelling(name) if Gate.VOWEL_SIGNS.applies(self.rules_version) and not name.isascii() else skeleton(name)
 
     def find_party(self, name: str) -> bytes | None:
@@ -171,7 +171,10 @@ class Market:
         return self._signing[account]
 
     async def read_policy(self, account: bytes) -> bytes:
-        """Learn which keys sign for an account, and return it. Raises RequestFailed if it does not exist."""
+        """Read and cache which local keys sign for an account, and return the account.
+
+        Raises RequestFailed if it does not exist.
+        """
         if account not in self._signing:
             policy = Policy.decode((await self.client.party(account)).policy)
             held = [key for key, _ in policy.keys if key in self.keypairs]
@@ -179,7 +182,7 @@ class Market:
         return account
 
     def may_read(self, account: bytes, asset: bytes) -> bool:
-        """Whether this session is certain to see a holding. A closed network silently omits hidden ones."""
+        """Return whether this session is certain to see a holding. A closed network silently omits hidden ones."""
         if self.reads_all:
             return True
         institution, keeper = self.remote.institution, self.keepers[asset_text(asset).partition("@")[2]]
@@ -190,7 +193,10 @@ class Market:
         )
 
     async def sees_trades(self, account: bytes, asset: bytes) -> bool:
-        """Whether this session surely sees an account's trades in an asset, so that one it does not find is absent."""
+        """Return whether this session can see all of an account's trades in an asset.
+
+        Only then is a trade that it does not find known to be absent.
+        """
         if account in self.absent or asset in self.absent or self.may_read(account, asset):
             return True
         if account not in self._is_readable:
@@ -235,7 +241,7 @@ class Market:
 
 
 def units(column: str, number: str, asset: AssetLine) -> int:
-    """Return a plain number in the asset's smallest units. Nothing is rounded."""
+    """Convert a decimal text to the asset's smallest units. Nothing is rounded."""
     whole, _, fraction = number.partition(".")
     if whole.startswith("-"):
         raise BadCell(column, f"{number} is negative")

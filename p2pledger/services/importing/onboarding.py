@@ -49,8 +49,9 @@ class Onboarded:
 
 @dataclass(slots=True)
 class Extract:
-    """The data taken from GLEIF's files: all companies' parents, and the records of the wanted companies and their
-    parents. An ended parent is "".
+    """The data taken from GLEIF's files: all companies' parents, and the records of the wanted companies and parents.
+
+    A parent is "" if the relationship has ended.
     """
 
     entities: dict[str, Entity] = field(default_factory=dict)
@@ -250,7 +251,7 @@ def _revokes_direct(operations: Sequence[tuple[str, dict[str, str]]]) -> bool:
 async def _trust(
     client: Client, issuer: bytes, operations: Sequence[tuple[str, dict[str, str]]]
 ) -> list[tuple[str, dict[str, str]]]:
-    """Return the operations by which the issuer becomes trusted on the topics of these claims."""
+    """Return the operations that make the issuer trusted for the claims' topics, where it is not trusted yet."""
     topics = [fields["topic"] for name, fields in operations if name == "issue_claim"]
     return [
         ("trust_issuer", {"by": issuer.hex(), "issuer": issuer.hex(), "topic": topic, "on": "on"})

@@ -35,7 +35,10 @@ Files: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 _Lines: TypeAlias = Sequence[tuple[int, Sequence[Cell]]]
 
 _SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
-"""The suffixes of the files read from a folder. The last three are unreadable, and are reported, not skipped."""
+"""The suffixes of the files read from a folder.
+
+Files with the last three cannot be read, and are reported rather than skipped.
+"""
 _NO_HEADER: Final = f"none of its first {FURTHEST_HEADER} rows names the columns of {', '.join(TABLES)}"
 _MAX_HEADER_CELLS: Final = 1_024
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
@@ -173,7 +176,10 @@ class _Reader:
         return best
 
     def _refuse(self, source: int, sheet: Sheet, lines: _Lines, cause: str) -> None:
-        """Note a table that is not recognised. Its widest row of words goes into the draft of a mapping."""
+        """Report a sheet whose table is not recognised.
+
+        The row with the most words is taken as its header for the draft mapping file.
+        """
         worded = ([text for cell in row if (text := text_in(cell)) and not text[0].isdecimal()] for _, row in lines)
         names = max(worded, key=len, default=[])[:_MAX_HEADER_CELLS]
         self._staging.sheets.append(Sheet(sheet.file, sheet.sheet, columns=dict.fromkeys(names, UNDECIDED)))
@@ -226,7 +232,7 @@ class _Reader:
 
 
 def _is_cover(rows: Iterable[Sequence[Cell]]) -> bool:
-    """Whether a sheet has only sentences and labels with their values, of which at most one is a number."""
+    """Return whether a sheet looks like a cover page: no row has over two cells, and at most one row has a number."""
     number_count = 0
     for row in rows:
         number_count += any(map(is_number, row))
@@ -253,7 +259,10 @@ def _is_utf8(path: Path, other: str) -> bool:
 
 
 def _lines(path: Path, encoding: str, mark_bytes: int) -> Iterator[str]:
-    """Yield the lines as ``text_of`` would give them. Raises ``BadRow`` at the first that is no text."""
+    """Yield a file's lines, decoded and with normalised spaces.
+
+    Raises ``BadRow`` at the first line that is too long or cannot be decoded.
+    """
     with path.open("rb") as file:
         file.seek(mark_bytes)
         with io.TextIOWrapper(file, encoding, errors="surrogateescape") as text:

@@ -17,7 +17,7 @@ MAX_LISTED: Final = 1_000
 
 @dataclass(frozen=True, slots=True)
 class Problem:
-    """A bad or refused row. ``row`` counts as an editor does; it is 0 if the whole file or sheet is meant."""
+    """A bad or refused row. ``row`` is the line number as an editor shows it, or 0 for the whole file or sheet."""
 
     file: str
     sheet: str

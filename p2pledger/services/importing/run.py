@@ -34,7 +34,7 @@ from p2pledger.services.importing.standing import Standing
 from p2pledger.services.importing.trades import Trades
 
 _ATTEMPTS: Final = 3
-"""The attempts to read holdings and trades without a change in between."""
+"""How often to try reading holdings and trades without the ledger changing between the reads."""
 _LOCK_POLL_S: Final = 0.1
 _ON_LEDGER: Final = (State.PRESENT, State.ENTERED)
 _STATED: Final = (*_ON_LEDGER, State.NEW, State.DRAFTED, State.WAITING)
@@ -111,7 +111,7 @@ async def exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
 
 @same_arguments(import_market)
 def import_market_sync(files: Files, directory: str | Path, **options: Any) -> Report:
-    """``import_market`` for callers without Trio. In asyncio, pass it to ``asyncio.to_thread``."""
+    """Run ``import_market`` for a caller without Trio. In asyncio, pass this function to ``asyncio.to_thread``."""
     return trio.run(partial(import_market, files, directory, **options))
 
 
@@ -150,8 +150,9 @@ class _Run:
         return self._report(is_valid=True) if self._sender.is_dry_run else await self._reconcile(opening)
 
     async def _steady(self, read_trades: Callable[[], Awaitable[None]]) -> dict[Position, tuple[int, int]]:
-        """Return holdings that are consistent with the trades' statuses, although the ledger may settle trades during
-        the read.
+        """Return holdings that are consistent with the trades' statuses.
+
+        The ledger may settle trades during the read, which is then repeated.
         """
         held = await self._market.holdings(self._accounts)
         for _ in range(_ATTEMPTS):

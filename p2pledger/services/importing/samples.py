@@ -46,7 +46,7 @@ _SECURITIES: Final = (
     ("CSDC", "Pinecrag Energy share", "Pinecrag Energy", 3_618),
     ("CSDC", "Quince Harbour Foods share", "Quince Harbour Foods", 789),
 )
-"""Register, name, issuer, and the price in fen."""
+"""The sample securities: register, name, issuer, and price in fen (0.01 CNY)."""
 _MONEY: Final = "CNY@ICBC"
 _UNITS: Final = 50_000
 _FEN: Final = 2_000_000_000

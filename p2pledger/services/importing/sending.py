@@ -33,7 +33,7 @@ DRAFT_DAYS: Final = 7
 _WITHDRAWN: Final = "replaced by a later import"
 _CORRECTED: Final = "the trade has been cancelled or corrected"
 _ATTEMPTS: Final = 3
-"""The attempts for a transaction that expires before a block includes it."""
+"""How often a transaction is sent if it keeps expiring before a block includes it."""
 
 
 def salt_of(*key: Value) -> bytes:
@@ -42,12 +42,12 @@ def salt_of(*key: Value) -> bytes:
 
 
 def refusal(outcome: Outcome) -> str:
-    """Return the cause of a refused row."""
+    """Return the text that explains why the ledger refused a row."""
     return f"the ledger refused it: {sentence_of(outcome.code).rstrip('.')}" + f" ({outcome.rule})" * bool(outcome.rule)
 
 
 class Job(NamedTuple):
-    """The operations of a row. ``needs``: the accounts and assets that must exist before."""
+    """The operations of a row. ``needs`` has the accounts and assets that must exist before they are sent."""
 
     row: Row
     salt: bytes
@@ -112,7 +112,10 @@ class Sender:
         await after_page()
 
     async def _sendable(self, job: Job) -> Job | None:
-        """Return the job itself, or one that posts its draft, or None after marking its row."""
+        """Return the job to send for a row: the job itself if all keys are local, or else one that posts it as a draft.
+
+        Return None, after marking the row, if nothing can be sent now.
+        """
         market = self._market
         if not market.absent.isdisjoint(job.needs):
             self._staging.mark(job.row, State.WAITING)
@@ -191,11 +194,11 @@ class Sender:
 
     @property
     def has_drafts(self) -> bool:
-        """Whether earlier runs have left drafts that no row has taken up yet, or others have posted some."""
+        """Whether any posted drafts, from earlier runs or from other parties, are not matched to a row yet."""
         return bool(self._posted or self._asked)
 
     def has_draft(self, salt: bytes) -> bool:
-        """Whether an earlier run has posted a draft for a row, which is open or was declined."""
+        """Return whether an earlier run has posted a draft for a row, which is open or was declined."""
         return salt in self._posted
 
     async def withdraw(self, row: Row, salt: bytes) -> None:
@@ -204,7 +207,10 @@ class Sender:
             await self._withdraw(Job(row, salt, (), ()), line)
 
     async def decline(self, row: Row, salt: bytes, is_wrong: Callable[[Operation], bool]) -> None:
-        """Decline the drafts of others that begin with a wrong operation. Raises ``Refused`` if that is too late."""
+        """Decline other parties' drafts for a row if ``is_wrong`` is true of their first operation.
+
+        Raises ``Refused`` if that is too late.
+        """
         for line in {line.id: line for line in self._asked.pop(salt, ())}.values():
             if is_wrong(decode_operation(bytes.fromhex(line.operations[0]))):
                 job = Job(row, salt, (DeclineDraft(line.id, line.missing[0], _CORRECTED),), line.missing)

@@ -18,7 +18,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.importing.report import MAX_LISTED, Problem, Sheet
 
 Progress: TypeAlias = Callable[[str, int, int], None]
-"""Called with a stage, the rows done and all rows (0 if not known yet)."""
+"""A progress callback. It gets the stage, the number of rows done, and the total (0 if not known yet)."""
 Changes: TypeAlias = list[tuple[tuple[bytes, bytes], int]]
 """Accounts and assets, each with the units that it has gained or lost."""
 
@@ -55,9 +55,9 @@ class State(IntEnum):
     WAITING = 5
     FAILED = 6
     SHORT = 7
-    """A new trade that lacks units so far. Another one may still bring them."""
+    """The row is a new trade that lacks units so far. Another trade may still deliver them."""
     SUPERSEDED = 8
-    """A trade that a later row cancels or amends."""
+    """The row is a trade that a later row cancels or amends."""
 
 
 class Row(NamedTuple):
@@ -113,19 +113,19 @@ class Staging:
         return beside._replace(id=added or 0, day=day, data=data)
 
     def spooled(self, pages: Iterable[Any]) -> Iterator[Any]:
-        """Store all pages, and return an iterator over them. The next call discards them."""
+        """Buffer all pages on disk, and return an iterator over them. The next call discards them."""
         self._sql.execute("DELETE FROM spool")
         for page in pages:
             self._sql.execute("INSERT INTO spool VALUES (NULL, ?)", (marshal.dumps(page),))
         return (marshal.loads(data) for (data,) in self._sql.execute("SELECT data FROM spool ORDER BY id"))
 
     def note_unknown(self, kind: str, value: str) -> None:
-        """Note a name or a word for the draft of a mapping."""
+        """Record an unknown name or word, so that the draft mapping file can list it."""
         if len(values := self.unknown.setdefault(kind, {})) < MAX_LISTED:
             values[value] = None
 
     def rewrite(self, row: Row, data: Any, state: State = State.NEW, day: int = 0) -> None:
-        """Replace a row's data. ``day`` orders the pages."""
+        """Replace a row's data and state. ``day`` is the key by which ``pages`` sorts with ``by_day``."""
         values = (marshal.dumps(data), state, day, row.id)
         self._sql.execute("UPDATE rows SET data = ?, state = ?, day = ? WHERE id = ?", values)
 
@@ -136,7 +136,10 @@ class Staging:
         self._sql.execute("UPDATE rows SET state = ? WHERE id = ?", (state, row.id))
 
     def pages(self, table: str, *states: State, by_day: bool = False) -> Iterator[list[Row]]:
-        """Yield the rows in these states (or all), in the order of the files. The caller may change them meanwhile."""
+        """Yield pages of the rows in these states (or all), in the order of the files; with ``by_day``, by day first.
+
+        The caller may change the rows meanwhile.
+        """
         wanted = f"state IN ({_listed(states or State)})"
         days = self._sql.execute("SELECT DISTINCT day FROM rows WHERE tab = ? ORDER BY day", (table,)).fetchall()
         for (day,) in days if by_day else days[:1]:
@@ -175,7 +178,7 @@ class Staging:
             raise BadCell(column.rpartition(" ")[2], f"row {first.line}{elsewhere} has the same {column}")
 
     def supersede(self, table: str, key: bytes, earlier: Row, row: Row) -> None:
-        """Pass a key on to a later row."""
+        """Mark ``earlier`` as superseded, and give its unique key to ``row``."""
         self.mark(earlier, State.SUPERSEDED)
         self._sql.execute("UPDATE keys SET id = ? WHERE tab = ? AND key = ?", (row.id, table, key))
 
@@ -191,7 +194,7 @@ class Staging:
         return Counter(status for (status,) in self._sql.execute("SELECT status FROM results"))
 
     def with_status(self, *statuses: str) -> Iterator[list[tuple[Row, str, Changes | None]]]:
-        """Yield pages of trades in the order of the files, each with the arguments of its ``set_status``."""
+        """Yield pages of the trades with these statuses in file order, each as its row, status and holding changes."""
         marks, after = ", ".join("?" * len(statuses)), 0
         query = (
             f"SELECT {_ROW}, status, changes FROM results JOIN rows USING (id) "

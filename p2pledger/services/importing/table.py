@@ -52,7 +52,10 @@ _NO_NUMBER: Final = ("", NO_UNIT)
 
 
 class _Group(NamedTuple):
-    """Rows whose amounts are added up as they are written. ``power`` turns these into whole units of ``asset``."""
+    """The key by which rows' amounts are summed to check a total.
+
+    Multiplying by 10^``power`` converts the written amounts to whole units of ``asset``.
+    """
 
     asset: str
     power: int
@@ -62,7 +65,7 @@ class _Group(NamedTuple):
 
 
 class _Lines:
-    """Counts lines, and names the first few."""
+    """Counts line numbers, and lists the first few for a message."""
 
     def __init__(self) -> None:
         self._first, self._count = list[str](), 0
@@ -151,7 +154,10 @@ class TableReader:
         return self._layout.names[self._layout.places[name]]
 
     def _pages(self, header: int, rows: Rows, on_page: Callable[[], None]) -> Iterator[list[Any]]:
-        """Yield the table's own rows as a line and the cells that are read. A total has None for its cells."""
+        """Yield pages of data rows, each row as its line number and the cells in use.
+
+        A total has None for its cells.
+        """
         layout, spelling = self._layout, self._spelling
         names, places = layout.names, [*layout.places.values(), *layout.charges]
         unnamed, width = [at for at, name in enumerate(names) if not name], 1 + max(places)
@@ -222,7 +228,10 @@ class TableReader:
         yield page
 
     def _is_total(self, line: int, row: Sequence[Cell], texts: Sequence[str]) -> bool:
-        """Return whether a row is a total, which has no identifying cells. Keep an unqualified one to compare."""
+        """Return whether a row is a total, which has no identifying cells.
+
+        A total of the whole table is remembered, to be compared with the sum of the rows.
+        """
         places = self._layout.places
         if self._summed not in self._columns:
             return bool(texts) and all(TOTAL.fullmatch(each.rstrip(":：")) or each.isdecimal() for each in texts)
@@ -245,7 +254,7 @@ class TableReader:
         return True
 
     def _is_note(self, cells: Sequence[Cell], texts: Sequence[str], *, is_closed: bool) -> bool:
-        """Whether a row is a remark such as ``Prepared by: AB``, and not one of the table's with cells missing."""
+        """Return whether a row is a remark such as ``Prepared by: AB``, rather than a data row with missing cells."""
         read = dict(zip(self._layout.places, cells, strict=False))
         if any(is_number(read.get(name, "")) for name in ("quantity", "amount")):
             return False
@@ -316,7 +325,7 @@ class TableReader:
             return _NO_NUMBER
 
     def _adds_up(self, cell: Cell, before: dict[tuple[str, int, str, bool, bool], Decimal]) -> bool:
-        """Whether a total is that of all rows so far, or of those since the last total, in one of the usual ways.
+        """Return whether a total matches the sum of all rows so far, or of the rows since the last total.
 
         It may cover one currency or one side, set sales against purchases, and leave out or subtract cancellations.
         """
@@ -465,7 +474,7 @@ def _currency(column: str, code: str, *units: Unit) -> tuple[str, int]:
 
 
 def _is_near(amount: str, power: int, quantity: str, price: str) -> bool:
-    """Whether an amount times a power of ten is free of payment, or within a factor of two of the trade's worth."""
+    """Return whether an amount times 10^``power`` is within a factor of two of quantity times price, or is zero."""
     worth = abs(Decimal(quantity) * Decimal(price))
     return amount == "0" or worth / 2 <= abs(_EXACT.scaleb(Decimal(amount), power)) <= worth * 2
 

@@ -92,7 +92,10 @@ class Trades:
         self._staging.rewrite(row, tuple(trade), day=trade.settle_day)
 
     def _earlier(self, salt: bytes, action: str) -> Row | None:
-        """Return the row with the same reference, if this one may follow it: one of the two must be a correction."""
+        """Return the earlier row with the same reference, or None if the new row may not repeat that reference.
+
+        A repeat is allowed if the new row is a correction, or the earlier one a cancellation.
+        """
         earlier = self._staging.find("trades", salt)
         assert earlier is not None
         if earlier.state == State.FAILED:
@@ -114,7 +117,7 @@ class Trades:
         return trade._replace(action=action, needs_original=before.needs_original)
 
     def _replace(self, row: Row, trade: Trade, written: str) -> None:
-        """Add a row that cancels the reference which a trade replaces, unless the files have one."""
+        """Add a row that cancels the trade which ``trade`` replaces, unless the files already cancel it."""
         salt, reference = self._options.salt(written, trade.trade_day), plain_reference(written)
         earlier = self._staging.find("trades", salt)
         if earlier is not None and earlier.state == State.FAILED:

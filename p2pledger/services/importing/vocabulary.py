@@ -27,7 +27,10 @@ _UMLAUTS: Final = str.maketrans({"ä": "ae", "ö": "oe", "ü": "ue"})
 
 
 def key_of(word: str) -> str:
-    """Return a word without letter case, spaces and punctuation. A text of signs alone stays as it is."""
+    """Return a word's lookup key, without letter case, spaces and punctuation.
+
+    A text of symbols alone stays as it is.
+    """
     return folded(word).translate(_UMLAUTS) or word.strip()
 
 
@@ -148,7 +151,7 @@ HEADERS: Final = {
         "time, Uhrzeit, Rendite, 交易员, 市场, 交易市场, 交易场所, 收益率, 到期收益率, 全价",
     ),
 }
-"""By table: the key of a header -> its meaning, and whether it is a first choice."""
+"""For each table, maps a header's lookup key to its meaning and whether it is a first choice for that meaning."""
 
 _ACTIONS: Final = _words(
     new="new, N, NEWM, NEWT, add, live, active, open, booked, confirmed, affirmed, matched, executed, filled, done, "
@@ -168,10 +171,10 @@ WORDS: Final = {
     "status": _ACTIONS,
     "cancelled": _words(new="no, N, false, 0, nein, 否", void="yes, Y, X, true, 1, ja, J, Storno, storniert, 是"),
 }
-"""By column: the key of a word -> its meaning."""
+"""For each column, maps a word's lookup key to its meaning."""
 
 MINOR_UNITS: Final = {"GBp": "GBP", "ZAc": "ZAR", "ILa": "ILS", "USd": "USD", "USc": "USD", "EUr": "EUR", "EUc": "EUR"}
-"""A hundredth of a currency, as market data write it -> that currency."""
+"""Maps the market-data code of a currency's hundredth, such as GBp, to the currency."""
 CURRENCY_NAMES: Final = {
     "GBX": "GBp",
     "PENCE": "GBp",

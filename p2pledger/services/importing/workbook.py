@@ -29,7 +29,7 @@ from p2pledger.services.importing.cells import Cell
 
 MAX_ROWS: Final = 1_048_576
 MAX_RATIO: Final = 100
-"""The largest unpacking ratio of a workbook that is larger than ``_SMALL_BYTES``."""
+"""The maximum ratio of unpacked to packed size, for a workbook that is larger than ``_SMALL_BYTES``."""
 _SMALL_BYTES: Final = 4 * 2**20
 _MAX_MERGED: Final = 100_000
 _MERGED: Final = re.compile(rb"""mergeCell ref=["']([A-Z]{1,3})(\d{1,7}):[A-Z]{1,3}(\d{1,7})["']""")
@@ -65,7 +65,10 @@ class Worksheet(NamedTuple):
 
 
 class _Book(NamedTuple):
-    """The data that all sheets share. ``labels`` and ``struck`` are by style. ``calculation``: attributes of calcPr."""
+    """The data that all sheets of a workbook share.
+
+    ``labels`` and ``struck`` are keyed by cell style, and ``calculation`` has the attributes of the element calcPr.
+    """
 
     epoch: datetime
     dates: set[int]

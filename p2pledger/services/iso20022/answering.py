@@ -52,7 +52,7 @@ class Answers:
         return status_advice(reasons, recipient, is_overdue=await self._is_overdue(reasons.told))
 
     async def cancellation(self, message: Message) -> bytes:
-        """The sese.027 for a cancellation request of the inbox. InvalidInput ``usage`` for any other message."""
+        """Return the sese.027 for a cancellation request of the inbox. InvalidInput ``usage`` for any other message."""
         if (envelope := cancellation_in(self.inbox.body(message.number))) is None:
             hint = "'p2pledger message queue --all' lists the messages"
             raise InvalidInput(f"message {message.number} is not a cancellation request", hint=hint, code="usage")
@@ -60,7 +60,7 @@ class Answers:
         return cancellation_advice(message, envelope, found, self.settings)
 
     async def _is_overdue(self, told: InstructionStatement) -> bool:
-        """Whether the cut-off of the settlement date has passed. An idle network makes no block then."""
+        """Return whether the cut-off of the settlement date has passed. An idle network makes no block then."""
         client, calendar = self.client, NO_CALENDAR
         if told.calendar:
             before = (int.from_bytes(calendar_key(told.calendar)) - 1).to_bytes(16)
@@ -137,7 +137,10 @@ class Answers:
         return found, Recipient(account, self.names, self.settings, request, request.tx_id)
 
     async def principal(self, told: InstructionStatement) -> InstructionStatement:
-        """The instruction whose legs settled. The amounts of a matched pair may differ within their tolerance."""
+        """Return the instruction of a matched pair whose legs settled.
+
+        It matters because their amounts may differ within the tolerance.
+        """
         if not told.pair or told.line.settlement != "settled":
             return told
         other = (await self.client.instruction(told.pair)).statement

@@ -102,7 +102,7 @@ class _Splitter:
             raise ValueError("the file has too many messages, or repeats its namespaces too often")
 
     def _enveloped(self, inner: bytes) -> bytes:
-        """Wrap elements in one that declares the namespaces which they inherit."""
+        """Wrap XML elements in a parent that declares the namespaces which they inherit."""
         declared = {key: uri for _, each in self._open for key, uri in each.items()}
         used = "".join(
             f' {key}="{escape(uri)}"'

@@ -273,4 +273,4 @@ INCOMING: Final[dict[str, Group]] = {
     "sese.023": sequence(honoured("SctiesSttlmTxInstr", _INSTRUCTION)),
     "sese.020": sequence(honoured("SctiesTxCxlReq", _CANCELLATION)),
 }
-"""The content of ``Document``, by message."""
+"""The element table of each incoming message's ``Document``, by message type."""

@@ -75,7 +75,7 @@ def _salt(tx_id: str) -> bytes:
 
 
 def instruction_id(account: bytes, tx_id: str) -> bytes:
-    """The identifier of the instruction that an account's message with this TxId becomes."""
+    """Return the identifier of the instruction that an account's message with this TxId becomes."""
     return object_id(Instruct.code, account, _salt(tx_id))
 
 
@@ -179,8 +179,9 @@ class Gateway:
         return Identifiers(self.settings, self.names, self._leis)
 
     async def _has_sent(self, message: Message, request: Request, account: bytes) -> bool:
-        """Return whether these terms were entered under other settings or another release, and so
-        must not be rejected.
+        """Return whether the same instruction was entered earlier, under other settings or another release.
+
+        Such a message must not be rejected.
         """
         identifier = instruction_id(account, request.tx_id)
         origin = self.inbox.origin_of(identifier)
@@ -229,7 +230,7 @@ class Gateway:
             raise Rejected(what, why=error.what, code="SAFE") from None
 
     async def _has_entered(self, identifier: bytes, *, ask_index: bool = True) -> bool:
-        """Whether an instruction is in the state or has retired.
+        """Return whether an instruction is in the state or has retired.
 
         Within the duplicate window, the node knows without an index.
         """
@@ -357,7 +358,10 @@ class Gateway:
         return found
 
     async def _has_quantity(self, found: InstructionStatement, request: Cancellation) -> bool:
-        """Whether a request names the instructed or the open quantity. A partial cancellation is not possible."""
+        """Return whether a cancellation request names the instructed or the open quantity.
+
+        A partial cancellation is not possible.
+        """
         if request.quantity is None:
             return True
         parts = await parts_of(self.client, found)
@@ -409,7 +413,7 @@ def denial_of(found: InstructionStatement) -> str:
 
 
 def _is_cancelled_by(found: InstructionStatement, account: bytes) -> bool:
-    """Whether the ledger already has this account's cancellation request."""
+    """Return whether the ledger already has this account's cancellation request."""
     if found.line.matching == "unmatched":
         return (found.line.processing, found.line.code, found.line.by) == ("cancelled", "CANI", account)
     return any(each.account == account and each.wants_to_cancel for each in found.participants)

@@ -55,9 +55,10 @@ class Group:
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    """An element of a table.
+    """The definition of one XML element in an element table.
 
-    A refused one is allowed with a value in ``accepted``; otherwise ``code`` is the rejection reason.
+    An element whose ``use`` is refused is still allowed with a value in ``accepted``. For any other value, ``code`` is
+    the rejection reason.
     """
 
     name: str
@@ -113,22 +114,22 @@ def _occurring(name: str) -> tuple[str, int, float]:
 
 
 def honoured(name: str, content: Value | Group) -> Part:
-    """An element that the gateway acts on."""
+    """Define an element that the gateway acts on."""
     return Part(*_occurring(name), "honoured", content)
 
 
 def descriptive(names: str) -> list[Part]:
-    """Elements that have no effect on settlement."""
+    """Define elements that have no effect on settlement."""
     return [Part(*_occurring(name), "descriptive") for name in names.split()]
 
 
 def refused(names: str, why: str, code: str = "OTHR") -> list[Part]:
-    """Elements that ask for something that the ledger cannot do."""
+    """Define elements that are refused, because they ask for something that the ledger cannot do."""
     return [Part(*_occurring(name), "refused", None, why, code) for name in names.split()]
 
 
 def only(name: str, content: Value, accepted: str, why: str, code: str = "OTHR") -> Part:
-    """An element that is refused unless it has one of the accepted values."""
+    """Define an element that is refused unless it has one of the accepted values."""
     return Part(*_occurring(name), "refused", content, why, code, tuple(accepted.split()))
 
 
@@ -170,7 +171,7 @@ def faults(element: Element, content: Value | Group | None, path: str, namespace
 
 
 def refusals(element: Element, group: Group, path: str = "") -> Iterator[Refusal]:
-    """Yield the refused elements below one that has no faults."""
+    """Yield the refused descendants of an element, which must have passed ``faults``."""
     parts = {part.name: part for part in group.parts}
     for child in element:
         part, value = parts[child.tag.rpartition("}")[2]], (child.text or "").strip()
@@ -181,7 +182,7 @@ def refusals(element: Element, group: Group, path: str = "") -> Iterator[Refusal
 
 
 def descriptions(element: Element, group: Group, path: str = "") -> Iterator[str]:
-    """Yield the paths of the descriptive elements below one that has no faults."""
+    """Yield the paths of the descriptive descendants of an element, which must have passed ``faults``."""
     parts = {part.name: part for part in group.parts}
     for child in element:
         part = parts[child.tag.rpartition("}")[2]]

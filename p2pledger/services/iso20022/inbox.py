@@ -163,18 +163,18 @@ class Inbox:
         return bytes(self._run("SELECT body FROM messages WHERE number = ?", self.get(number).number)[0][0])
 
     def messages(self, *, with_closed: bool = False) -> Iterator[Message]:
-        """The open messages, or all, oldest first. A slow reader holds no lock."""
+        """Return the open messages, or all, oldest first. A slow reader holds no lock."""
         after, which = 0, "" if with_closed else "status = 'open' AND"
         while page := self._select(f"{which} number > ? ORDER BY number LIMIT 1000", after):
             yield from page
             after = page[-1].number
 
     def named(self, tx_id: str) -> list[Message]:
-        """The messages with this TxId, oldest first."""
+        """Return the messages with this TxId, oldest first."""
         return self._select("tx_id = ? AND tx_id != '' ORDER BY number", tx_id)
 
     def origin_of(self, instruction: bytes) -> Message | None:
-        """The message that became an instruction."""
+        """Return the message that became an instruction."""
         return next(iter(self._select("instruction = ? AND tx_id != '' ORDER BY number LIMIT 1", instruction)), None)
 
     def mark_sent(self, number: int, tx_id: str) -> None:

@@ -41,14 +41,14 @@ _QUANTITY: Final = ("Unit", "FaceAmt", "DgtlTknUnit")
 _CASH: Final = ("CshAcct/Prtry", "CshAcct/IBAN", "CshAcct/BlckChainCshWllt/Id")
 _PLACE: Final = ("TpAndId/Id", "Prtry/Id", "DgtlLdgrId")
 _TIMES: Final = {"TradDtls/TradDt/Dt/DtTm": "DTRD", "TradDtls/SttlmDt/Dt/DtTm": "DDAT", "SttlmAmt/ValDt/DtTm": "DDAT"}
-"""The dates that may have a time, with their rejection reasons."""
+"""Maps the path of each date that may include a time to its rejection reason."""
 _GROSS: Final = {
     "CCPElgblty/Ind": _FALSE,
     "CshClrSys/Cd": ("GROS",),
     "NetgElgblty/Ind": _FALSE,
     "SctiesRTGS/Ind": _TRUE,
 }
-"""The parameters that forbid netting or novation, with the values that do."""
+"""The settlement parameters that can forbid netting or novation, each with the values that forbid it."""
 
 
 class Rejected(InvalidInput):
@@ -85,15 +85,15 @@ class Request:
     gross_only: str = ""
     """The element that forbids netting or novation, if any."""
     aliases: tuple[tuple[str, str, str], ...] = ()
-    """For a party that is named without an account: its identifier, the issuer of that, and its LEI."""
+    """The parties that are named without an account, each as its identifier, that identifier's issuer and its LEI."""
     proprietary_type: tuple[tuple[str, str], ...] = ()
     """The elements of a proprietary transaction type, which takes the place of ``transaction_type``."""
     times: tuple[tuple[str, str, str], ...] = field(default=(), compare=False)
-    """For a date that is given with a time: its element, its text and its rejection reason."""
+    """The dates that the message gives with a time, each as its element, its text and its rejection reason."""
 
     @property
     def type_element(self) -> dict[str, str | dict[str, str]]:
-        """The content of ``SctiesTxTp`` in the answers."""
+        """The transaction type as the element ``SctiesTxTp`` of the gateway's answers."""
         if self.proprietary_type:
             return {"Prtry": dict(self.proprietary_type)}
         return {"Cd": self.transaction_type or "TRAD"}

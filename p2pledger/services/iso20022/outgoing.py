@@ -37,10 +37,10 @@ _REASONS: Final = {
     "Canc": frozenset({"CANI", "CANS"}),
     "Rjctd": frozenset({"LATE"}),
 }
-"""Status -> the ledger's codes that the schema allows there. Others are sent as OTHR, with their sentence."""
+"""The ledger's reason codes that the schema allows for each status. Other codes are sent as OTHR with a description."""
 _DENIALS: Final = ("DSET", "DCAN", "DPRG")
 _REQUEST_FAULTS: Final = ("SAFE", "LATE", "NRGN", "REFE")
-"""The reasons for which sese.027 denies a cancellation, and those for which it rejects the request."""
+"""The reason codes with which sese.027 denies a cancellation, and those with which it rejects an invalid request."""
 _SUB_BALANCES: Final = {"free": "AWAS", "locked": "BLOK", "settling": "PEND", "escrowed": "BLOT", "pledged": "PLED"}
 _NO_REFERENCE: Final = "NONREF"
 _NO_REASON: Final = {"NoSpcfdRsn": "NORE"}
@@ -83,7 +83,10 @@ def rejection(message: Message, settings: Settings | None = None) -> bytes:
 def cancellation_advice(
     message: Message, envelope: Envelope, found: InstructionStatement | None, settings: Settings
 ) -> bytes:
-    """The sese.027 for a cancellation request. ``found``: its instruction, if the request has entered."""
+    """Return the sese.027 for a cancellation request.
+
+    ``found`` is its instruction, if the request reached the ledger.
+    """
     advice: _Content = {"CxlReqRef": envelope.reference or _NO_REFERENCE}
     with suppress(Rejected):  # An invalid request is answered without its references.
         request = read_cancellation(envelope.document)
@@ -208,11 +211,11 @@ class _Trade:
 
 
 def confirmation(told: InstructionStatement, settled: InstructionStatement, to: Recipient, partial: str = "") -> bytes:
-    """Return a confirmation (sese.025). ``settled`` is the instruction whose legs moved: ``told``, its match or its
-    part.
+    """Return a confirmation (sese.025) of the instruction ``told``.
 
-    ``partial`` is PAIN for a part, and PARC for the rest after parts. Raises InvalidInput ``not_settled``, or
-    ``not_expressible`` unless the instruction is one delivery with at most one payment.
+    ``settled`` is the instruction whose legs moved: ``told`` itself, its match or its part. ``partial`` is PAIN for a
+    part, and PARC for the rest after parts. Raises InvalidInput ``not_settled``, or ``not_expressible`` unless the
+    instruction is one delivery with at most one payment.
     """
     if settled.line.settlement != "settled":
         hint = "'p2pledger message out status' shows its status"
@@ -239,7 +242,7 @@ def confirmation(told: InstructionStatement, settled: InstructionStatement, to: 
 
 
 def statement_of_holdings(positions: Positions, height: int, time_ms: int, to: Recipient) -> bytes:
-    """The settled securities of an account after a block. A party's other accounts are its sub-accounts."""
+    """Return the settled securities of an account after a block. A party's other accounts are its sub-accounts."""
     balances: dict[bytes, list[_Content]] = {}
     for line in positions.lines:
         if is_security(line.asset):

@@ -96,4 +96,4 @@ _MESSAGES: Final = {
 }
 
 OUTGOING: Final[dict[str, Group]] = {message: sequence(root) for message, root in _MESSAGES.items()}
-"""The content of ``Document``, by message."""
+"""The element table of each outgoing message's ``Document``, by message type."""

@@ -142,7 +142,10 @@ class _Wholes:
     entered: dict[tuple[bytes, int], set[bytes]]
 
     async def of(self, account: bytes, piece: InstructionStatement) -> bytes:
-        """Return the instruction that a piece was cut from; itself if it is whole or its entry block is pruned."""
+        """Return the instruction from which this one was split.
+
+        If it was not split, or its entry block is pruned, return the instruction itself.
+        """
         suffix = re.search(r"(/[0-9]{1,9})+\Z", piece.line.reference)
         numbers = [int(each) for each in suffix[0].split("/")[1:]] if suffix else []
         height = next(each.height for each in piece.moments if each.name == "entry")
@@ -165,10 +168,10 @@ class _Wholes:
 
 @dataclass(frozen=True, slots=True)
 class _Block:
-    """An account's events in one block.
+    """An account's events in one block, grouped for building postings.
 
     A movement does not always name its instruction, so ``settled`` finds it by the terms of a leg. Each leg explains
-    one movement. ``moves``: the movements that change a holding, by their business.
+    one movement. ``moves`` has the movements that change a holding, grouped by trade or other business event.
     """
 
     answers: Answers
@@ -242,7 +245,7 @@ class _Block:
         return found[1]
 
     def _payments_of(self, told: InstructionStatement, moved: Moved, to: Recipient) -> Iterator[_Content | None]:
-        """Yield the payments of an instruction; None for one that several deliveries share."""
+        """Yield the payment amounts of an instruction. An amount is None if it pays for several deliveries."""
         payments = [leg for leg in told.legs if not is_security(leg.asset)]
         for leg in payments:
             goes_along = moved.source == leg.giver.hex() or moved.target == leg.taker.hex()
@@ -250,8 +253,9 @@ class _Block:
             yield _amount(*_terms(leg)[2:], pays=pays) if len(told.legs) == len(payments) + 1 else None
 
     def _payments_beside(self, moved: Moved) -> Iterator[_Content | None]:
-        """Yield the payments in the opposite direction for the same business; None for one that also covers other
-        postings.
+        """Yield the cash amounts that moved against a delivery in the same business event.
+
+        An amount is None if it also pays for other postings.
         """
         if moved.business_cause in ("free_delivery", "free_receipt") or not (key := _business(moved)):
             return
@@ -268,13 +272,13 @@ class _Block:
 
 
 def _trade_of(moved: Moved) -> str:
-    """Return the identifier of a trade in an order book, with which the detail of its movements begins."""
+    """Return the id of the order-book trade that caused a movement, read from its ``cause_detail``, or ""."""
     found = re.match(r"trade (\w+)", moved.cause_detail) if moved.operation == "enter_trading_order" else None
     return found[1] if found else ""
 
 
 def _business(moved: Moved) -> _Business:
-    """Return a key that the movements of one business share; empty if there is none."""
+    """Return a key shared by all movements of one trade or other business event; empty if there is none."""
     if subject := _trade_of(moved) or moved.cause_id or moved.cause_detail:
         return moved.transaction, subject
     return moved.transaction or moved.reference

@@ -75,7 +75,10 @@ def outermost(element: Element) -> list[Element]:
 
 
 def document_in(root: Element) -> Element:
-    """Return the only ISO 20022 Document, or else the element in its place. Raises InvalidInput ``bad_message``."""
+    """Return the only ISO 20022 Document under ``root``; failing that, any Document element, or ``root`` itself.
+
+    Raises InvalidInput ``bad_message`` if there are several.
+    """
     documents = list(filter(message_of, outermost(root)))
     if len(documents) > 1:
         what, hint = f"it holds {len(documents)} messages", "In a bulk file, each header must come before its message"

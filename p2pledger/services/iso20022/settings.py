@@ -85,7 +85,7 @@ def normalised(identifier: str) -> str:
 
 
 def translated(table: Mapping[str, str], identifier: str) -> str | None:
-    """Return the entry for an identifier, or else the one that all its other spellings agree on."""
+    """Look up an identifier in a table, exactly or else by its normalised form. Return None if missing or ambiguous."""
     if identifier in table:
         return table[identifier]
     wanted = normalised(identifier)

@@ -42,7 +42,7 @@ _WITH_ORDERS: Final = (Table.HOLDINGS, Table.LOCKS, Table.ENCUMBRANCES, Table.OR
 
 
 class Rows:
-    """The node's state as a ``Readable``, for functions that ``run`` calls."""
+    """A node's state as a synchronous ``Readable``. Only the functions that ``run`` calls may read it."""
 
     def __init__(self, client: Client, *, is_own_node: bool) -> None:
         self._client, self._is_own_node = client, is_own_node
@@ -51,7 +51,7 @@ class Rows:
         self._wanted: set[int] = set(_ALWAYS)
 
     async def run(self, height: int, rule: Callable[[Books], _T]) -> _T:
-        """Apply a function to books that are no older than this height, and return its result."""
+        """Call ``rule`` in a thread on a ledger state that is no older than ``height``, and return its result."""
         if not self._is_own_node and height != self._height:
             tables = {table: await self._whole(table) for table in sorted(self._wanted)}
             if tables[Table.ORDERS]:
@@ -117,7 +117,10 @@ def signer_of(books: Books, account: bytes) -> bytes:
 
 
 def require_allowed(books: Books, place: BlockContext, payment: Payment) -> None:
-    """Raise Refused with the reason that a public transfer would get."""
+    """Check a confidential payment against the market's rules.
+
+    Raises Refused as the ledger would for a public transfer.
+    """
     asset, sender, receiver = payment.asset, payment.sender, payment.receiver
     require_unheld(books, place, asset, sender, payment.remaining)
     if receiver != sender:
@@ -130,8 +133,9 @@ def require_allowed(books: Books, place: BlockContext, payment: Payment) -> None
 
 
 def require_unheld(books: Books, place: BlockContext, asset: bytes, account: bytes, remaining: int) -> None:
-    """Refuse with ``order_stops`` unless the remaining notes cover the part of the regulatory orders that public units
-    do not.
+    """Raise Refused ``order_stops`` if a payment would spend units that a regulatory order holds.
+
+    The account's held public units and its ``remaining`` units in notes must together cover the orders.
     """
     party, quantities = party_of(books, account), {}
     for identifier, order in books.rows(OrderRow):

@@ -72,12 +72,12 @@ class _Collection:
     money: bytes
     amount: int
     record_ms: int
-    """The record time; 0 for a redemption."""
+    """The record time of the income; 0 for a redemption."""
     in_notes: bool
     payer: bytes
     """The account that has the money: the pool's, or the keeper's if it was collected under rules version 5."""
     collector: bytes
-    """The keeper that collected it."""
+    """The account of the keeper that collected the income."""
     unread: int | None
     """The number of entitled notes that the collector could not read; None under rules version 5."""
 
@@ -96,7 +96,10 @@ class _Collection:
 
 
 class _Claimant(NamedTuple):
-    """An account with the notes that the keeper can read, or with one other ``note`` that was opened in public."""
+    """A holder entitled to income.
+
+    ``note`` is empty for the notes that the keeper can read, or names one unreadable note that was opened in public.
+    """
 
     account: bytes
     note: bytes = b""
@@ -206,7 +209,7 @@ class Distributor:
             (await self._keeper.transact([operation])).check()
 
     def _count_unread(self, asset: bytes, record_ms: int, collection: bytes) -> int:
-        """Return how many of the notes that ``_units`` counts are sealed to a key that is not here, in 16 bits."""
+        """Return how many entitled notes the keeper cannot read, capped at 65,535 to fit the collection's salt."""
         entitled = _HELD_AT if record_ms else "redeemed_in = ?2"
         query = f"SELECT count(*) FROM notes WHERE asset = ?1 AND contents IS NULL AND {entitled}"
         return min(int(self._db.execute(query, [asset, record_ms or collection]).fetchone()[0]), 0xFFFF)
@@ -305,7 +308,10 @@ class Distributor:
         return self._db.execute("SELECT 1 FROM own_salts WHERE salt = ?", [salt]).fetchone() is not None
 
     def _is_paid(self, collection: _Collection, claimant: _Claimant, amount: int) -> bool:
-        """Return whether the blocks show a claimant's payment, or without an account the entry of the total."""
+        """Return whether the blocks show a claimant's payment.
+
+        A claimant without an account stands for the total's entry into the money's pool.
+        """
         account, query = claimant.account, "SELECT 1 FROM money_tickets WHERE digest = ?"
         if self._has_sent(collection.salt(b"".join(claimant))) or self._has_sent(paid_by_hand(collection.id, account)):
             return True

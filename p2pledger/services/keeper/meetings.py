@@ -76,7 +76,7 @@ class Meetings:
             seat.other.changed.unpark_all()
 
     async def ticket(self, seat: Seat) -> bytes:
-        """Return the counterparty's ticket, or nothing if it does not come soon."""
+        """Wait briefly for the counterparty, and return its ticket; empty bytes if it has not arrived."""
         with trio.move_on_after(_POLL_S):
             while seat.other is None:
                 await seat.changed.park()

@@ -51,9 +51,9 @@ _LOG: Final = logging.getLogger("p2pledger.keeper")
 FILE: Final = "keeper.sqlite"
 _FORMAT: Final = 2
 _REFRESH_MS: Final = 30_000
-"""The age at which frozen notes are listed again: freezes expire, and a posted draft may lift one."""
+"""The age at which a pool's frozen notes are listed again, since freezes expire and a posted draft may lift one."""
 _PAUSE_MS: Final = 2_000
-"""The least time between two listings that refused transactions cause."""
+"""The minimum time before a pool's notes are listed again because of a refused transaction."""
 _TABLES: Final = f"""
 BEGIN IMMEDIATE;
 CREATE TABLE IF NOT EXISTS progress (owner BLOB, height INTEGER, time_ms INTEGER);
@@ -89,12 +89,12 @@ PASSED_ON: Final = b"p2pl:"
 
 
 def paid_by_hand(collection: bytes, account: bytes) -> bytes:
-    """Return the entry of ``own_salts`` that shows a payment by hand to an account while a collection was open."""
+    """Return the ``own_salts`` entry that marks a manual payment to an account during an open collection of income."""
     return sha256(collection + account).digest()
 
 
 def stored(amount: int) -> bytes:
-    """Return an amount as the tables hold it: SQLite's integers have only 63 bits."""
+    """Encode an amount as 8 bytes for the tables, since SQLite's integers have only 63 bits."""
     return amount.to_bytes(8, "big")
 
 
@@ -138,10 +138,10 @@ class Register:
         self._listed_ms: dict[bytes, int] = {}
         """When each pool's notes were last listed. A pool that is missing here is listed next."""
         self._pause_ms: dict[bytes, int] = {}
-        """For pools whose freezes may have changed: the age at which they are listed again."""
+        """For each pool whose freezes may have changed, the age of its listing at which its notes are listed again."""
 
     def viewing_key(self, asset: bytes, public: bytes) -> ViewingKey | None:
-        """Return the keeper's secret for one of a pool's present or former keys, if it has that."""
+        """Return the keeper's viewing key for one of a pool's present or former public keys, or None if it lacks it."""
         if (asset, public) not in self._viewing_keys:
             version = self.pools[asset].keys.version
             found = (ViewingKey.find(seed, asset, version, public) for seed in self.seeds)
@@ -230,7 +230,7 @@ class Register:
                 self._save(last, self.time_ms)
 
     def _moneys(self) -> list[bytes]:
-        """Return the moneys that are being distributed in notes."""
+        """Return the money assets in which income is being distributed as confidential notes."""
         return [money for (money,) in self.db.execute("SELECT DISTINCT money FROM collections WHERE in_notes")]
 
     def _assume_sent(self) -> None:
@@ -242,7 +242,10 @@ class Register:
                 _LOG.warning("check at an archive whether transaction %s moved its income", transaction.id.hex())
 
     def _doubt(self, asset: bytes, until_ms: int) -> None:
-        """Record a gap for a note that the register never saw. It was made in an earlier gap, if there is one."""
+        """Record a gap in the register, because a note turned up that it never saw.
+
+        The gap starts with the earliest known gap, in which the note must have been made, or else at time 0.
+        """
         query = "SELECT coalesce(min(from_ms), 0), coalesce(max(to_ms), 0) FROM gaps WHERE asset = ?"
         from_ms, to_ms = self.db.execute(query, [asset]).fetchone()
         if until_ms > to_ms:
@@ -283,7 +286,10 @@ class Register:
                 self._pass_on(identifier, transaction.salt, operation, height)
 
     def _pass_on(self, identifier: bytes, salt: bytes, operation: PayPoolIncome, height: int) -> None:
-        """Record a collection or a payment. A predecessor's count too, unless it collected into its own account."""
+        """Record a collection of a pool's income, or a payment from it.
+
+        A previous keeper's collections count too, unless they went into that keeper's own account.
+        """
         asset, money = operation.asset, operation.money
         is_segregated = operation.target == pool_account(asset)
         self.db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [salt])

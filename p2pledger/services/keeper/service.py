@@ -158,7 +158,10 @@ class _Service:
         metrics.add("keeper_failing_payouts", "Steps of income and redemptions whose last attempt failed.", failing)
 
     async def publish(self) -> None:
-        """Put the address into each pool once, and a key if the pool has none of this keeper's."""
+        """Publish the service's address in each pool, and a viewing key if the pool has none of this keeper's.
+
+        Each pool gets the address once.
+        """
         keeper, address = self._keeper, self._settings.address
         async with keeper.current():
             pools, keys = list(keeper.register.pools.values()), await keeper.keys()

@@ -63,7 +63,7 @@ from p2pledger.services.keeper.register import Register, stored
 _T = TypeVar("_T")
 _LOG: Final = logging.getLogger("p2pledger.keeper")
 _MAX_ATTEMPTS: Final = 64
-"""The most undecided attempts of one account."""
+"""The maximum number of an account's signed payment attempts whose outcome is still open."""
 _MAX_OUTBOX: Final = 1_024
 _VALID_HEIGHTS: Final = 5_000
 
@@ -118,7 +118,7 @@ class Keeper:
             yield
 
     async def read(self, rule: Callable[[Books, BlockContext], _T]) -> _T:
-        """Return the result of a function of the ledger's present state."""
+        """Call ``rule`` on the ledger's current state, and return its result."""
         place = BlockContext(self.register.height + 1, self.now_ms, self._spec, NEWEST_RULES)
         return await self._rows.run(self.register.height, lambda books: rule(books, place))
 
@@ -236,7 +236,7 @@ class Keeper:
         return await self._outcome(delivery)
 
     async def transact(self, operations: Sequence[Operation], salt: bytes = b"") -> Outcome:
-        """Submit operations of the keeper's own."""
+        """Submit operations that the keeper initiates itself, and return the outcome."""
         async with self.current():
             delivery = await self._send(await self.draft(operations, salt), {}, ())
         return await self._outcome(delivery)

@@ -26,7 +26,7 @@ def wanted(db: sqlite3.Connection, account: bytes, version: int) -> int:
 
 
 def lodge(db: sqlite3.Connection, account: bytes, version: int, tickets: Sequence[SignedTicket]) -> None:
-    """Keep checked tickets. The oldest ones make room."""
+    """Store an account's validated tickets. Beyond the limits, the oldest tickets are deleted."""
     with db:
         db.execute("DELETE FROM tickets WHERE account = ? AND version != ?", [account, version])
         if db.execute("SELECT count(*) FROM tickets").fetchone()[0] >= _MAX_TOTAL:

@@ -390,7 +390,10 @@ class _Export:
         self._schedule(fields, terms, terms.label)
 
     def _restricted(self, label: str) -> Json:
-        """Return the issuance of a certificate that gets vesting terms. An issuance can state only the newest terms."""
+        """Prepare a certificate's issuance for new vesting terms, and return it.
+
+        Earlier terms are removed, since an issuance can state only one set.
+        """
         fields = self._issuances[label]
         fields.pop("vestings", None)
         if fields.pop("comments", None):

@@ -129,7 +129,7 @@ async def import_package(
 
 @same_arguments(import_package)
 def import_package_sync(path: str | Path, directory: str | Path, **options: Any) -> Report:
-    """``import_package`` for callers without Trio."""
+    """Run ``import_package`` for a caller without Trio."""
     return trio.run(partial(import_package, path, directory, **options))
 
 
@@ -149,7 +149,7 @@ class _CannotContinue(Exception):
 
 @dataclass(frozen=True, slots=True)
 class _Choices:
-    """Arguments of ``import_package``."""
+    """The user's options for an import, as passed to ``import_package``."""
 
     company: str
     register: str
@@ -381,7 +381,10 @@ class _Run:
             return None
 
     def _entered(self, plan: Plan, table: CapTable | None) -> int:
-        """Return how many entries need not be sent. Once a company is live, the ledger expires its options itself."""
+        """Return how many of the plan's entries need not be sent, after checking them against the ledger's digest.
+
+        For a live company that is all of them, since the ledger then expires its options itself.
+        """
         if table is None:
             return 0
         digest = reduce(chained, plan.entries[: table.imported], b"")

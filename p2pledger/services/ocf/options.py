@@ -60,7 +60,8 @@ def is_appreciation_right(issuance: Item) -> bool:
 class Options:
     """Translates equity compensation.
 
-    ``labels``: the grants so far, by their ``security_id``. ``predecessors``: those of balances and transfers.
+    ``labels`` has the label of each grant so far, by its ``security_id``. ``predecessors`` has the grant from which
+    each balance or transferred grant stems.
     """
 
     def __init__(self, recorder: Recorder, stock: Stock, pools: Pools, schedules: Schedules) -> None:

@@ -62,7 +62,7 @@ class BadPackage(InvalidInput):
 
 
 class Notes:
-    """A collection of notes, each with the objects that it concerns."""
+    """Collects messages for a report, each with the objects that it concerns."""
 
     def __init__(self) -> None:
         self._subjects: defaultdict[str, dict[str, None]] = defaultdict(dict)
@@ -181,7 +181,7 @@ class Item:
         return name in self._read
 
     def is_skipped(self, name: str) -> bool:
-        """Whether a part has been marked as handled as a whole."""
+        """Return whether a part has been marked as handled as a whole."""
         return name in self._read and name not in self._parts
 
     def raw_texts(self, name: str) -> list[str]:
@@ -193,7 +193,7 @@ class Item:
         ]
 
     def derived(self, kind: str, **values: object) -> Item:
-        """Return a step that this object implies. Its errors name this object."""
+        """Return a synthetic object of type ``kind`` that this object implies. Its errors name this object."""
         item = Item(values, self.file, self)
         item.type = kind
         return item

@@ -39,7 +39,7 @@ class Pools:
         self._origins: dict[str, Item] = {}
         """The plan of each security."""
         self._returned, self._retired = Counter[str](), Counter[str]()
-        """By security: its cancelled units that are in its plan by default, and those that are in no plan."""
+        """The cancelled units of each security: those returned to its plan by default, and those in no plan."""
 
     def _class(self, plan: Item) -> str:
         classes = [referenced(plan, "stock_class_ids", self._recorder.classes, each) for each in plan_classes(plan)]
@@ -93,7 +93,7 @@ class Pools:
         self._resize(item, plan, reserved - self._spent[plan.id])
 
     def follow(self, issuance: Item, predecessor: str = "") -> None:
-        """Note the plan of a security, for which the pool may have been charged already."""
+        """Record the plan of a security, or else that of its predecessor, without charging the plan's pool."""
         identifier, plans = issuance.text("stock_plan_id", ""), self._recorder.plans
         if identifier and identifier not in plans:
             self._package.warnings.add(f"the plan {identifier} is missing, so no pool is charged for", issuance.id)
@@ -104,7 +104,10 @@ class Pools:
             self._origins[issuance.text("security_id")] = plan
 
     def take(self, issuance: Item) -> str:
-        """Charge the plan of a new security. Return the name of the pool instead, if the ledger charges that."""
+        """Charge a new security to its plan, and return "".
+
+        If the ledger charges the pool itself, only return the pool's name.
+        """
         self.follow(issuance)
         if (plan := self._origins.get(security := issuance.text("security_id"))) is None:
             return ""
@@ -134,7 +137,7 @@ class Pools:
         return self.retire(security, units)
 
     def retire(self, security: str, units: int) -> None:
-        """Note units that have ended, but stay charged, such as repurchased shares."""
+        """Record units that have ended but stay charged to their plan, such as repurchased shares."""
         self._retired[security] += units
 
     def return_to_pool(self, item: Item) -> None:

@@ -173,7 +173,7 @@ class Recorder:
         self._labels.pop((kind, label), None)
 
     def own_label(self, kind: str, issuance: Item) -> str:
-        """Return the label of a security, which it gets when it is first named."""
+        """Return a security's label, assigning it on first use from its ``custom_id`` or ``security_id``."""
         if (security := issuance.text("security_id")) not in self._own_labels:
             wanted = issuance.text("custom_id", "") or security
             self._own_labels[security] = label = self.label(kind, wanted)

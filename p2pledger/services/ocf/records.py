@@ -36,7 +36,10 @@ CONVERTIBLES: Final = {"SAFE": RecordKind.SAFE, "NOTE": RecordKind.NOTE, "CONVER
 
 
 def is_recorded_earlier(issuance: Item) -> bool:
-    """Whether a successor keeps its own date. On the ledger, it is added before its predecessor ends."""
+    """Return whether an export marked a successor record as added before its predecessor ended.
+
+    It then keeps its date.
+    """
     return issuance.type in ISSUANCES and bool(remarked(issuance, Remark.EARLIER))
 
 
@@ -159,7 +162,8 @@ class Records:
     def restrict(self, security: str, *, is_late: bool = False) -> None:
         """Record the vesting of a new certificate.
 
-        ``is_late`` means that an export gave today as the day of its record.
+        Vesting that an export marked as recorded on a later day is skipped, until this is called for that day with
+        ``is_late``.
         """
         recorder, issuance = self._recorder, self._recorder.issuances[security]
         if issuance.type != "TX_STOCK_ISSUANCE" or not (issuance.has("vestings") or issuance.has("vesting_terms_id")):

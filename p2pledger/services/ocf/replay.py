@@ -73,11 +73,11 @@ class Replay:
         return event
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
-        """Answer a view like a client's ``view``. The height is 0, because no block has this state."""
+        """Answer a view as a client's ``view`` does. The height is 0, because no block has this state."""
         return Viewed(0, b"", self.respond(kind, name, *arguments))
 
     def respond(self, kind: type[_T], name: str, *arguments: Value) -> _T:
-        """Answer a view of cap tables."""
+        """Compute the response of a cap-table view from the replayed state."""
         if self._state is None:
             self._state = _Rows((place, self.books.read(*place)) for place in self.books.written())
         place = BlockContext(0, self.day * DAY_MS, cast("Chainspec", None))  # These views read only the time.

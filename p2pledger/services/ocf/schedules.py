@@ -21,7 +21,8 @@ class Schedule(TypedDict):
 class Schedules:
     """Finds the vesting schedules of securities.
 
-    ``starts``: the vesting starts by security. Those ``started_later`` have one that was recorded afterwards.
+    ``starts`` has the vesting start of each security. ``started_later`` has the securities whose start was recorded
+    after their issuance.
     """
 
     def __init__(self, package: Package) -> None:

@@ -41,11 +41,11 @@ class Stock:
     def __init__(self, recorder: Recorder, pools: Pools) -> None:
         self._recorder, self._pools, self._warnings = recorder, pools, recorder.package.warnings
         self.delivered_later: set[str] = set()
-        """The results of exercises that are issued on a later day."""
+        """The securities that result from an exercise, but are issued on a later day."""
         self.live: dict[str, NewCertificate] = {}
         self.issued: set[str] = set()
         self._awaiting: dict[str, Fraction] = {}
-        """The certificates whose reissuance for today's split is still to come, with its ratio."""
+        """The split ratio of each certificate that has yet to be reissued for the current day's split."""
 
     def _certificate(
         self, item: Item, security: str, sources: Sequence[Item] = (), balance_of: str = ""
@@ -104,7 +104,7 @@ class Stock:
         return now
 
     def change(self, group: Sequence[Item]) -> list[str]:
-        """End the certificates of transactions that have the same successors."""
+        """Translate a group of transactions that end certificates and share the same successors."""
         recorder, first = self._recorder, group[0]
         occasion, ended, balances, moved = OCCASIONS[first.type], [], {}, Fraction(0)
         parts, holders = dict[Item, int](), set[bytes]()

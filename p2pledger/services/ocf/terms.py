@@ -25,9 +25,12 @@ class Remark(StrEnum):
     """The prefixes of the comments in which an export states data that have no field in OCF 1.2."""
 
     DECIMALS = "decimals: "
-    """the decimals of a class"""
+    """The prefix of a comment that gives the decimals of a share class."""
     RECORDED = "recorded on: "
-    """a vesting start after its grant, a backdated vesting event, or the vesting of an older certificate"""
+    """The prefix of a comment that gives the day on which vesting was recorded.
+
+    It is used for a vesting start after its grant, a backdated vesting event, or the vesting of an older certificate.
+    """
     UNCOUNTED = "warrants, convertibles or appreciation rights are left out since: "
     EXPIRY = "the holder left; day of leaving, and expiration before it: "
     EXTENDED = "a stop or an outage delayed the expiration until: "
@@ -53,7 +56,7 @@ _DAYS_OF_MONTH: Final = (
 
 
 def clipped(text: str, limit: int) -> str:
-    """Return at most so many bytes of a text."""
+    """Truncate a text to a maximum number of bytes."""
     return text.encode()[:limit].decode(errors="ignore")
 
 
@@ -62,7 +65,7 @@ def is_remark(comment: str) -> bool:
 
 
 def remarked(item: Item, remark: Remark) -> list[str]:
-    """Return the rest of each comment that begins with a remark."""
+    """Return the text after the prefix ``remark`` in each of an object's comments that begins with it."""
     return [each.removeprefix(remark) for each in item.raw_texts("comments") if each.startswith(remark)]
 
 
@@ -91,7 +94,7 @@ def money_of(item: Item, name: str) -> tuple[Fraction, str]:
 
 
 def price_of(item: Item, name: str) -> str:
-    """Return a price as certificates keep it."""
+    """Return a price field as the text that certificates store, such as ``1.5 USD``; empty if there is no price."""
     amount, currency = money_of(item, name) if item.has(name) else (Fraction(0), NO_CURRENCY)
     return "" if currency == NO_CURRENCY else f"{exact_text(amount)} {currency}"
 
@@ -142,7 +145,7 @@ def _read_condition(item: Item, decimals: int) -> VestingCondition:
 
 
 def _with_cliff(item: Item, condition: VestingCondition) -> list[VestingCondition]:
-    """Return a periodic condition after a cliff of its own, as OCF 1.2 states one.
+    """Split a periodic vesting condition that has a cliff into a cliff and the later instalments, as OCF 1.2 requires.
 
     Later drafts have ``cliff_installment``, and the coalition's sample company has a ``cliff_condition``.
     """
@@ -188,7 +191,7 @@ def read_vestings(vestings: Sequence[Item], decimals: int) -> tuple[VestingCondi
 
 
 def chain_of(dated: Sequence[tuple[int, int]]) -> tuple[VestingCondition, ...]:
-    """Return days and quantities as a chain of conditions."""
+    """Convert pairs of day and quantity to vesting conditions, each of which leads to the next."""
     return tuple(
         VestingCondition(str(at), Trigger.DATE, quantity=units, day=day, next=(str(at + 1),) * (at < len(dated)))
         for at, (day, units) in enumerate(dated, 1)

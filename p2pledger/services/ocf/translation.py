@@ -64,9 +64,9 @@ _RANKS: Final[Mapping[str, int]] = {
     _RETURN: 3,
     **dict.fromkeys((Remark.EXPIRY.name, Remark.STOPPED.name, Remark.RELEASED.name), 4),
 }
-"""The sort rank of the steps that do not keep their place within a day.
+"""The sort rank within a day of the transaction types that do not keep the order of the files.
 
-Others have 0, and those after a leaver event 2.
+Other types have rank 0, or 2 if they must follow a holder's leaving on that day.
 """
 
 
@@ -133,7 +133,7 @@ class _Translation:
         return found
 
     def _kept(self, item: Item) -> list[Item]:
-        """Return the steps of a transaction; none if the ledger does not keep it."""
+        """Validate a transaction's type, and return the steps to apply for it; none if the ledger does not store it."""
         recorder = self._recorder
         if item.type in DESCRIPTIVE_TYPES:
             self._package.omit(item)
@@ -171,7 +171,7 @@ class _Translation:
             )
 
     def _place(self, item: Item) -> None:
-        """Put a step into its day."""
+        """Schedule a step on the day on which it takes effect."""
         day, security = item.day("date"), "".join(item.raw_texts("security_id"))
         recorded = remarked_day(item, Remark.RECORDED) if item.type in _VESTING else 0
         if item.type == "TX_VESTING_START" and not recorded:
@@ -280,7 +280,7 @@ class _Translation:
         return min(filter(None, days), default=0)
 
     def _is_issued(self, item: Item, security: str) -> bool:
-        """Whether the security of a transaction exists by now, and is of its kind."""
+        """Return whether a transaction's security is already issued, and of the kind that the transaction needs."""
         if item.type in OCCASIONS:
             return security in self._stock.issued
         if item.type in records.ENDINGS:

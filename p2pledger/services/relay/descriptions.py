@@ -78,7 +78,7 @@ class Description:
             raise InvalidInput(what, where=str(path), why=str(fault), hint=hint, code=fault.code) from None
 
     def link_fields(self, epoch: int | None = None) -> dict[str, object]:
-        """Return the fields of ``LinkLedger`` that are facts about the network, by default for its newest epoch."""
+        """Return the fields of ``LinkLedger`` that describe this network, by default in its newest epoch."""
         genesis, epoch = self.genesis, self.finality.certified.epoch if epoch is None else epoch
         validators = self.validators[epoch]
         for restart in genesis.restarts:

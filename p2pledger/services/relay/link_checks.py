@@ -26,7 +26,7 @@ from p2pledger.primitives.text.dates import time_text
 from p2pledger.services.relay.views import hash_of, links_of
 
 _VALID_S: Final = 1.0
-"""How long a valid link is cached, so that a stream of earmarks shares the queries."""
+"""How long a link that passed its checks is cached, so that successive earmarks share the queries."""
 
 
 class LinkChecks:
@@ -38,7 +38,7 @@ class LinkChecks:
         self._sound: dict[tuple[str, bytes], tuple[float, LedgerLinkLine]] = {}
 
     async def trouble(self, on: str, source: bytes, deadline_ms: int = 0, *, is_fresh: bool = True) -> str:
-        """Return why ``on`` would refuse the source's proofs, and the remedy; empty if no reason is known.
+        """Return why the ledger ``on`` would refuse proofs from ``source``, and the remedy, or else "".
 
         ``deadline_ms`` is that of a trade. Without ``is_fresh``, a link that was just found sound is not read again.
         """
@@ -91,7 +91,10 @@ class LinkChecks:
 
 
 def _is_ending(link: LedgerLinkLine, now_ms: int, deadline_ms: int) -> bool:
-    """Return whether a link lapses soon, and before a deadline. A running relayer leaves 3/4 of the trust period."""
+    """Return whether a link lapses before the deadline, and within a quarter of its trust period from now.
+
+    A running relayer keeps three quarters of the period left, so this suggests that none is running.
+    """
     return link.trusted_until_ms < min(deadline_ms, now_ms + link.trust_period_s * 1_000 // 4)
 
 

@@ -62,7 +62,7 @@ _MAX_PER_ROUND: Final = 1_024
 """The maximum number of votes, and of refusals, in one round."""
 _MAX_UNCHECKED: Final = 1_024
 _ENVELOPE_BYTES: Final = 512
-"""Bound on a transaction without its operations, for each signer."""
+"""An upper bound on the size of a transaction without its operations, in bytes per signer."""
 _VALID_HEIGHTS: Final = 1_000
 _FINAL_WITHIN_S: Final = 30.0
 _CERTIFIED_WITHIN_S: Final = 1.0
@@ -75,7 +75,7 @@ _MIN_ROUND_S: Final = 0.01
 _MIN_PAUSE_S: Final = 0.05
 _MAX_PAUSE_S: Final = 2.0
 _MAX_REFUSED_PAUSE_S: Final = 60.0
-"""Longest pause after refusals, each of which costs a fee."""
+"""The longest pause after the ledger refuses the relayer's transactions. Each refused transaction costs a fee."""
 _KINDS: Final = ("votes", "refusals", "validator sets", "checkpoints", "forks")
 _LOST_RACE: Final = (Reason.REPLAYED_PROOF, Reason.ALREADY_VOTED)
 
@@ -117,7 +117,7 @@ class Relayer:
 
 
 def report_relayer(relayer: Relayer, probe: Probe) -> None:
-    """Give a probe the status and the metrics of a relayer. A link that a vote has closed needs no relaying."""
+    """Publish a relayer's status and metrics on a health probe. A link that a vote has closed needs no relaying."""
 
     def linked() -> list[tuple[_Direction, LedgerLinkLine]]:
         return [(each, each.link) for each in relayer._directions if each.link and each.link.status != "closed"]
@@ -383,13 +383,16 @@ class _Direction:
 
 
 def with_witness(refusal: RefuseTrade, witness: bytes, answer: ProofsAnswer, proof: bytes) -> RefuseTrade:
-    """Return the refusal with the proof of another ledger's earmark, which exempts it from the quota."""
+    """Attach the proof of another ledger's earmark to a ``RefuseTrade``, which exempts the refusal from the quota."""
     headers = (Block.decode(answer.block).header.encode(),)
     return replace(refusal, witness=witness, headers=headers, certificate=answer.finalisation, proof=proof)
 
 
 async def _certified_pages(source: _Sender, target: _Sender, keys: Sequence[bytes], height: int) -> list[ProofsAnswer]:
-    """Ask for all pages at once, so that they cost one round trip and as a rule share a header. The lowest is first."""
+    """Fetch the proofs of these rows in concurrent pages, and return the pages by ascending height.
+
+    Concurrent requests cost one round trip, and usually share a header.
+    """
     answers: list[ProofsAnswer] = []
     failures: list[P2PLedgerError] = []
 
@@ -409,7 +412,10 @@ async def _certified_pages(source: _Sender, target: _Sender, keys: Sequence[byte
 
 
 async def _certified(source: _Sender, target: _Sender, keys: Sequence[bytes], height: int = 0) -> ProofsAnswer | None:
-    """Return proofs of which at least one shows a row. A final state is certified only by the next block."""
+    """Fetch certified proofs of these rows, or return None if three attempts show no row present.
+
+    A state is certified only by the next block, so an idle source is prompted to make one.
+    """
     client, rows = source.client, [(Table.LEDGER_LINKS, key) for key in keys]
     for _ in range(3):
         seen_height = client.seen_height

@@ -65,7 +65,10 @@ def address_of(text: str) -> MintetteAddress:
 
 @dataclass(frozen=True, slots=True)
 class Settlement:
-    """The commits for some payments. ``refused`` maps the id of each payment without a receipt to the usual reason."""
+    """The mintettes' commits for some payments.
+
+    ``refused`` has the most common refusal for each payment that got no receipt, by id.
+    """
 
     period: Period
     commits: list[Batch]
@@ -238,7 +241,10 @@ class Committee:
         return list(found.values()), {note for note, votes in spent.items() if votes > 1}
 
     async def start(self, notes: Sequence[Sequence[bytes]]) -> list[bytes]:
-        """As the bank: send the period and the notes to the mintettes that lack them. Return the failed keys."""
+        """Send the period and its notes to the mintettes that lack them, and return the keys of those that failed.
+
+        Only the bank may call this.
+        """
         period, started = self.period, set[bytes]()
         opening, data = Request(Verb.OPEN, period.id, data=encoded(period)), [b"".join(each) for each in notes]
 
@@ -259,7 +265,10 @@ class Committee:
         return [each.key for each in period.mintettes if each.key not in started]
 
     async def seal(self, silent: Sequence[bytes] = ()) -> dict[bytes, bytes]:
-        """As the bank: seal the logs of all but the ``silent`` mintettes, and return what each has sent, by key."""
+        """Seal the logs of all but the ``silent`` mintettes, and return the log bytes received from each, by key.
+
+        Only the bank may call this.
+        """
         logs = {each.key: bytearray() for each in self.period.mintettes}
 
         async def fetch(mintette: MintetteAddress) -> None:

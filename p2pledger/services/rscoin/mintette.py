@@ -144,7 +144,10 @@ class Mintette:
         return Answer(Reply(notes=notes, data=bytes([each.note[:NOTE_ID_BYTES] in self._spent for each in notes])))
 
     def _learn(self, receipt: Receipt) -> None:
-        """Accept the outputs of a payment that the other three committed. Their logs have it, so ours need not."""
+        """Accept a payment's outputs from its receipt, if this mintette missed the commit.
+
+        Nothing is logged, since the shard's other three mintettes have logged the payment.
+        """
         payment = Payment.split(self.period.id, receipt.payment)
         is_new = self.period.shard_of(payment.id) == self._shard and not self._notes.issuperset(payment.outputs)
         if is_new and receipt.proven(self.period):
@@ -165,7 +168,7 @@ class Mintette:
 
     @property
     def fullness(self) -> float:
-        """The used share of the period's capacity. At 1 the mintette refuses payments."""
+        """The used fraction of the period's capacity. At 1 the mintette refuses payments."""
         return max(self._log_bytes / self.period.max_log_bytes, self._load / OPEN_LOAD)
 
     def _closed(self) -> Refusal | None:
@@ -174,7 +177,10 @@ class Mintette:
         return Refusal.PERIOD_FULL if self._log_bytes >= self.period.max_log_bytes else None
 
     def _reply(self, payments: list[Payment], signed_in: dict[bytes, int], refused: dict[bytes, Refusal]) -> Reply:
-        """Return the batches that have these payments, the newest first, as far as they fit."""
+        """Build a reply from the signed batches that contain these payments, the newest first.
+
+        Payments whose batch does not fit are refused as busy.
+        """
         places = {each.id: signed_in[each.id] for each in payments if each.id in signed_in}
         batches, weight = dict[int, Batch](), 0
         for sequence in sorted(set(places.values()), reverse=True):
@@ -218,7 +224,10 @@ class Mintette:
 
     @cached_property
     def _reserved(self) -> set[bytes]:
-        """The opening notes that can be spent however busy the period is. There are at most RESERVED_NOTES."""
+        """The large opening notes, which can be spent even when the period is busy.
+
+        There are at most RESERVED_NOTES.
+        """
         total = max(1, total_of(self._opening))
         return {note for note in self._opening if total_of([note]) * RESERVED_NOTES >= total}
 
@@ -231,7 +240,7 @@ class Mintette:
 
     @cached_property
     def _levels(self) -> list[bytes]:
-        """The hashes of the opening notes' Merkle tree, level by level. ``core.merkle_proof`` would hash all again."""
+        """The opening notes' Merkle tree by level, cached because ``core.merkle_proof`` would hash it all again."""
         levels = [core.sha256_many([b"\0" + note for note in self._opening])]
         while len(level := levels[-1]) > 32:
             paired = len(level) - len(level) % 64
@@ -246,7 +255,10 @@ class Mintette:
 
 
 class CheatingMintette(Mintette):
-    """Votes for every spend of a note. For demonstrations and tests."""
+    """A dishonest mintette that votes for every spend of a note, double spends included.
+
+    For demonstrations and tests.
+    """
 
     def _has_voted_on(self, identifiers: list[bytes]) -> bool:
         return False

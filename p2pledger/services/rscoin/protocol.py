@@ -41,20 +41,23 @@ from p2pledger.primitives.schema.forms import form_of, reader_of, values_of, wit
 MAX_INPUTS: Final = 16
 MAX_OUTPUTS: Final = 8
 MAX_STATEMENTS: Final = 256
-"""The limit of the inputs, and so of the payments, in one request."""
+"""The maximum number of inputs, and so of payments, in one request."""
 MAX_REPLY_WEIGHT: Final = 320
-"""The limit of a reply's batches. With it, the replies of all mintettes fit into one request to commit."""
+"""The maximum total ``Batch.weight`` of one reply. It lets the replies of all mintettes fit into one commit request."""
 VOTE_BYTES: Final = len(VOTE) + NOTE_ID_BYTES + 32
 """The length of a vote, which is the longest statement of an honest mintette."""
 OPEN_LOAD: Final = 140_000
 """The vote load (``Batch.load``) up to which a mintette votes on any note."""
 RESERVED_NOTES: Final = 16_384
-"""Beyond ``OPEN_LOAD``, a mintette votes only on opening notes worth at least its shard's money divided by this."""
+"""The divisor that decides which notes stay spendable beyond ``OPEN_LOAD``.
+
+A mintette then votes only on opening notes worth at least its shard's money divided by this number.
+"""
 MAX_LOAD: Final = OPEN_LOAD + MAX_STATEMENTS + 2 * RESERVED_NOTES
 MAX_LOG_BYTES: Final = 256 * 2**20
-"""The most bytes that ``MAX_LOAD`` in one shard adds to a log.
+"""The maximum bytes that one shard's votes, up to ``MAX_LOAD``, can add to a log.
 
-All shards' payments may be committed in the same shard.
+A log's limit is this times the number of shards, since all payments may be committed in the same shard.
 """
 CHUNK_BYTES: Final = 2**19
 NOTES_PER_PAGE: Final = 256
@@ -233,7 +236,7 @@ class Batch:
 
     @property
     def load(self) -> int:
-        """The log work that a batch of votes can cause: one payment for each vote, and as much for the batch's head."""
+        """A measure of how much a batch of votes can grow a log: one unit per vote, plus one for the batch's head."""
         return len(self.statements) + 1
 
     def testimony(self, statement: bytes) -> Testimony:
@@ -331,13 +334,13 @@ class Verb(StrEnum):
     VOTE = "vote"
     COMMIT = "commit"
     NOTES = "notes"
-    """a page of the caller's notes at the start of the period, from ``offset`` on"""
+    """Request a page of the caller's notes at the start of the period, from ``offset`` on."""
     LOAD = "load"
-    """the bank: a part of the notes of the next period"""
+    """Upload a part of the next period's notes. Only the bank may send this."""
     OPEN = "open"
-    """the bank: the terms of the next period, in ``data``"""
+    """Open the next period, whose terms are in ``data``. Only the bank may send this."""
     SEAL = "seal"
-    """the bank: seal the log, and return its bytes from ``offset`` on"""
+    """Seal the log, and return its bytes from ``offset`` on. Only the bank may send this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -349,7 +352,7 @@ class Request:
     offset: int = 0
     data: bytes = b""
     receipts: Annotated[tuple[Receipt, ...], within(0, MAX_INPUTS)] = ()
-    """With a request to vote: the receipts of the payments that made the inputs."""
+    """In a request to vote, the receipts of the payments that created the inputs."""
 
 
 @dataclass(frozen=True, slots=True)

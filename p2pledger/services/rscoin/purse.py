@@ -54,7 +54,7 @@ class Sent:
         return Payment.split(self.period, self.data)
 
     def ended(self, notes: Container[bytes]) -> Sent:
-        """Return a pending payment with its outcome, given the payer's notes after its period."""
+        """Return this pending payment as settled or lapsed, judging by the payer's notes after its period."""
         payment = self.payment
         change = [note for note in payment.outputs if owner_of(note) == owner_of(payment.inputs[0])]
         has_settled = change[0] in notes if change else not any(note in notes for note in payment.inputs)
@@ -100,7 +100,7 @@ class Purse:
         return tuple([each for each in self.receipts if payment_id(each.period, each.payment) in makers])
 
     def paying(self, period: Period, keypair: Keypair, output: Output, once: str) -> tuple[Purse, Sent, bool]:
-        """Sign a payment from the largest notes, and return whether it creates the output.
+        """Sign a payment from the largest notes. Return the new purse, the payment, and whether it creates the output.
 
         If the output needs too many inputs, the payment only merges notes. Raises InvalidInput ``insufficient_notes``.
         """

@@ -35,7 +35,7 @@ from p2pledger.services.venues.steps import Kind, Report, Status, Step
 
 _PAGE: Final = 500
 _ATTEMPTS: Final = 3
-"""The attempts for a transaction that expires before a block includes it."""
+"""How often a transaction is sent if it keeps expiring before a block includes it."""
 
 
 async def apply_venues(

@@ -28,14 +28,14 @@ class Check:
 
 
 class Failed(P2PLedgerError):
-    """A step has failed."""
+    """Raised by a step of a conformance test that has failed."""
 
     def __init__(self, found: str, advice: str = "") -> None:
         super().__init__(found, hint=advice, code="not_conformant")
 
 
 class Skipped(Failed):
-    """A step does not apply, or was not asked for."""
+    """Raised by a step of a conformance test that does not apply, or was not asked for."""
 
 
 class Checklist:

@@ -97,7 +97,10 @@ def read_venue_file(path: Path) -> VenueFile:
 
 
 def _merged(defaults: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
-    """Tables are merged key by key. Any other value replaces its default."""
+    """Merge a venue's values into the defaults.
+
+    Tables are merged key by key, and any other value replaces its default.
+    """
     merged = {**defaults, **own}
     for key, value in own.items():
         if isinstance(value, dict) and isinstance(defaults.get(key), dict):
@@ -119,7 +122,7 @@ class _Reader:
         self._owners: dict[tuple[str, str], str] = {}
 
     def typed(self, table: Mapping[str, Any], kinds: Mapping[str, type], venue: str, prefix: str) -> dict[str, Any]:
-        """Return the keys that are known, and whose values are of their kind."""
+        """Return a table's known keys whose values have the right type, and record a problem for each other key."""
         good = {}
         for key, value in table.items():
             if key not in kinds:

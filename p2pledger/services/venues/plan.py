@@ -47,7 +47,7 @@ from p2pledger.services.venues.terms import book_change, book_of, calendar_chang
 _TABLES: Final = (Table.ASSETS, Table.CALENDARS, Table.VENUES)
 _UNKNOWN: Final = "set; its present state is hidden"
 _Made: TypeAlias = bytes | str | tuple[bytes, bytes]
-"""The result of a step: a party, a calendar, or a venue's right to a security."""
+"""The key of something that a step creates: a party, a calendar, or a venue's right to a security."""
 
 
 def require_exchange(market: Market) -> None:
@@ -58,7 +58,10 @@ def require_exchange(market: Market) -> None:
 
 
 class Plan:
-    """The steps for a venue file. Call ``make`` first. A step that differs from the ledger is READY, whoever signs."""
+    """The steps that bring the ledger into line with a venue file.
+
+    Call ``make`` first. Every step that changes the ledger starts as READY, whether or not its key is local.
+    """
 
     def __init__(self, file: VenueFile, market: Market, *, prune: bool = False) -> None:
         self._file, self._market, self._client, self._prune = file, market, market.client, prune
@@ -105,7 +108,7 @@ class Plan:
 
     @contextmanager
     def _entry(self, venue: str, key: str) -> Iterator[None]:
-        """Note why an entry is bad, and go on with the next one."""
+        """Catch an error about one entry of the file and record it as a problem, so that planning can continue."""
         try:
             yield
         except BadCell as bad:
@@ -188,7 +191,10 @@ class Plan:
         self._makes[account] = self._add(name, Kind.PARTY, name, "register", registration, sponsor, account)
 
     def _key(self, name: str, sponsor: bytes) -> Keypair | None:
-        """Return the directory's key of this name. Only the sponsor makes a new one, and then hosts the venue."""
+        """Return a venue's local key.
+
+        If there is none, generate one if the sponsor's keys are local, or else return None.
+        """
         there = self._market.remote.consortium.member_keys
         if (known := as_known(name, there)) in there:
             return there[known]

@@ -56,7 +56,7 @@ class StepLine:
 
 @dataclass(frozen=True, slots=True)
 class Step:
-    """A line with its operation. ``needs`` are the positions of earlier steps in the plan."""
+    """A step's report line with its operation. ``needs`` has the positions of the earlier steps that it depends on."""
 
     line: StepLine
     operation: Operation | None = None

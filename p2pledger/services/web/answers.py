@@ -38,7 +38,7 @@ _PATIENCE_S: Final = 5.0
 """The time that a request may wait in the queue, in addition to its time limit."""
 _MAX_WAITING: Final = 64
 _ADMITTED_S: Final = 1.0
-"""Time for which a member may submit before its key is checked again. Every read checks it."""
+"""How long a member's admission is cached for submissions. Reads check the member's key every time."""
 _MAX_ADMITTED: Final = 4_096
 
 
@@ -195,7 +195,7 @@ def _mark_of(request: Request) -> Staleness | None:
 
 
 def marked(request: Request, response: Response) -> Response:
-    """Add the header of a stale response."""
+    """Return the response, with the staleness header added if the request read a stale state."""
     if (mark := _mark_of(request)) is not None:
         response.headers[STALE_HEADER] = mark.reason
     return response

@@ -53,14 +53,16 @@ from p2pledger.services.web.read_context import Look, TooLong
 from p2pledger.services.web.resources import Limit, Resource, read
 
 MAX_ROWS: Final = 10_000
-"""Rows read for one kind."""
+"""The maximum number of rows that are read for one kind of item."""
 MAX_INSTRUCTION_ROWS: Final = 250_000
 """The row budget for the two kinds of instruction, which decode few of the rows. They are searched last."""
 _HINDRANCES: Final = re.compile(
     "|".join(reason for reason in IsoReason if reason not in IN_TIME).encode()
     + rb"|(?:FUTU|CYCL)(?!\xa0([\x00-\x7f])\1)"
 )
-"""Matches a row with a blocking reason, or with a waiting reason unless its rule is empty and ``participants`` equals
+"""Matches the encoded row of an instruction that may be blocked, so that others need not be decoded.
+
+That is a row with a blocking reason, or with a waiting reason unless its rule is empty and ``participants`` equals
 ``affirmed``.
 """
 _RECENT_MS: Final = 30 * DAY_MS
@@ -101,15 +103,18 @@ class AttentionGroup:
 
 @dataclass(frozen=True, slots=True)
 class Attention:
-    """The most severe kind first. A kind is left out only if it is known to have no items. If ``is_own_only``, the
-    search covered the public kinds and the accounts of the reader and its clients."""
+    """The items that need attention, grouped by kind, the most severe kind first.
+
+    A kind is left out only if it is known to have no items. If ``is_own_only``, the search covered only the public
+    kinds and the accounts of the reader and its clients.
+    """
 
     lines: tuple[AttentionGroup, ...]
     is_own_only: bool = False
 
 
 _Own: TypeAlias = set[bytes] | None
-"""The reader's accounts; None for a reader of everything."""
+"""The reader's accounts; None if the reader may read everything."""
 _Items: TypeAlias = Iterator[AttentionItem]
 
 

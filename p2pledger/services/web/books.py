@@ -39,7 +39,7 @@ Cursor = Annotated[bytes, within(0, 80)]
 
 @dataclass(frozen=True, slots=True)
 class Executions:
-    """Executions in order."""
+    """A page of the executions of trading orders, in the order in which they happened."""
 
     lines: tuple[Execution, ...]
     next: str
@@ -47,7 +47,10 @@ class Executions:
 
 @dataclass(frozen=True, slots=True)
 class TransactionExecutions:
-    """Executions in order. Their cursors name the block, and resume no stream."""
+    """A page of the executions that one transaction caused, in order.
+
+    Their cursors name the block, and cannot resume a stream.
+    """
 
     lines: tuple[Execution, ...]
     next: int
@@ -169,7 +172,10 @@ def transaction_executions(look: Look, id: Digest, after: Offset = 0, limit: Lim
 
 
 def block_fills(look: Look, block: BlockName, after: Offset = 0) -> Fills:
-    """The readable legs of a block's trades in order books. A line has the book's id, and the trade's as its name."""
+    """The legs of a block's order-book trades that the reader may see.
+
+    A line's id is the book's, and its name is the trade's id.
+    """
     found = settled_fills(look.past.index, look.read, height_named(look, block), after)
     return Fills(found, end if (end := after + len(found.lines)) < found.count else 0)
 

@@ -122,7 +122,7 @@ class TransactionAnswer:
 
 
 def block_line(look: Look, height: int) -> BlockLine:
-    """One block in a list."""
+    """Return the summary of one block, for a list of blocks."""
     look.past.require_state(max(0, height - 1))
     header = look.block(height).header
     ids, codes, _ = look.past.index.receipts(height)
@@ -220,7 +220,7 @@ def _line(look: Look, codes: bytes, rules: Mapping[int, str], index: int, data: 
 
 
 def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[OperationLine, ...]:
-    """Operations in words."""
+    """Convert operations to their names and readable fields."""
     return tuple([OperationLine(operation_name(type(one)), operation_plain(one, names)) for one in operations])
 
 
@@ -243,7 +243,10 @@ def transaction(look: Look, id: Digest) -> TransactionAnswer:
 
 
 def _signed_for(look: Look, data: bytes) -> tuple[bytes, ...]:
-    """Return the readable accounts that a transaction needs, and of which a key has signed it."""
+    """Return the accounts that a transaction needs as signers and that have a key among its signatures.
+
+    Accounts that the reader may not see are left out.
+    """
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     accounts = [signed.transaction.fee_payer]
     with suppress(InvalidInput):  # It has more operations than the view takes.

@@ -131,7 +131,7 @@ class _Server:
                 connection.drop()
 
     def _waiting(self) -> list[_Connection]:
-        """The connections that wait for their clients, slowest first."""
+        """Return the connections that wait for their clients, slowest first."""
         return sorted((one for one in self.connections if one.waits), key=lambda one: one.since_s)
 
 

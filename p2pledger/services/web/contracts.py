@@ -61,8 +61,11 @@ class FlowLine:
 
 @dataclass(frozen=True, slots=True)
 class ContractAnswer:
-    """If the payments depend on an unknown value, ``flows`` is empty and ``unknown`` names the value. The parameter
-    ``assume`` can supply it."""
+    """A contract with its term sheet and projected payments.
+
+    If the payments depend on an unknown value, ``flows`` is empty and ``unknown`` names the value. The parameter
+    ``assume`` can supply it.
+    """
 
     contract: ContractLine
     type: Words

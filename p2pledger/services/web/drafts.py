@@ -164,7 +164,10 @@ def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
 
 
 def _refuse_ignored(given: Collection[str], terms: Collection[str], hint: str) -> None:
-    """Refuse a name that sets one of the ``terms`` where it would be ignored. Other names are merely descriptive."""
+    """Raise InvalidInput if a ``given`` field name is one of ``terms``, which would be silently ignored here.
+
+    Other unknown names are allowed, since they only describe.
+    """
     for name in given:
         if folded(name) in map(folded, terms):
             raise InvalidInput(f"there is no field {name[:80]!a} here", hint=hint, code="unknown_field")
@@ -235,7 +238,7 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnsw
 
 
 def _is_edited(body: bytes, shown: dict[str, Any]) -> bool:
-    """Whether a request body has different operations or terms than the response for its draft."""
+    """Return whether a request body has different operations or terms than the response for its draft."""
     try:
         given = parse_json(body)
     except ValueError:

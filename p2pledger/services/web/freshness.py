@@ -1,4 +1,4 @@
-"""Decides whether responses are current: the node must be, and its index must keep up with it."""
+"""Decides whether responses are current. That requires a current node, and an index that keeps up with it."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ REACH_WITHIN_S: Final = 5.0
 _VALID_S: Final = 1.0
 """How long one freshness check is cached for all requests."""
 _MAX_LAG_S: Final = 4.0
-"""The index must have every block that its node had this long ago."""
+"""The maximum lag of the index: it is stale unless it has every block that its node had this long ago."""
 _INDEX_WITHIN_S: Final = 2.0
 _LOOK_S: Final = 0.02
 
@@ -35,7 +35,7 @@ class Watch:
         self._mark: Staleness | None = None
         self._valid_until_s = -inf
         self._samples: list[tuple[float, int]] = []
-        """Recent times, each with the node's final height then."""
+        """Recent samples of the node's final height, each with the time at which it was taken."""
         self._height = -1
         """The index's height, as last seen by a waiting request."""
         self._next_block: trio.Event | None = None
@@ -52,7 +52,10 @@ class Watch:
             return self._mark
 
     async def reach(self, height: int, seen: int) -> int:
-        """Wait a few seconds at most for the index, which has at least the height ``seen``. Return its height."""
+        """Wait a few seconds at most for the index to reach ``height``, and return the height that it has.
+
+        ``seen`` is the index's height as the caller last saw it.
+        """
         self._height = seen if self._next_block is None else max(seen, self._height)  # A restore lowers it.
         with trio.move_on_after(REACH_WITHIN_S):
             while self._height < height:

@@ -71,7 +71,7 @@ class Reach:
         return cls(names, path, proxies, members_only)
 
     def is_host(self, host: str) -> bool:
-        """Whether ``Host`` names this interface."""
+        """Return whether the ``Host`` header names this server."""
         if (name := _name_of(host)) in ("localhost", *map(_name_of, self.names)):
             return True
         try:
@@ -84,7 +84,7 @@ class Reach:
         return bool(self.proxies) and _is_among(peer, tuple(self.proxies))
 
     def is_own_origin(self, origin: str, headers: Headers, peer: str) -> bool:
-        """Whether ``Origin`` is that of this interface.
+        """Return whether the ``Origin`` header is this server's own origin.
 
         A proxy may replace ``Host``, or drop its port. The origin must then have one of our names, and the port must be
         confirmed: by a trusted proxy's ``X-Forwarded-Host``, by a name behind such a proxy, or by the browser.

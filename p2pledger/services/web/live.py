@@ -113,7 +113,7 @@ class Live:
         return None if self._watch is None else await self._watch.mark()
 
     async def reach(self, height: int, seen: int) -> int:
-        """As ``Watch.reach``."""
+        """Wait a few seconds at most for the index to reach ``height``, and return its height (see ``Watch.reach``)."""
         return seen if self._watch is None else await self._watch.reach(height, seen)
 
     async def _pause(self) -> None:
@@ -150,7 +150,10 @@ class Live:
         news.set()
 
     async def stream(self, request: Request, token: Token | None, client: str = "") -> Response:
-        """Read the first part before responding, so that a refusal becomes an HTTP status."""
+        """Answer a request for an event stream.
+
+        The first events are read before responding, so that a refusal becomes an HTTP status.
+        """
         given = parameters_of(request)
         for name in given:
             if name not in ("account", "after"):

@@ -55,7 +55,10 @@ class Drafter(Ledger):
             raise InvalidInput("a number is ambiguous", why=note[:300], hint=hint, code="bad_field")
 
     async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Transaction:
-        """Like ``draft_of``, but without a fee payer, signers or the directory of all parties."""
+        """Build an unsigned transaction from operations given by names, with a zero placeholder as its fee payer.
+
+        Unlike ``draft_of``, it looks up neither the signers nor the directory of all parties.
+        """
         plain, window = self._plain(operations), self.client.genesis.parameters.replay_window
 
         async def make(names: Names) -> Transaction:

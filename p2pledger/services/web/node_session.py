@@ -79,7 +79,7 @@ class Desk:
         self._trouble: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
 
     async def run(self) -> None:
-        """Keeps the session, until it is cancelled."""
+        """Keep the session with the node open until cancelled."""
         while True:
             try:
                 [place] = self._places()
@@ -222,11 +222,13 @@ class Desk:
             opened.hang_up()
 
     async def drafted(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Draft:
-        """A draft of operations as people write them."""
+        """Return a draft of operations that are given by names and decimal amounts."""
         return await (await self._drafter()).draft_of(operations)
 
     async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> tuple[Transaction, int]:
-        """Return the transaction of such operations, without a fee payer, and the height at which names were read.
+        """Return an unsigned transaction of these operations, and the height at which their names were resolved.
+
+        It has no fee payer.
 
         A current node resolves each name anew, since a party may have been renamed.
         """

@@ -24,9 +24,12 @@ class ProposalOption:
 
 @dataclass(frozen=True, slots=True)
 class ProposalDetail:
-    """``options[0]`` is no change. A voter's ``ranking`` lists positions in ``options``, the preferred one first; it
-    is empty for an abstention. ``winner`` is 0 unless an option was accepted. ``preferences[a][b]`` seats prefer a to
-    b."""
+    """A proposal with its options and votes.
+
+    ``options[0]`` is no change. A voter's ``ranking`` lists positions in ``options``, the preferred one first; it is
+    empty for an abstention. ``winner`` is 0 unless an option was accepted. ``preferences[a][b]`` is the number of seats
+    that prefer option a to option b.
+    """
 
     proposal: ProposalLine
     options: tuple[ProposalOption, ...]

@@ -98,7 +98,7 @@ class Look:
         return time.monotonic() > self._until_s - ANSWER_S / 2
 
     def reading(self, height: int) -> Reading:
-        """Return another height, for the same reader and deadline."""
+        """Return a ``Reading`` of the state at another height, for the same reader and deadline."""
         state = _Limited(self.past.index.at(height), self._until_s)
         return Reading(state, self.past.place(height), self.scope.key, self.scope)
 
@@ -148,7 +148,10 @@ class Look:
         return self._called[account]
 
     def _market_of(self, reference: bytes) -> str:
-        """Return the market of a reference to cover or paid-in units, or "". It begins with the zero-padded name."""
+        """Return the name of the market whose cover or paid-in units a reference denotes, or "".
+
+        Such a reference begins with the market's zero-padded name.
+        """
         row = self.read.books.row(MarketRow, MarketRow.key(reference[:16]))
         return row.name if row and reference in (row.cover_spot.reference, row.pay_in_spot.reference) else ""
 
@@ -240,7 +243,7 @@ class Look:
             return last, respond(self.reading(last))
 
     def whole(self, kind: type[_T], name: str, *arguments: Value) -> _T:
-        """Return all pages of a view as one response of the released kind."""
+        """Read all pages of a view, and join them into one response of type ``kind``."""
         pages = [self.view(name, *arguments, b"")]
         while pages[-1].next:
             pages.append(self.view(name, *arguments, pages[-1].next))

@@ -63,7 +63,7 @@ class _NoNames:
 NO_NAMES: Final[Telling] = _NoNames()
 """A ``Telling`` that knows no names, for records that are written without a state."""
 _Write: TypeAlias = Callable[[Any, Telling, int], Any]
-"""(value, names and decimals, decimals in force) -> JSON."""
+"""A function that converts a value to JSON, given the source of names and the decimals that apply to amounts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +84,7 @@ def schema_of(kind: type[Any]) -> Schema:
 
 
 def components(kind: type[Any]) -> dict[str, Schema]:
-    """The schemas of all records inside, by name."""
+    """Return the JSON schemas of all dataclasses nested in this one, by name."""
     found: dict[str, Schema] = {}
 
     def gather(hint: Any, scoped: bool) -> None:
@@ -119,7 +119,7 @@ def _has_decimals(kind: type[Any]) -> bool:
 
 
 def _parts(kind: type[Any], scoped: bool) -> list[tuple[Any, bool]]:
-    """The hints of a record's fields, each with whether decimals are in force there."""
+    """Return the type hints of a record's fields, each with whether a ``decimals`` field applies to its integers."""
     hints, found = get_type_hints(kind), []
     for field in fields(kind):
         scoped = scoped or field.name.endswith("decimals")
@@ -228,7 +228,7 @@ def _shape(hint: Any, name: str, scoped: bool) -> _Shape:
 
 
 def _one_of(kinds: tuple[Any, ...], scoped: bool) -> _Shape:
-    """A union of records, tagged by ``event``."""
+    """Return the JSON shape of a union of records, which the field ``event`` tells apart."""
     schemas = [
         {
             "allOf": [{"$ref": _REFERENCE + _named(kind, scoped)}],

@@ -50,7 +50,7 @@ Limit: TypeAlias = Annotated[int, within(1, 1_000)]
 After: TypeAlias = Annotated[Account, OPTIONAL]
 """The cursor from ``next`` of the previous page."""
 Offset: TypeAlias = Annotated[int, within(0, 2**32)]
-"""The cursor of a list that is computed as a whole."""
+"""A page cursor that is an offset into a list, for lists that are computed as a whole."""
 _LINES: Final = 100
 _LITERAL: Final = (Number, Digest, PublicKey, Signature)
 _T = TypeVar("_T")
@@ -84,7 +84,10 @@ class Resource:
 
     @property
     def is_paged(self) -> bool:
-        """Whether a field ``next`` of the response is a cursor. Otherwise it describes the next step."""
+        """Whether the resource comes in pages.
+
+        If not, a response field ``next`` is no cursor, but describes a next step.
+        """
         return any(one.name == "after" for one in self.form)
 
     @property

@@ -62,7 +62,7 @@ class Errand:
         return found
 
     def write(self, answer: object, at: FinalBlock) -> None:
-        """Write a response that needs no state, as of a block."""
+        """Serialise a response that needs no state, marked with the block ``at``, and store it in ``written``."""
         self.written = self._write(answer, at)
 
     async def wait_indexed(self, height: int) -> None:

@@ -31,7 +31,8 @@ _HINT: Final = "Create one on the machine with the key: p2pledger node web token
 class Token:
     """A bearer token.
 
-    ``name`` is the session name, under which regulators and auditors read everything. ``node`` accepts it.
+    ``name`` is the session name, under which regulators and auditors read everything. ``node`` names the only node that
+    accepts the token.
     """
 
     network_id: Annotated[bytes, within(8, 8)]
@@ -41,7 +42,7 @@ class Token:
     until_ms: int
 
     def signed(self, keypair: Keypair) -> str:
-        """The text that is sent as ``Authorization: Bearer TEXT``."""
+        """Sign the token, and return the text to send as ``Authorization: Bearer TEXT``."""
         content = encode((1, *values_of(form_of(Token), self)))
         return urlsafe_b64encode(keypair.sign(WEB_TOKEN_TAG + content) + content).decode().rstrip("=")
 

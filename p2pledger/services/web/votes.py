@@ -78,7 +78,7 @@ class Activity:
 
 
 def steps_of(look: Look, header: Header, batch: int | None = None) -> tuple[Step, ...]:
-    """The steps of a block; with ``batch``, those of a transaction in its batch of that number."""
+    """Return a block's steps towards finality; with ``batch``, those of a transaction in the batch of that number."""
     seen = read_timing(look.directory, header.height, header.id)
     times = {
         "batched": seen.batches_ms[batch] if batch is not None and batch < len(seen.batches_ms) else 0,

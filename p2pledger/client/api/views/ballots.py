@@ -11,20 +11,20 @@ from p2pledger.primitives.schema.field_types import Account, AssetName, Referenc
 class BallotViews(Views):
     @checked
     async def vote(self, vote: Reference) -> Viewed[HoldersVote]:
-        """A holders' vote with its terms, its count and its result."""
+        """Return a holders' vote with its terms, its count and its result."""
         return await self.view(HoldersVote, "vote", vote)
 
     @checked
     async def votes(self, asset: AssetName, *, after: bytes = b"") -> Viewed[Votes]:
-        """The holders' votes in which an asset is a class, in pages of up to 20."""
+        """Return the holders' votes in which an asset is a class, in pages of up to 20."""
         return await self.view(Votes, "votes", asset, after)
 
     @checked
     async def ballots(self, vote: Reference, *, after: bytes = b"") -> Viewed[Ballots]:
-        """Who voted how, in pages of about 200."""
+        """Return the ballots cast in a vote, in pages of about 200."""
         return await self.view(Ballots, "ballots", vote, after)
 
     @checked
     async def voting_rights(self, vote: Reference, party: Account, *, after: bytes = b"") -> Viewed[Ballots]:
-        """The votes that a party has as a holder, a customer or a proxy, with their ballots, in pages of about 200."""
+        """Return a party's voting rights as holder, customer or proxy, with their ballots. A page has about 200."""
         return await self.view(Ballots, "voting_rights", vote, party, after)

@@ -11,10 +11,10 @@ from p2pledger.primitives.schema.field_types import Account, AssetName
 class BoardViews(Views):
     @checked
     async def board(self, security: AssetName = b"", *, after: bytes = b"") -> Viewed[Postings]:
-        """The indications and requests that everybody may answer, or those of one security, in pages of up to 250."""
+        """Return a page of up to 250 indications and requests open to everybody, optionally for one security."""
         return await self.view(Postings, "board", security, after)
 
     @checked
     async def negotiations(self, party: Account, *, after: bytes = b"") -> Viewed[Postings]:
-        """The open indications, requests and quotes by a party or to it, in pages of up to 250."""
+        """Return the open indications, requests and quotes by a party or to it, in pages of up to 250."""
         return await self.view(Postings, "negotiations", party, after)

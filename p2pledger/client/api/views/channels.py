@@ -11,5 +11,5 @@ from p2pledger.primitives.schema.field_types import Account
 class ChannelViews(Views):
     @checked
     async def channels(self, owner: Account) -> Viewed[Channels]:
-        """The channels of a party, with their members and the number of their entries."""
+        """Return the channels of a party, with their members and the number of their entries."""
         return await self.view(Channels, "channels", owner)

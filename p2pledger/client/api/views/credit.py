@@ -16,7 +16,7 @@ class CreditViews(Views):
     async def check_trades(
         self, venue: Account, accounts: Sequence[Account], assets: Sequence[AssetName], amounts: Sequence[int]
     ) -> ChecksAnswer:
-        """Pre-trade checks: whether each account can deliver this amount at a venue. Nothing is reserved.
+        """Check before trading whether each account can deliver an amount at a venue. Nothing is reserved.
 
         The three columns have the same length, 1 to 256. Amounts are in smallest units. The checks are independent.
         """
@@ -40,5 +40,5 @@ class CreditViews(Views):
 
     @checked
     async def limits(self, party: Account = b"", *, after: bytes = b"") -> Viewed[Limits]:
-        """Limits and committed positions that a party has or has granted, or all: a page of up to 1,000."""
+        """Return a page of up to 1,000 limits and committed positions: all, or those a party has or has granted."""
         return await self.view(Limits, "limits", party, after)

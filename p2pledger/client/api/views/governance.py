@@ -11,24 +11,24 @@ from p2pledger.primitives.responses.governance import Proposals, ProposalStateme
 
 class GovernanceViews(Views):
     async def capacity(self) -> Viewed[Capacity]:
-        """The block limits, the parameters that a vote may change, and the state of elastic capacity."""
+        """Return the block limits, the parameters that a vote may change, and the state of elastic capacity."""
         return await self.view(Capacity, "capacity")
 
     @checked
     async def proposals(self, *, after: int = 0) -> Viewed[Proposals]:
-        """Proposals and decrees after this number: a page of up to 1,000."""
+        """Return a page of up to 1,000 proposals and decrees whose numbers are above ``after``."""
         return await self.view(Proposals, "proposals", after)
 
     @checked
     async def proposal(self, number: int = 0, *, identifier: bytes = b"") -> Viewed[ProposalStatement]:
-        """One proposal with its options and votes, by its number or by its identifier."""
+        """Return one proposal with its options and votes, by its number or by its identifier."""
         return await self.view(ProposalStatement, "proposal", number, identifier)
 
     async def rulebook(self) -> Viewed[Rulebook]:
-        """All rules in force."""
+        """Return all rules in force."""
         return await self.view(Rulebook, "rulebook")
 
     @checked
     async def evidence(self, *, after: bytes = b"") -> Viewed[EvidenceList]:
-        """The validators that were reported for signing twice: a page of up to 1,000."""
+        """Return the validators that were reported for signing twice: a page of up to 1,000."""
         return await self.view(EvidenceList, "evidence", after)

@@ -37,13 +37,16 @@ from p2pledger.primitives.schema.field_types import Account, AssetName, Referenc
 
 _T = TypeVar("_T")
 _CUT_LISTS: Final = ("actions", "breaks", "contracts", "income")
-"""The released views that are truncated after ``_CUT_LINES`` lines."""
+"""The views that cut their list off after ``_CUT_LINES`` lines, as released, instead of refusing a long one."""
 _CUT_LINES: Final = 1_000
 
 
 class JoinedViews(Views):
     async def _joined(self, kind: type[_T], page: type[Any], name: str, *arguments: Value) -> Viewed[_T]:
-        """Return one reply if it holds the whole list, else all pages, with the height of the last one."""
+        """Return a view's whole list, from one reply if it fits and else from all pages.
+
+        The height is that of the last page.
+        """
         first: Viewed[Any] | None = None
         try:
             ask = self._contracts(name, *arguments) if kind is Contracts else self.view(kind, name, *arguments)
@@ -70,52 +73,55 @@ class JoinedViews(Views):
 
     @checked
     async def positions(self, subject: Account) -> Viewed[Positions]:
-        """The holdings of an account, or of all of a party's, by bucket, with the regulatory orders on them."""
+        """Return the holdings of an account, or of all of a party's, by bucket, with the regulatory orders on them."""
         return await self._joined(Positions, PositionsPage, "positions", subject)
 
     @checked
     async def investor(self, reader: Account, party: Account) -> Viewed[Investor]:
-        """An investor's holdings in all registers. ``reader`` is an entitled account of this client."""
+        """Return an investor's holdings in all registers. ``reader`` is an entitled account of this client."""
         return await self._joined(Investor, InvestorPage, "investor", reader, party)
 
     @checked
     async def beneficiaries(self, reader: Account, account: Account, asset: AssetName) -> Viewed[Beneficiaries]:
-        """The beneficiaries of an omnibus holding, for entitled readers."""
+        """Return the beneficiaries of an omnibus holding, for entitled readers."""
         return await self._joined(Beneficiaries, BeneficiariesPage, "look_through", reader, account, asset)
 
     @checked
     async def tasks(self, party: Account) -> Viewed[Tasks]:
-        """A party's pending affirmations, holds and payments, with their deadlines."""
+        """Return a party's pending affirmations, holds and payments, with their deadlines."""
         return await self._joined(Tasks, TasksPage, "tasks", party)
 
     @checked
     async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:
-        """Mirrors (one or all) that disagree with their external registers; ``with_closed`` adds resolved breaks."""
+        """Return the mirrors (one or all) that disagree with their external registers.
+
+        ``with_closed`` adds resolved breaks.
+        """
         return await self._joined(Breaks, BreaksPage, "breaks", asset, with_closed)
 
     @checked
     async def actions(self, asset: AssetName) -> Viewed[Actions]:
-        """An asset's corporate actions, with their payments, dates and next step."""
+        """Return an asset's corporate actions, with their payments, dates and next step."""
         return await self._joined(Actions, ActionsPage, "actions", asset)
 
     @checked
     async def income(self, party: Account) -> Viewed[Income]:
-        """A party's entitlements from corporate actions that are announced but not yet paid."""
+        """Return a party's entitlements from corporate actions that are announced but not yet paid."""
         return await self._joined(Income, IncomePage, "income", party)
 
     @checked
     async def losses(self, market: str, member: Account) -> Viewed[Losses]:
-        """The claims on a defaulted member, and the amounts that its cover paid."""
+        """Return the claims on a defaulted member, and the amounts that its cover paid."""
         return await self._joined(Losses, LossesPage, "losses", market, member)
 
     @checked
     async def contracts(self, party: Account) -> Viewed[Contracts]:
-        """The contracts of a party's accounts that have not ended, the next to be due first."""
+        """Return the contracts of a party's accounts that have not ended, the next to be due first."""
         return await self._joined(Contracts, ContractsPage, "contracts", party)
 
     @checked
     async def contract(self, contract: Reference) -> Viewed[Contracts]:
-        """One contract, ended or not."""
+        """Return one contract, ended or not."""
         return await self._contracts("contract", contract)
 
     async def _contracts(self, name: str, *arguments: Value) -> Viewed[Contracts]:

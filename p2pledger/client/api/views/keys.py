@@ -11,15 +11,15 @@ from p2pledger.primitives.schema.field_types import Account, Digest
 class KeyViews(Views):
     @checked
     async def posted_draft(self, draft: Digest) -> Viewed[DraftLine]:
-        """A posted draft, with its present and missing signatures."""
+        """Return a posted draft, with its present and missing signatures."""
         return await self.view(DraftLine, "posted_draft", draft)
 
     @checked
     async def posted_drafts(self, party: Account, *, after: bytes = b"") -> Viewed[DraftList]:
-        """A page of the drafts that a party has posted or is asked to sign."""
+        """Return a page of the drafts that a party has posted or is asked to sign."""
         return await self.view(DraftList, "posted_drafts", party, after)
 
     @checked
     async def recovery(self, account: Account) -> Viewed[Recovery]:
-        """The keys of an account, its guardians, and its latest recovery."""
+        """Return the keys of an account, its guardians, and its latest recovery."""
         return await self.view(Recovery, "recovery", account)

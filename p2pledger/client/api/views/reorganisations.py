@@ -11,10 +11,10 @@ from p2pledger.primitives.schema.field_types import Account, Reference
 class ReorganisationViews(Views):
     @checked
     async def reorganisation(self, action: Reference) -> Viewed[ReorganisationStatus]:
-        """A split, merger, tender or other reorganisation: its options, elections, funding and progress."""
+        """Return a split, merger, tender or other reorganisation: its options, elections, funding and progress."""
         return await self.view(ReorganisationStatus, "reorganisation", action)
 
     @checked
     async def outturns(self, party: Account, *, after: bytes = b"") -> Viewed[Outturns]:
-        """A party's elections, and what announced reorganisations would bring it, in pages of up to 1,000."""
+        """Return a party's elections and expected proceeds from announced reorganisations, in pages of up to 1,000."""
         return await self.view(Outturns, "outturns", party, after)

@@ -11,10 +11,13 @@ from p2pledger.primitives.schema.field_types import Account, Reference
 class RepoViews(Views):
     @checked
     async def repos(self, party: Account, *, after: bytes = b"") -> Viewed[Repos]:
-        """A page of a party's master agreements with their open repos; ``after`` is ``more`` of the page before."""
+        """Return a page of a party's master agreements with their open repos.
+
+        To continue, pass the previous page's ``more`` as ``after``.
+        """
         return await self.view(Repos, "repos", party, after)
 
     @checked
     async def repo(self, repo: Reference) -> Viewed[Repos]:
-        """One repo or pledge, ended or not, with its master agreement."""
+        """Return one repo or pledge, ended or not, with its master agreement."""
         return await self.view(Repos, "repo", repo)

@@ -11,15 +11,15 @@ from p2pledger.primitives.schema.field_types import Account, AssetName, Referenc
 class RestrictionViews(Views):
     @checked
     async def restrictions(self, asset: AssetName) -> Viewed[Restrictions]:
-        """The transfer restrictions of a share."""
+        """Return the transfer restrictions of a share."""
         return await self.view(Restrictions, "restrictions", asset)
 
     @checked
     async def sale(self, sale: Reference) -> Viewed[SaleLine]:
-        """A sale of restricted shares, or a drag-along."""
+        """Return a sale of restricted shares, or a drag-along."""
         return await self.view(SaleLine, "sale", sale)
 
     @checked
     async def sales(self, party: Account, *, after: bytes = b"") -> Viewed[Sales]:
-        """The open sales by a party, to it, or on which it may have a right, in pages of up to 250."""
+        """Return a page of up to 250 open sales in which a party is the seller or buyer, or may have a right."""
         return await self.view(Sales, "sales", party, after)

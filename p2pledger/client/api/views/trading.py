@@ -22,37 +22,37 @@ class TradingViews(Views):
     async def books(
         self, *, venue: Account = b"", security: AssetName = b"", symbol: str = "", after: bytes = b""
     ) -> Viewed[BookList]:
-        """The order books with their terms and tickers, in pages of up to 250. The filters combine."""
+        """Return the order books with their terms and tickers, in pages of up to 250. The filters combine."""
         return await self.view(BookList, "books", venue, security, symbol, after)
 
     @checked
     async def book(self, book: Reference, *, levels: int = 10) -> Viewed[BookDepth]:
-        """An order book with up to 1,000 levels of each side, and the indicative price of its next auction."""
+        """Return an order book with up to 1,000 levels of each side, and the indicative price of its next auction."""
         return await self.view(BookDepth, "book", book, levels)
 
     @checked
     async def trading_order(self, order: Reference) -> Viewed[TradingOrderLine]:
-        """A trading order. One that ended before yesterday (UTC) comes from an index."""
+        """Return a trading order. An order that ended before yesterday (UTC) comes from an index."""
         return await self.view(TradingOrderLine, "trading_order", order)
 
     @checked
     async def trading_orders(
         self, party: Account, *, book: Reference = b"", after: bytes = b""
     ) -> Viewed[TradingOrders]:
-        """The open trading orders of a party or an account, or those in one book, in pages of up to 1,000."""
+        """Return the open trading orders of a party or an account, or those in one book, in pages of up to 1,000."""
         return await self.view(TradingOrders, "trading_orders", party, book, after)
 
     @checked
     async def book_orders(self, book: Reference, *, after: bytes = b"") -> Viewed[TradingOrders]:
-        """The open trading orders in a venue's book, bids first and by priority, in pages of up to 1,000."""
+        """Return the open trading orders in a venue's book, bids first and by priority, in pages of up to 1,000."""
         return await self.view(TradingOrders, "book_orders", book, after)
 
     @checked
     async def traders(self, venue: Account, *, after: bytes = b"") -> Viewed[Traders]:
-        """The parties that a venue has admitted to its books for members, in pages of up to 1,000."""
+        """Return the parties that a venue has admitted to its members-only books, in pages of up to 1,000."""
         return await self.view(Traders, "traders", venue, after)
 
     @checked
     async def venue_standing(self, venue: Account, accounts: Sequence[Account] = ()) -> Viewed[VenueStanding]:
-        """Whether a venue is expelled, and which of up to 256 accounts have authorised it."""
+        """Return whether a venue is expelled, and which of up to 256 accounts have authorised it."""
         return await self.view(VenueStanding, "venue_standing", venue, tuple(accounts))

@@ -78,9 +78,9 @@ class SessionConfig:
 
 @dataclass(frozen=True, slots=True)
 class TenantConfig:
-    """The settings of one tenant.
+    """The settings of one tenant: a party with its key and its FIX sessions.
 
-    ``venue``: a broker's default venue. ``assets``: those that an ISIN or currency means if several match.
+    ``venue`` is a broker's default venue. ``assets`` are preferred when an ISIN or currency matches several assets.
     """
 
     party: str
@@ -115,7 +115,7 @@ class Tls:
 class Config:
     """The gateway's settings.
 
-    ``max_order_age_s``: a new or replacing order that could not be signed for so long is refused as stale.
+    ``max_order_age_s``: a new or replacing order that has waited this long without being signed is refused as stale.
     """
 
     host: str

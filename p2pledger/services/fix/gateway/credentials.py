@@ -22,7 +22,7 @@ from p2pledger.services.fix.gateway.config import SessionConfig
 
 
 def hash_password(password: str) -> str:
-    """Return the value of ``password_hash``. Raises InvalidInput ``bad_password``."""
+    """Hash a password for the setting ``password_hash``. Raises InvalidInput ``bad_password``."""
     if not re.fullmatch("[ -~]{8,128}", password):
         raise InvalidInput("a FIX password must have 8 to 128 printable ASCII characters", code="bad_password")
     return argon2id.str(password.encode()).decode()
@@ -42,7 +42,7 @@ def admits(session: SessionConfig, given: Credentials) -> bool:
 
 
 def expiry_of(path: Path) -> float:
-    """Return the Unix time at which the first certificate of a PEM file expires; infinity if it shows none."""
+    """Return the earliest expiry of the certificates in a PEM file as Unix time; infinity if it cannot be parsed."""
     try:
         return min(each.not_valid_after_utc for each in x509.load_pem_x509_certificates(path.read_bytes())).timestamp()
     except (OSError, ValueError):  # OpenSSL reads more kinds of PEM blocks.

@@ -25,18 +25,24 @@ from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 from p2pledger.services.fix.gateway.market import Market
 
 MAX_PAGE: Final = 512
-"""The most executions in one transaction of the store. It bounds the pause for other tasks."""
+"""The maximum number of executions in one transaction of the store. It bounds the pause for other tasks."""
 _MAX_BOOKS: Final = 4_096
 _REACH_MS: Final = 1_000
 _PAUSE_S: Final = 0.05
-"""The pause between empty answers, which a node with too many waiting queries gives at once."""
+"""The pause after an empty answer.
+
+It prevents a busy loop, since a node with too many waiting queries answers at once.
+"""
 _SAVE_S: Final = 60.0
-"""The interval between two calls of ``save``."""
+"""The interval at which the stream's cursor is passed to ``save``."""
 _TYPES: Final = (
     *(int, int, int, int, bytes, bytes, bytes, int, int, int, int, int, str, bool, int, int),
     *(int, int, int, int, int, bytes, bytes, str, int, str),
 )
-"""The field types of a position and an ``ExecutionEntry``. Checking them is ten times faster than the schema."""
+"""The field types of a position and an ``ExecutionEntry``.
+
+Checking these types is ten times faster than validating the schema.
+"""
 
 
 class Book(NamedTuple):
@@ -90,7 +96,7 @@ class Execution:
 
 @lru_cache(maxsize=4_096)
 def amount_text(amount: int, decimals: int) -> str:
-    """Format a count of 10^-decimals with all these decimals."""
+    """Format an amount given in units of 10^-decimals, with exactly ``decimals`` decimal places."""
     whole, fraction = divmod(amount, 10**decimals)
     return f"{whole}.{fraction:0{decimals}}" if decimals else str(whole)
 
@@ -105,7 +111,7 @@ async def _ask_node(client: Client, account: bytes, position: Position) -> Event
 
 
 async def begin_window(client: Client, account: bytes) -> None:
-    """Make the node keep the executions of all blocks from now on."""
+    """Send a first query for executions, which makes the node keep those of all later blocks."""
     with suppress(RequestFailed):  # No window has this position, so the node does not wait.
         await _ask_node(client, account, Position())
 

@@ -21,7 +21,7 @@ _NAMES: Final = {tag.value: tag.name for tag in Tag}
 
 
 def tags(words: str) -> frozenset[int]:
-    """Return the numbers of fields, and remember the names of new ones."""
+    """Return the tag numbers of space-separated field names. ``Name=number`` also registers a new field's name."""
     found = {int(number or Tag[name]): name for name, _, number in (word.partition("=") for word in words.split())}
     _NAMES.update(found)
     return frozenset(found)
@@ -35,7 +35,7 @@ tags(REFUSED_FIELDS)
 
 
 class Choice(NamedTuple):
-    """The values of a field that are supported, as a test and in words."""
+    """The supported values of a field. ``has`` tests a value, and ``words`` describes them for a refusal."""
 
     has: Callable[[str], bool]
     words: str
@@ -59,9 +59,9 @@ def _number(value: int) -> Choice:
 
 
 class FieldTable:
-    """The fields of one message type.
+    """The fields that one message type accepts: applied ones have an effect, and descriptive ones have none.
 
-    Those with ``choices`` are applied too. If ``is_open``, all others are descriptive.
+    Fields with ``choices`` are applied too. If ``is_open``, all unlisted fields are descriptive.
     """
 
     def __init__(
@@ -278,7 +278,7 @@ _NEW_ORDER: Final = FieldTable(
     _OF_DEALS,
 )
 _ABOUT_AN_ORDER: Final = _NEW_ORDER.applied | _NEW_ORDER.descriptive
-"""The terms of an order. In a message that names the order by an identifier, they are only descriptive."""
+"""The tags of an order's terms. They have no effect in a message that names the order by an identifier."""
 
 TABLES: Final[Mapping[str, FieldTable]] = {
     "D": _NEW_ORDER,

@@ -37,7 +37,7 @@ _EPOCH: Final = date(1970, 1, 1).toordinal()
 
 
 class Cause(Enum):
-    """Why a request is refused. ``reports.py`` has the code of each cause in each answer."""
+    """The reason why a request is refused. ``reports.py`` maps each reason to the FIX code of each reply type."""
 
     OTHER = auto()
     UNSUPPORTED = auto()
@@ -60,9 +60,9 @@ class Cause(Enum):
 
 
 class Refusal(PeerFault):
-    """The refusal of a request, which is answered in its own reply type.
+    """The refusal of a request, which is answered with the reply type that belongs to the request.
 
-    ``tag`` is the field at fault, if that reply has a code.
+    ``tag`` is the field at fault, for reply types that have a code for it.
     """
 
     code = "fix_refusal"
@@ -118,7 +118,7 @@ def required(fields: Fields, tag: int) -> str:
 
 
 def positive(fields: Fields, tag: int, cause: Cause) -> Fraction:
-    """Return a required price, quantity or amount exactly."""
+    """Return the exact value of a required price, quantity or amount, which must be positive."""
     required(fields, tag)
     if (value := Fraction(fields.decimal(tag))) <= 0:
         raise Refusal(cause, f"{named(tag)} must be above zero")
@@ -127,7 +127,7 @@ def positive(fields: Fields, tag: int, cause: Cause) -> Fraction:
 
 @lru_cache(maxsize=4_096)
 def _scaled(text: str, decimals: int) -> int:
-    """Return a decimal text as a count of 10^-decimals; 0 unless that is a whole number above zero."""
+    """Convert a decimal text to units of 10^-decimals. Return 0 unless the result is a positive whole number."""
     whole, _, fraction = text.partition(".")
     count, rest = divmod(int(whole + fraction) * 10**decimals, 10 ** len(fraction))
     return 0 if rest or count < 0 else count
@@ -140,7 +140,7 @@ def require_positive(fields: Fields, tag: int, cause: Cause) -> None:
 
 
 def units(fields: Fields, tag: int, decimals: int, cause: Cause) -> int:
-    """Return a required number as a count of 10^-decimals. It is never rounded."""
+    """Return a required number in units of 10^-decimals. It is never rounded."""
     if not (DECIMAL.fullmatch(text := fields.get(tag)) and (count := _scaled(text, decimals))):
         positive(fields, tag, cause)
         raise Refusal(cause, f"{named(tag)} has more than {decimals} decimals")

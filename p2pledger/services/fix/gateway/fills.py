@@ -63,7 +63,11 @@ def parties_of(message: Fields) -> bytes:
 
 @lru_cache(maxsize=4_096)
 def _parties(firm: str, contra: str, security: str, repeated: bytes) -> EncodedGroup:
-    """Return a fill's parties. The order may name its executing firm; the ledger names contra firm and location."""
+    """Return the parties group of a fill.
+
+    The contra firm and the settlement location come from the ledger. The executing firm is ``firm``, unless the order
+    names one.
+    """
     given = msgpack.unpackb(repeated) if repeated else []
     parties = [each for each in given if each[2] not in (_CONTRA_FIRM, _SETTLEMENT_LOCATION)]
     known = {_EXECUTING_FIRM: firm, _CONTRA_FIRM: contra, _SETTLEMENT_LOCATION: security.partition("@")[2]}
@@ -85,7 +89,7 @@ class Fills:
         self._market = market
         self._calendars: dict[Book, CalendarRow] = {}
         self._last: tuple[Book | None, int, tuple[str, ...]] = None, 0, ()
-        """Caches the market and dates, which all fills of one block in one book share."""
+        """The market and dates of the last fill, cached because all fills of one block in one book share them."""
 
     async def learn(self, executions: Iterable[Execution]) -> None:
         """Read the calendars that ``describe`` needs for these executions."""

@@ -56,7 +56,7 @@ _CL_ORD_ID, _SECONDARY_ORDER_ID = Tag.ClOrdID.value, Tag.SecondaryOrderID.value
 _TIMES_IN_FORCE: Final = {kind: text for text, kind in TIMES_IN_FORCE.items() if text != GOOD_TILL_DATE}
 _LAST_MS: Final = int(datetime(9999, 12, 31, tzinfo=UTC).timestamp()) * 1_000
 _NO_MESSAGE: Final = b"lost"
-"""The placeholder digest of a recovered request. No resent message matches it."""
+"""The placeholder digest of a request that was rebuilt from the ledger. No resent message matches it."""
 _CORPORATE_ACTION: Final = 0
 _BY_VENUE: Final = 8
 _BY_OTHERS: Final = 99
@@ -84,7 +84,10 @@ class Follower:
             for name, config in tenant.configs.items()
             if Right.DROP_COPY in config.rights
         }
-        """For each drop-copy session, the value of Account by account. The empty account maps to ``ALL``."""
+        """For each drop-copy session, the Account (1) value of each ledger account.
+
+        The empty key stands for ``ALL``.
+        """
         self._trading = [name for name, config in tenant.configs.items() if Right.ORDERS in config.rights]
 
     async def run(self) -> None:
@@ -190,7 +193,7 @@ class Follower:
         return found, next((each for each in cancels if each.transaction_id == execution.transaction), None)
 
     def _origin_of(self, execution: Execution) -> tuple[str, str, str] | None:
-        """Return the session, the firm and the key that give the identifier of an execution's trading order."""
+        """Return the session, firm and request key from which an execution's order id was derived, or None."""
         is_signer = execution.is_by_venue or execution.account == self._account
         for name in self._trading if is_signer and execution.reference else ():
             for firm, key in self._tenant.identifiers[name].possible_keys(execution.reference, execution.block.time_ms):
@@ -199,7 +202,7 @@ class Follower:
         return None
 
     def _recover(self, execution: Execution, exec_type: str, replaced: Order | None) -> bool:
-        """Store the request of a session's trading order that the store lacks. Return whether it did."""
+        """Rebuild the stored request of a session's order if the store has lost it. Return whether it was rebuilt."""
         if (origin := self._origin_of(execution)) is None or (replaced and replaced.session != origin[0]):
             return False
         session, firm, key = origin

@@ -26,13 +26,19 @@ from p2pledger.services.fix.tags import Tag
 MAX_FIRMS: Final = 256
 """The maximum number of firms behind one session."""
 _RECOVERED_DAYS: Final = 8
-"""The maximum age of a dated key when its order reaches the ledger, as ``max_order_age_s`` is at most a week."""
+"""How many days back dated keys are tried when an order is recovered.
+
+It exceeds ``max_order_age_s``, which is at most a week.
+"""
 _TABLES: Final = """
 gateway_firms (session TEXT, firm TEXT, PRIMARY KEY (session, firm)) WITHOUT ROWID
 gateway_newest (session TEXT, firm TEXT, id TEXT, day, number, PRIMARY KEY (session, firm, id)) WITHOUT ROWID"""
 _SET_NEWEST: Final = """INSERT INTO gateway_newest VALUES (?, ?, ?, ?, ?) ON CONFLICT (session, firm, id)
 DO UPDATE SET day = excluded.day, number = excluded.number WHERE excluded.day > day"""
-"""Records a ClOrdID's newest request. A restored store may recover an older order after the ClOrdID was reused."""
+"""The SQL that records a ClOrdID's newest request.
+
+A restored store may recover an older order after the ClOrdID was reused.
+"""
 
 
 def firm_of(message: Message) -> str:
@@ -99,11 +105,11 @@ class Identifiers:
         return _day(config, _made_ms(message, sent_ms)) > max(_day(config, ended_ms), _day_of_key(earlier))
 
     def dated(self, key: str, message: Message, sent_ms: int) -> str:
-        """Return the key of a ClOrdID that may be used again."""
+        """Append the request's day to a key, so that its ClOrdID can be reused on a later day."""
         return f"{key}\x02{_day(self._config, max(_made_ms(message, sent_ms), sent_ms - DAY_MS))}"
 
     def add(self, request: Request, firm: str) -> None:
-        """Note a new request that has a firm or a dated key. Raises BusinessReject."""
+        """Record a new request that has a firm or a dated key. Raises BusinessReject."""
         if firm and firm not in self._firms:
             if len(self._firms) >= MAX_FIRMS:
                 text = f"A session has at most {MAX_FIRMS} values of OnBehalfOfCompID (115)"

@@ -35,7 +35,7 @@ from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.tags import Tag
 
 INQUIRIES: Final = {"AF": Tag.MassStatusReqID, "x": Tag.SecurityReqID, "V": Tag.MDReqID}
-"""The field that identifies each type of inquiry."""
+"""Maps the message type of each inquiry to the tag of its request identifier."""
 MAX_WAITING_BYTES: Final = 2**18
 """The maximum size of one session's waiting inquiries: over a thousand ordinary requests."""
 _PAUSE_S: Final = 0.01

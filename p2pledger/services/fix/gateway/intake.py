@@ -43,7 +43,7 @@ from p2pledger.services.fix.session import Application, Session
 from p2pledger.services.fix.tags import Tag
 
 MAX_WAITING: Final = 4_096
-"""The maximum requests of one session without an outcome. Beyond it the gateway stops reading the connection."""
+"""The maximum number of a session's requests without an outcome. Beyond it the gateway stops reading the connection."""
 _MAX_UNANSWERED: Final = 32_768
 _MAX_UNANSWERED_BYTES: Final = 32 * 2**20
 """The size limit of all unanswered requests, which are in memory. Their executions may wait for an index."""
@@ -55,7 +55,10 @@ _MESSAGES: Final = {
     "AE": (Right.TRADE_CAPTURE, Tag.TradeReportID),
     "J": (Right.TRADE_CAPTURE, Tag.AllocID),
 }
-"""By message type: the right that it needs, and its identifying field. Market data includes the security list."""
+"""Maps each message type to the right that it needs and the tag of its identifier.
+
+The right to market data includes the security list.
+"""
 _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
 _MAX_ROUTE_LENGTH: Final = 64
 """The maximum length of a header field such as SenderSubID, which every report about the request repeats."""

@@ -105,7 +105,10 @@ class Market:
         return account
 
     def begin_round(self) -> None:
-        """Start a round. Unknown names are fetched again once per round, and other answers after some seconds."""
+        """Start a round of signing, in which unknown names may be fetched once more.
+
+        Other cached answers are dropped if they are some seconds old.
+        """
         self._round_s = trio.current_time()
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s
@@ -127,7 +130,10 @@ class Market:
         return self._called.get(account) or account.hex()
 
     def id_of(self, account: bytes, name: str = "") -> str:
-        """Return an account's name if FIX can carry it unchanged, or else its digits. A request may use either."""
+        """Return an account's name if FIX can carry it unchanged, or else its hexadecimal id.
+
+        Requests may use either.
+        """
         name = name or self.name_of(account)
         return name if wire_text(name, 64) == name else account.hex()
 
@@ -142,7 +148,7 @@ class Market:
         return {Tag.Symbol: line.symbol, **isin, Tag.SecurityExchange: self.code_of(line.venue)}
 
     async def patiently(self, ask: Callable[[], Awaitable[_T]]) -> _T:
-        """Call ``ask``, and retry it through a failover. Raises Refusal instead of the client's errors."""
+        """Call ``ask``, and retry while the client changes nodes. Raises Refusal instead of the client's errors."""
         failure: Exception | None = None
         with trio.move_on_after(PATIENCE_S):
             while True:
@@ -239,7 +245,7 @@ class Market:
         return venues.pop() if venues else self._venue
 
     async def listed(self, venue: bytes, symbol: str, isin: str) -> list[BookLine]:
-        """Return the books of a symbol or an ISIN, as they were some seconds ago."""
+        """Return the order books of a symbol or an ISIN. The result may be cached for some seconds."""
         if (found := self._books.get((venue, symbol, isin))) is not None:
             return found
         found = []
@@ -274,7 +280,7 @@ class Market:
         return found[0]
 
     async def instrument(self, message: Fields) -> tuple[bytes, BookLine | None]:
-        """Return the security of a message, and its book if Symbol is one at the tenant's venue."""
+        """Return the security that a message names, and its book if Symbol names a book at the tenant's venue."""
         symbol, isin = symbol_of(message), isin_of(message)
         if not symbol and not isin:
             raise Refusal(Cause.INSTRUMENT, f"{named(Tag.Symbol)} or {named(Tag.SecurityID)} is missing")
@@ -305,7 +311,10 @@ class Market:
 
 
 def account_text(session: SessionConfig, text: str) -> str:
-    """Return a value of Account that the session may use. A session with one account need not give it."""
+    """Check that the session may use this Account (1) value, and return it.
+
+    An empty value means the only account of a session that has just one. Raises Refusal.
+    """
     if not text and len(session.accounts) == 1 and ALL not in session.accounts:
         return next(iter(session.accounts))
     if not text:

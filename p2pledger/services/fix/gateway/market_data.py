@@ -133,7 +133,10 @@ def _trade(line: TapeLine) -> _Entry:
 
 
 def _update(watch: _Watch, view: Viewed[BookDepth], tape: Sequence[TapeLine]) -> list[Message]:
-    """Return the messages that update a client to a view, and record them as sent. ``tape`` has the newest first."""
+    """Return the messages that bring a subscriber up to a book's view, and record them as sent.
+
+    ``tape`` has the book's trades, the newest first.
+    """
     request, before, ticker = watch.request, watch.entries, view.statement.line.ticker
     trades = [line for line in reversed(tape) if line.height > watch.height and _TRADE in watch.types]
     is_first = watch.height < 0
@@ -182,7 +185,7 @@ class MarketData:
         self._watches = {key: watches for key, watches in self._watches.items() if key[0] != session.name}
 
     def start_again(self, session: Session) -> None:
-        """Send new snapshots, because the client may have missed an update. Those are never resent."""
+        """Send new snapshots, because the client may have missed an update and market data is never resent."""
         for watch in self._of(session):
             watch.needs_snapshot = True
         self._waiting.cancel()
@@ -274,7 +277,10 @@ def _send(session: Session, messages: Sequence[Message]) -> None:
 
 _Views: TypeAlias = dict[bytes, Viewed[BookDepth] | Refusal]
 _Tapes: TypeAlias = dict[tuple[bytes, int], list[TapeLine] | Refusal]
-"""Trades by book and by the height that a subscription has reached, so that a slow client delays no other."""
+"""Trades by book and by the height that a subscription has reached.
+
+Each height has its own list, so that a slow client delays no other.
+"""
 
 
 def _got(result: _T | Refusal) -> _T:
@@ -316,7 +322,10 @@ async def _views(market: Market, watches: Iterable[_Watch]) -> _Views:
 
 
 async def _tapes(market: Market, watches: Iterable[_Watch], views: _Views) -> _Tapes:
-    """Return the trades that the subscriptions lack, up to their views. A new one needs only the last."""
+    """Fetch the trades that each subscription lacks, up to the height of its book's view.
+
+    A new subscription needs only the last trade.
+    """
     wanted = {(each.book, each.height): _got(views[each.book]).height for each in watches if _lacks_trades(each, views)}
     tapes: _Tapes = {}
 

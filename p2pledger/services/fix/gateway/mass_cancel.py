@@ -25,7 +25,10 @@ from p2pledger.services.fix.tags import Tag
 _MIN_PAUSE_S: Final = 0.25
 _MAX_PAUSE_S: Final = 5.0
 _PAUSE_PER_ORDER_S: Final = 0.01
-"""The pause between attempts that the ledger refuses, as in a locked call. Each costs a transaction per order."""
+"""The pause per open order before retrying cancellations that the ledger refused, as in a locked call.
+
+It grows with the orders, because each retry costs a transaction per order.
+"""
 
 
 class MassCancel:
@@ -37,7 +40,10 @@ class MassCancel:
         """The mass cancel request in progress, and its orders that lack a cancellation, the newest first."""
 
     async def step(self, request: Request) -> None:
-        """Make the next cancellations of a mass cancel request, and answer it after the last. Raises Refusal."""
+        """Queue the next batch of cancellations for a mass cancel request, and answer it after the last.
+
+        Raises Refusal.
+        """
         tenant, message = self._tenant, unpacked(request.message)
         if self._request != request.number:
             self._left = (await selected(tenant, self._market, self._session, message, request.number))[::-1]
@@ -59,7 +65,7 @@ class MassCancel:
         await trio.lowlevel.checkpoint()
 
     async def step_after_disconnection(self) -> None:
-        """Make the next cancellations of abandoned orders."""
+        """Queue the next batch of cancellations for the orders of a session that has disconnected."""
         numbers = self._tenant.to_cancel[self._session]
         with self._tenant.store.transaction():
             for number in numbers[:PAGE]:
@@ -68,7 +74,7 @@ class MassCancel:
         await trio.lowlevel.checkpoint()
 
     async def insist(self) -> None:
-        """Retry the cancellation of abandoned orders until none is open."""
+        """Retry cancelling the orders of a disconnected session until none is open."""
         tenant, session = self._tenant, self._session
         while True:
             pause_s = _MIN_PAUSE_S
@@ -80,7 +86,7 @@ class MassCancel:
             await tenant.has_abandoned(session)
 
     def _cancel_abandoned(self, order: Order) -> None:
-        """Queue the cancellation of an abandoned order. Each attempt reuses the row of the previous one."""
+        """Queue the cancellation of a disconnected session's order. Each attempt reuses the row of the previous one."""
         key, terms = str(order.number), unpacked(order.terms)
         earlier = self._records.named(self._session, ON_DISCONNECT, key)
         if self._is_open(order) and (earlier is None or earlier.state == State.ANSWERED):

@@ -83,7 +83,10 @@ def check_trade(report: Message) -> None:
 
 
 def _agreed(message: Message, *wanted: Tag) -> Fields:
-    """Return these fields from anywhere in the message, under any of their equivalent names."""
+    """Collect the ``wanted`` fields from anywhere in a message, including equivalent tags.
+
+    Raises Refusal if a field has two different values.
+    """
     found = Fields()
     for given, text in walk(message):
         if (tag := _SAME_AS.get(given, given)) in wanted:
@@ -129,7 +132,7 @@ def _cash(message: Message, exact: Fraction, decimals: int) -> int:
 
 
 async def _quoted_per(market: Market, message: Message, security: bytes, book: BookLine | None) -> int:
-    """Return the units for which a price is quoted: by PriceType, or else as in the venue's books."""
+    """Return the number of units that a price is quoted for: from PriceType, or else from the venue's books."""
     if Tag.PriceType in message:
         return 100 if message[Tag.PriceType] == "1" else 1
     found = {each.quoted_per for each in ([book] if book else await market.books_of(security))}

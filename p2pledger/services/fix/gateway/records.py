@@ -22,7 +22,7 @@ gateway_replaced (tenant TEXT, current BLOB, first BLOB, PRIMARY KEY (tenant, cu
 _MAY_CHANGE: Final = Tag.TransactTime, Tag.Text
 """The fields that may differ between a request and its repetition."""
 _ROW_BYTES: Final = 1_024
-"""An estimate of a request's other columns, its answer, its order and their indexes."""
+"""The estimated bytes that a request takes besides its message: other columns, its answer, its order and indexes."""
 
 
 def _plain(group: Fields) -> dict[int, Any]:
@@ -33,7 +33,7 @@ _pack: Final = msgpack.Packer(default=_plain).pack
 
 
 def packed(message: Message) -> bytes:
-    """Return a message as the store keeps it."""
+    """Serialise a message for the store."""
     data: bytes = _pack((message.type, message.values, message.header.values))
     return data
 
@@ -72,13 +72,13 @@ class Records:
     def __init__(self, rows: Rows, tenant: str) -> None:
         self._rows, self.store, self._db, self._tenant = rows, rows.store, rows.store.db, tenant
         self._used: dict[str, int] = {}
-        """The bytes of each session that the running transaction has charged."""
+        """Each session's used quota in bytes, for the sessions that the running transaction has charged."""
         with rows.store.transaction() as db:
             for table in _TABLES.strip().splitlines():
                 db.execute(f"CREATE TABLE IF NOT EXISTS {table}")
 
     def claim(self, network: bytes, account: bytes) -> None:
-        """Bind the tenant to a network and a party. Raises WrongStore if it had others."""
+        """Bind the tenant's rows to a network and a party. Raises WrongStore if they belong to another."""
         self._db.execute("INSERT OR IGNORE INTO gateway_tenants VALUES (?, ?, ?)", (self._tenant, network, account))
         found = self._db.execute("SELECT network, account FROM gateway_tenants WHERE tenant = ?", (self._tenant,))
         if found.fetchone() != (network, account):
@@ -122,7 +122,7 @@ class Records:
         return _request(self._rows.maker_of(self._tenant, record))
 
     def in_state(self, session: str, state: State) -> set[int]:
-        """Return the numbers of a session's unanswered requests in a state. The set changes with them."""
+        """Return the numbers of a session's unanswered requests in a state. The result is the live set, not a copy."""
         return self._rows.queue(session).numbers[state]
 
     def waiting(self, session: str, state: State, limit: int) -> list[Request]:
@@ -132,7 +132,10 @@ class Records:
             return list(islice(requests, limit))
 
         def is_free(request: Request) -> bool:
-            """Return whether no held request blocks this one. A cancellation is blocked only by a held order itself."""
+            """Return whether no held request blocks this one.
+
+            A cancellation is blocked only if the order itself is held.
+            """
             others = () if request.type == "F" or not request.chain else self._rows.of_chain(request.chain)
             return request.chain not in held and held.isdisjoint(others)
 
@@ -172,7 +175,10 @@ class Records:
         self._db.execute("INSERT OR REPLACE INTO gateway_cursors VALUES (?, ?, ?)", (self._tenant, account, cursor))
 
     def first_of(self, current: bytes) -> bytes:
-        """Return the first trading order of a chain of replacements that did not come by FIX."""
+        """Return the first order in the chain of replacements that led to ``current``.
+
+        This serves orders that were not entered by FIX.
+        """
         found = "SELECT first FROM gateway_replaced WHERE tenant = ? AND current = ?"
         return bytes((self._db.execute(found, (self._tenant, current)).fetchone() or (current,))[0])
 

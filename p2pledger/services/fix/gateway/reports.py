@@ -103,7 +103,7 @@ PENDING: Final = {"D": PENDING_NEW, "F": PENDING_CANCEL, "G": PENDING_REPLACE}
 
 
 def explained(code: int, rule: str) -> str:
-    """Return the ledger's reason as Text: its stable name, its sentence and the rule."""
+    """Format the ledger's reason for the Text field: its stable name, its description and the refusing rule."""
     name = next((each.title for each in Reason if each == code), f"reason_{code}")
     return f"{name}: {sentence_of(code).rstrip('.')}" + (f" ({rule})" if rule else "")
 
@@ -130,7 +130,7 @@ def terms_of(message: Message) -> Message:
 
 
 def routed(report: Message, request: Message) -> Message:
-    """Address a report to the desk that has asked, which need not be the one that entered the order."""
+    """Address a report to the desk that sent the request, which may differ from the desk that entered the order."""
     if request.is_routed:
         report.header = Fields(request.reply_header())
     return report
@@ -145,7 +145,7 @@ def execution_report(order: Order, kind: str, time_ms: int, more: Mapping[int, V
 def with_state(
     terms: Message, order: Order, kind: str, identifier: str, time_ms: int, more: Mapping[int, Value]
 ) -> Message:
-    """Turn an order's terms into the report with this ExecType and ExecID."""
+    """Complete an order's ``terms`` to an ExecutionReport by adding its state, ExecType (``kind``) and ExecID."""
     totals = order.status, order.filled, order.remaining, order.average_price
     terms.values.update(
         zip(_TOTALS, (order.order_id, identifier, kind, *totals, format_timestamp(time_ms)), strict=True)
@@ -223,7 +223,10 @@ def mass_cancel_report(request: Message, version: str, time_ms: int, affected: i
 
 
 def acceptance(request: Message, identifier: bytes, found: InstructionStatement | None, time_ms: int) -> Message:
-    """Return the answer to an AE or a J that the ledger has executed. ``found`` is the instruction after that."""
+    """Return the acceptance of a trade capture (AE) or allocation (J) that the ledger has executed.
+
+    ``found`` is the resulting instruction.
+    """
     if request.type == "J":
         return _allocation_answer(request, {Tag.AllocStatus: 0}, "", time_ms)
     kind, text = TRADE_CANCEL if is_cancellation(request) else TRADE, ""

@@ -74,9 +74,15 @@ _PATIENCE_S: Final = 3_600.0
 _CATCH_UP_S: Final = 20.0
 _RESUBMIT_S: Final = 0.1
 _DRAFT_S: Final = 1.0
-"""How long rounds reuse a draft, to save a round trip. A refusal discards it, so a new fee fails only one round."""
+"""How long a transaction draft is reused, to save a round trip.
+
+A refusal discards the draft, so a changed fee fails only one round.
+"""
 _NO_REST: Final = "the quantity must be above what has filled"
-"""The ledger's rule for a replacement that leaves nothing open. It is part of receipts, and never changes."""
+"""The text of the ledger's refusal of a replacement that leaves no open quantity.
+
+It is part of receipts, and never changes.
+"""
 _GONE: Final = (Reason.UNKNOWN_TRADING_ORDER, Reason.TRADING_ORDER_ENDED)
 
 _log: Final = logging.getLogger("p2pledger.fix")
@@ -88,7 +94,7 @@ def salt_of(session: str, kind: int, reference: str) -> bytes:
 
 
 def _signed(draft: Transaction, operations: Sequence[Operation], keypair: Keypair) -> list[bytes]:
-    """Return a transaction like the draft for each operation."""
+    """Sign one transaction for each operation, with the fee, payer and expiry of ``draft``."""
     network, valid_until, payer, fee = draft.network_id, draft.valid_until, draft.fee_payer, draft.max_fee
     salts, keypairs = os.urandom(16 * len(operations)), [keypair]
     return [
@@ -164,7 +170,7 @@ class Rounds:
         made: list[tuple[Request, Operation]] = []
         refused: list[tuple[Request, Refusal]] = []
         last: dict[int, Request] = {}
-        """For each chain, the last request of this round that creates a record."""
+        """For each order or trade, the last request of this round that creates a record on the ledger."""
         for request in queued:
             before = last.get(request.chain)
             if (before is not None and before.type != "D") or request.type == "q":
@@ -225,14 +231,15 @@ class Rounds:
                     await trio.sleep(_CATCH_UP_S / 100)
 
     def _head(self, order: Order) -> bytes:
-        """Return the order's newest trading order, even if the stream has not delivered it yet;
-        empty if it has ended.
+        """Return the ledger id of an order's newest version, even if the stream has not reported that version yet.
+
+        The result is empty if the order has ended.
         """
         executed = [x.record for x in self._records.unanswered(order.number) if x.state == State.EXECUTED and x.record]
         return executed[-1] if executed else order.current
 
     async def _operation(self, request: Request, before: Request | None) -> Operation:
-        """Return the operation of a request, and note its account, record and target."""
+        """Build the ledger operation of a request, and set the request's ``account``, ``record`` and ``target``."""
         market, message = self._market, unpacked(request.message)
         if request.type in ("AE", "J"):
             if request.type == "AE" and not is_cancellation(message):
@@ -282,7 +289,10 @@ class Rounds:
         return entered
 
     async def _require_no_original(self, request: Request, entered: EnterTradingOrder) -> None:
-        """Refuse a resend whose original is on the ledger under another key, and so has another salt."""
+        """Refuse a resent request if its original reached the ledger under another key.
+
+        The salts differ, so the ledger would not detect the duplicate.
+        """
         for key in self._tenant.identifiers[self._session].lost_keys(request):
             original = replace(entered, salt=salt_of(request.session, request.kind, key))
             try:  # The node's own view, so that no resend waits for an index.

@@ -44,14 +44,17 @@ Row: TypeAlias = tuple[Any, ...]
 
 MASS_CANCEL: Final = -1
 ON_DISCONNECT: Final = -2
-"""The kinds of the gateway's own requests. That of a client's request is the tag of its identifier."""
+"""The ``kind`` values of the requests that the gateway makes itself.
+
+A client's request has the tag of its identifier as its kind.
+"""
 
 
 class State(IntEnum):
     """The progress of a request. The store's indexes name these numbers."""
 
     URGENT = -2
-    """A queued cancellation of the gateway's own. It passes the other queued requests."""
+    """The request is a queued cancellation that the gateway made itself. It overtakes the other queued requests."""
     HELD = -1
     """The request's transaction was refused without a record on the ledger, so it may still be executed."""
     QUEUED = 0
@@ -157,7 +160,7 @@ def _picker(kind: type[Any], *names: str) -> itemgetter[Any]:
 
 _NAME: Final = _picker(Request, "session", "kind", "reference")
 _OWNER: Final = _picker(Request, "tenant", "session", "chain")
-"""Selects the columns that own a request. Like its name, they never change."""
+"""Picks the tenant, session and chain from a request's row. These columns never change."""
 _PROGRESS: Final = _picker(Request, "state", "record", "message")
 _ABSENT: Final = _ANSWERED, b"", b""
 _TYPE: Final = _picker(Request, "type")
@@ -174,9 +177,10 @@ class Queue:
 
 
 class _Table:
-    """The part of a table that is in memory.
+    """The in-memory part of an SQLite table.
 
-    ``rows`` are in memory, by number. ``entries`` names the journal entry of each one that the table lacks.
+    ``rows`` has the rows in memory, by number. ``entries`` has the journal entry of each row that is not written to the
+    table yet.
     """
 
     def __init__(self, store: Store, name: str, kind: type[Any]) -> None:
@@ -332,8 +336,9 @@ class Rows:
     # Reading
 
     def _find(self, table: _Table, number: int | None, condition: str, *values: object) -> Row | None:
-        """Find a row in memory by ``number``, or else in the table by ``condition``, unless memory
-        has a newer version.
+        """Return the row ``number`` from memory or, if that is None, the stored row that meets ``condition``.
+
+        A stored row is skipped if memory has a newer version of it.
         """
         if number is not None:
             return table.rows[number]

@@ -201,7 +201,10 @@ class _Runner:
             await trio.sleep(_MAX_PAUSE_S)
 
     async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
-        """Check the configuration against the ledger. A new stream begins now, before any order is signed."""
+        """Check the configuration against the ledger, and return the tenant's market and the accounts to follow.
+
+        A newly followed account's stream starts at the current height, before any order is signed.
+        """
         tenant, records = self.tenant, self.tenant.records
         client.submitted_at_once = MAX_ROUND
         market = await Market.open(client, tenant.config, self._keypair)

@@ -89,7 +89,10 @@ def write_starter(
 
 
 def _key_file(directory: Path, party: str, others: Sequence[str]) -> Path:
-    """Return the file of a party's key. If the directory has a ledger, that must know the other names too."""
+    """Return the path of a party's key file.
+
+    If the directory has a genesis, also check that the accounts in ``others`` exist.
+    """
     named = key_path(directory / "keys", party)
     if has_genesis(directory):
         consortium = load_consortium(directory)
@@ -104,7 +107,7 @@ def _key_file(directory: Path, party: str, others: Sequence[str]) -> Path:
 
 
 def _is_venue(directory: Path, party: str) -> bool:
-    """Ask the ledger whether a party has the role of a venue. Without a ledger, assume that it has."""
+    """Ask the ledger whether a party has the role of a venue. Without a ledger, return True."""
     if not has_genesis(directory):
         return True
     remote = Remote(directory)

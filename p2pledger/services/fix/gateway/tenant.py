@@ -44,7 +44,7 @@ class Tenant:
         self.abandoned_before = {name: 0 for name, each in self.configs.items() if each.cancels_on_disconnect}
         """For each session that cancels on disconnect, the number of the first request of its present connection."""
         self.to_cancel: dict[str, list[int]] = {name: [] for name in self.configs}
-        """The abandoned orders whose cancellations are still to be made."""
+        """For each session, the orders that cancel on disconnect has yet to cancel."""
         self._recovered: defaultdict[str, set[int]] = defaultdict(set)
         self._changed: defaultdict[str, trio.Event] = defaultdict(trio.Event)
         self._held: defaultdict[str, trio.Event] = defaultdict(trio.Event)
@@ -61,11 +61,14 @@ class Tenant:
         await self._changed[session].wait()
 
     async def has_held(self, session: str) -> None:
-        """Wait until the next request of a session is held."""
+        """Wait until another request of a session enters the state ``HELD``."""
         await self._held[session].wait()
 
     def abandon(self, session: str, recovered: int = 0) -> None:
-        """Start cancel on disconnect, after a connection ends or the stream delivers an order of an earlier one."""
+        """Start cancel on disconnect for a session whose connection has ended.
+
+        With ``recovered``, only add that order, which the stream has brought from an earlier connection.
+        """
         if session not in self.abandoned_before:
             return
         if recovered:
@@ -78,7 +81,7 @@ class Tenant:
         self.notify(session)
 
     async def has_abandoned(self, session: str) -> None:
-        """Wait for the next call of ``abandon``."""
+        """Wait until cancel on disconnect is next started for a session."""
         await self._abandoned[session].wait()
 
     def abandoned_orders(self, session: str) -> list[int]:
@@ -109,7 +112,7 @@ class Tenant:
         return rejection(message, order, refusal, session.partition(":")[0], self.clock.utc_ms())
 
     def answer(self, request: Request, message: Message, *, is_kept: bool = True) -> None:
-        """Send the last answer to a request."""
+        """Send the final answer to a request, and mark it as answered."""
         request.state, request.signed, request.answer = State.ANSWERED, b"", packed(message) if is_kept else b""
         self.records.save(request)
         if request.kind == ON_DISCONNECT and message.type == "9":  # The client has not asked, and it is tried again.
