@@ -22,7 +22,7 @@ class _Shape(NamedTuple):
     body: tuple[int, ...]
     formats: tuple[tuple[int, Callable[[str], object]], ...]
     choices: tuple[tuple[int, frozenset[str]], ...]
-    """The allowed values, by the position of the field."""
+    """The format checks and the allowed values, each paired with the position of its field."""
 
 
 class ShapeReader:

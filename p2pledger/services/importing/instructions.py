@@ -66,8 +66,8 @@ class Options(NamedTuple):
 class _Booking(NamedTuple):
     """An instruction on the ledger that is a row's trade or a version of it.
 
-    ``column`` is the first column that differs, as in ``was``. ``is_own``: an import entered it under the row's
-    reference, or reversed it. ``changes``: the changes of holdings that it caused.
+    ``column`` is the first column that differs from the row, and ``was`` its value on the ledger. ``is_own``: an import
+    entered it under the row's reference, or reversed it. ``changes``: the changes of holdings that it caused.
     """
 
     found: InstructionStatement

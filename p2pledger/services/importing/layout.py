@@ -38,9 +38,10 @@ _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]
 
 
 class Heading(NamedTuple):
-    """An interpreted header.
+    """The interpretation of one header cell.
 
-    ``meaning`` is its column, or why it is not one. ``note``: the order or the zone of its dates.
+    ``meaning`` is the import column that it names, or a marker such as ``describes``. ``note`` is the date order or
+    time zone that it states.
     """
 
     meaning: str

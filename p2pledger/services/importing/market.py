@@ -167,7 +167,7 @@ class Market:
         return f"{amount_text(units, self.assets[asset].decimals)} {asset_text(asset)}"
 
     def keys_of(self, account: bytes) -> tuple[Keypair, ...]:
-        """Return the local keys that sign for an account loaded by ``read_policy``; none if there are too few."""
+        """Return the local keys that sign for an account, or none if there are too few. Call ``read_policy`` first."""
         return self._signing[account]
 
     async def read_policy(self, account: bytes) -> bytes:

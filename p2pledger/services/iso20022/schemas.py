@@ -46,7 +46,7 @@ def require_packages() -> None:
 
 
 def parse(data: bytes, message: str) -> Element:
-    """Return the only Document in a file, which may be in an envelope with its header.
+    """Return the only Document in a file, which must be of the type ``message``. It may be in an envelope.
 
     Raises InvalidInput ``bad_message``.
     """

@@ -112,7 +112,7 @@ class Keeper:
 
     @asynccontextmanager
     async def current(self) -> AsyncIterator[None]:
-        """Lock the register, and update it to the node's final state."""
+        """Lock the register for a ``with`` block, after bringing it up to the node's final state."""
         async with self._lock:
             await self.register.follow(self.now_ms)
             yield

@@ -231,7 +231,7 @@ class Batch:
 
     @property
     def weight(self) -> int:
-        """The batch's size, in statements."""
+        """The batch's size for the limit of a reply: its number of statements, plus 4."""
         return len(self.statements) + 4
 
     @property

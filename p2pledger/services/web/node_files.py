@@ -49,8 +49,9 @@ class Shelf:
 
     @contextmanager
     def past(self) -> Iterator[Past]:
-        """Provide this thread's view of the node's files, reopening them after a failure or if a snapshot has replaced
-        the block log.
+        """Lend an open view of the node's files from a pool, for a ``with`` block.
+
+        The files are reopened after a failure, or if a snapshot has replaced the block log.
         """
         if self._restoring.exists():  # SQLite must not pair an old log with a new file.
             raise StorageFailed("a snapshot is being restored", code="no_index")

@@ -98,7 +98,7 @@ class Fills:
                 self._calendars[book] = await self._calendar(book)
 
     async def refresh(self) -> None:
-        """Reload the calendars, which may have changed."""
+        """Reload the calendars periodically until cancelled, since they may change."""
         while True:
             await trio.sleep(_REFRESH_S)
             self._market.begin_round()

@@ -115,7 +115,9 @@ class Rounds:
         self.mass_cancel = MassCancel(tenant, market, session)
         self._urgent = tenant.records.in_state(session, State.URGENT)
         self._draft: tuple[float, Transaction] | None = None
-        """The cached draft, from which rounds take their fee and last valid height, and the time at which it expires.
+        """The time at which the cached draft expires, and that draft.
+
+        Rounds take their fee and last valid height from it.
         """
 
     async def run(self) -> None:

@@ -313,7 +313,10 @@ class Rows:
         return len(self._requests.entries) + len(self._orders.entries)
 
     def _move(self, kept: int) -> None:
-        """Move the oldest journal entries into the tables, until at most ``kept`` rows are left in the journal."""
+        """Move the oldest journal entries into the tables, until the journal has at most ``kept`` rows.
+
+        The journal must also end up within half of its size limit.
+        """
         moved: tuple[list[int], list[int]] = [], []
         entry = 0
         while self._journal and (self._journal_rows > kept or self._journal_bytes > _MAX_JOURNAL_BYTES // 2):
