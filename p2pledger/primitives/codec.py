@@ -2,9 +2,9 @@
 
 Values are unsigned 64-bit integers, bytes, text, arrays (tuples), None and booleans. The encoder writes shortest forms
 and the decoder refuses all others, so there is no second way to write anything that is hashed, signed or stored
-(docs/reference/protocol/encoding.md). Both run in the core. Their errors are raised anew, outside the ``except``
-clause: they follow from the value alone, whereas an error from within the core stops a node that executes a block
-(``market/containment.py``).
+(docs/reference/protocol/encoding.md). Both run in the core. Their errors are raised again outside the ``except``
+clause, so that they do not look like failures of the core. Such a failure stops a node that executes a block
+(``market/containment.py``), whereas these errors depend only on the value.
 
 Transactions in batches never come through here: the core scans them (``core.scan_batch``).
 """
@@ -21,14 +21,14 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["MAX_DEPTH", "U64_MAX", "Fields", "Value", "decode", "decode_own", "encode", "encode_own"]
 
 Value = Any
-"""int, bytes, str, tuple of values, None or bool."""
+"""A value that the codec can encode: int, bytes, str, a tuple of values, None or bool."""
 
 MAX_DEPTH: Final = 16
 U64_MAX: Final = 2**64 - 1
 
 
 def encode(value: Value) -> bytes:
-    """The canonical encoding of ``value``. TypeError or ValueError for a value outside the allowed types."""
+    """Return the canonical encoding of ``value``. Raises TypeError or ValueError if it is outside the allowed types."""
     try:
         return core.encode_value(value)
     except (TypeError, ValueError) as error:
@@ -37,10 +37,10 @@ def encode(value: Value) -> bytes:
 
 
 def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
-    """The value of canonical bytes; arrays become tuples.
+    """Decode canonical MessagePack. Arrays become tuples.
 
-    PeerFault ``too_large`` above ``limit_bytes`` (checked before anything is parsed), ``malformed`` for every encoding
-    that is not canonical. ``what`` names the object in the error.
+    Raises PeerFault ``too_large`` above ``limit_bytes`` (checked before anything is parsed), and ``malformed`` for
+    every encoding that is not canonical. ``what`` names the object in the error.
     """
     if len(data) > limit_bytes:
         raise PeerFault(f"{what} of {len(data)} bytes exceeds the limit of {limit_bytes}", code="too_large")

@@ -24,7 +24,7 @@ __all__ = ["dataclass", "defer"]
 
 
 def defer(kind: type[Any], name: str, make: Callable[[type[Any]], object]) -> None:
-    """Gives a class an attribute that becomes ``make(kind)`` when it is first read."""
+    """Give a class an attribute that becomes ``make(kind)`` when it is first read."""
     setattr(kind, name, _Deferred(kind, name, make))
 
 
@@ -45,7 +45,9 @@ if TYPE_CHECKING:
 else:
 
     def dataclass(kind=None, /, **options):
-        """``dataclasses.dataclass``. Only ``frozen=True, slots=True`` without other options is deferred."""
+        """Act like ``dataclasses.dataclass``, but compile methods on first use if the options are exactly
+        ``frozen=True, slots=True``.
+        """
         decorate = _record if options == {"frozen": True, "slots": True} else dataclasses.dataclass(**options)
         return decorate if kind is None else decorate(kind)
 
@@ -96,7 +98,9 @@ def _slots_of(kind: type[Any]) -> Iterable[str]:
 
 
 def _is_plain(given: type[Any]) -> bool:
-    """Whether the class writes none of these methods itself, and its constructor takes just its fields."""
+    """Return whether a class's methods can be deferred: it defines none of the generated methods itself, and its
+    constructor takes just its fields.
+    """
     own = vars(given)
     inherited = [field for base in given.__bases__ for field in getattr(base, "__dataclass_fields__", {}).values()]
     declared = [field for field in own.values() if isinstance(field, dataclasses.Field)]
@@ -127,7 +131,10 @@ def _code(source: str) -> CodeType:
 
 
 def _init(kind: type[Any]) -> Any:
-    """Sets each slot through its descriptor, which is faster than the standard ``object.__setattr__``."""
+    """Generate ``__init__`` for a class.
+
+    It sets each slot through its descriptor, which is faster than the standard ``object.__setattr__``.
+    """
     own = fields(kind)
     names = {f"_set_{one.name}": getattr(kind, one.name).__set__ for one in own}
     names |= {f"_default_{one.name}": one.default for one in own if one.default is not MISSING}

@@ -23,7 +23,7 @@ class Faults:
     keep_coin_age: bool = False
     """Proof of stake: a stake that has produced a block keeps its coin-age."""
     forget_undo: bool = False
-    """A reorganisation executes the first block with batches of the new branch on the state of the old head."""
+    """In a chain reorganisation, the new branch's first block with batches is executed on the old head's state."""
 
 
 NO_FAULTS: Final = Faults()

@@ -49,7 +49,7 @@ def function_that_makes(
 
 
 def _given(kind: type[Any]) -> list[str]:
-    """The fields that the constructor takes."""
+    """Return the names of the fields that a dataclass's constructor takes."""
     return [field.name for field in dataclasses.fields(kind) if field.init]
 
 

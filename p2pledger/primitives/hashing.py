@@ -1,4 +1,4 @@
-"""Domain tags and the few hashes that are taken one at a time (docs/reference/protocol/encoding.md)."""
+"""Domain-separation tags, and a function that hashes one tagged value (docs/reference/protocol/encoding.md)."""
 
 from __future__ import annotations
 
@@ -115,5 +115,5 @@ ZERO_HASH: Final = bytes(32)
 
 
 def tagged_hash(tag: bytes, data: bytes) -> bytes:
-    """SHA-256 of an 8-byte domain tag followed by ``data``."""
+    """Return the SHA-256 of an 8-byte domain tag followed by ``data``."""
     return sha256(tag + data).digest()

@@ -1,4 +1,4 @@
-"""The core's hashing, signature and Merkle kernels over lists of values, in place of packed columns of bytes."""
+"""Wrappers of the core's hashing, signature and Merkle kernels that take lists instead of packed byte columns."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
 _NEVER_VALID: Final = bytes(32), b"\xff" * 64
-"""A key, and a signature whose scalar is above the group's order."""
+"""A public key and signature that never verify, because the signature's scalar exceeds the group order."""
 
 
 def sha256_each(messages: Iterable[bytes]) -> list[bytes]:

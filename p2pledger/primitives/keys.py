@@ -42,7 +42,7 @@ class Keypair:
         return self._secret[:32]
 
     def sign(self, message: bytes) -> bytes:
-        """The 64-byte Ed25519 signature (RFC 8032) of ``message``."""
+        """Return the 64-byte Ed25519 signature (RFC 8032) of ``message``."""
         return crypto_sign(message, self._secret)[:64]
 
     def sign_transaction(self, message: bytes, body: bytes) -> bytes:
@@ -59,11 +59,17 @@ class Keypair:
 
     @property
     def trouble(self) -> str:
-        """Why a node's external signer is unavailable, so that signing raises ``SignerFailed``; otherwise empty."""
+        """The reason why a node's external signer is unavailable, or empty.
+
+        While it is set, signing raises ``SignerFailed``.
+        """
         return ""
 
     def session_key(self) -> tuple[Keypair, Delegation] | None:
-        """Return the key that may sign this key's handshakes. Only a node with an external signer has one."""
+        """Return the key that signs network handshakes in place of this one, and its delegation.
+
+        The result is None unless this is the key of a node with an external signer.
+        """
         return None
 
 
@@ -85,5 +91,5 @@ class Delegation:
 
 
 def verify(public_key: bytes, signature: bytes, message: bytes) -> bool:
-    """Whether one signature is valid under ZIP 215."""
+    """Return whether one signature is valid under ZIP 215."""
     return core.verify_batch(public_key, signature, [message]) == b"\x01"

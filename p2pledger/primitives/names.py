@@ -41,7 +41,7 @@ class AssetKind(IntEnum):
 
 
 def register_code(text: str) -> bytes:
-    """4 bytes of a register's short code, such as ``CSDC``. InvalidInput for anything else."""
+    """Return the 4-byte encoding of a register's code, such as ``CSDC``. Raises InvalidInput for an invalid code."""
     if not _REGISTER.fullmatch(text):
         raise InvalidInput(
             f"{text!r} is not a register code",
@@ -65,14 +65,14 @@ def asset_id(text: str) -> bytes:
 
 
 def asset_text(asset: bytes) -> str:
-    """The name of an asset for people; bytes that are no name are shown in hexadecimal."""
+    """Return an asset's name, such as ``CNY@ICBC``, or hexadecimal digits if the bytes are not a valid name."""
     instrument, register = asset[:12].rstrip(b"\0"), asset[12:].rstrip(b"\0")
     text = f"{instrument.decode('ascii', 'replace')}@{register.decode('ascii', 'replace')}"
     return text if re.fullmatch(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}", text) else asset.hex()
 
 
 def isin_is_valid(instrument: str) -> bool:
-    """ISO 6166: two letters, nine letters or digits, and a check digit by the Luhn sum over the expanded digits."""
+    """Check an ISIN (ISO 6166): two letters, nine letters or digits, and a Luhn check digit."""
     if not _ISIN.fullmatch(instrument):
         return False
     digits = "".join(str(int(character, 36)) for character in instrument)
@@ -84,17 +84,17 @@ def isin_is_valid(instrument: str) -> bool:
 
 
 def account_named(name: str) -> bytes:
-    """The identifier of an account that the genesis names."""
+    """Return the identifier of the genesis account with this name."""
     return tagged_hash(ACCOUNT_TAG, encode(name))
 
 
 def account_opened(opener: bytes, salt: bytes, policy: tuple[object, ...]) -> bytes:
-    """The identifier of an account opened by a transaction: it commits to opener, salt and first policy."""
+    """Return the identifier of an account that a transaction opens: a hash of its opener, salt and first policy."""
     return tagged_hash(ACCOUNT_TAG, opener + salt + encode(policy))
 
 
 def account_of_key(key: bytes) -> bytes:
-    """The identifier of the account that belongs to a node's public key: rewards and fees of its blocks go there."""
+    """Return the account of a node's public key, which receives the rewards and fees of the node's blocks."""
     return tagged_hash(KEY_ACCOUNT_TAG, key)
 
 
@@ -111,7 +111,10 @@ def object_id(code: int, creator: bytes, salt: bytes) -> bytes:
 def node_names(
     engine: str, seats: Iterable[tuple[bytes, str]], readers: Iterable[tuple[bytes, str]]
 ) -> dict[bytes, str]:
-    """Return names by node key, from seats in the order of their epochs. The last key of a name is its present one."""
+    """Return node names by key, for validators (``seats``, in the order of their epochs) and read-only nodes.
+
+    If a name has several keys, the last is its current one.
+    """
     names: dict[bytes, str] = {}
     for key, name in (*seats, *readers) if engine in ("pos", "dpos") else (*readers, *seats):
         names.pop(key, None)
@@ -122,8 +125,8 @@ def node_names(
 def as_known(name: str, known: Collection[str]) -> str:
     """Return the known name that equals this one in NFKC and without outer spaces, or else the name itself.
 
-    An accent is one character on one keyboard and two on another, and Chinese keyboards write wide Latin letters. A
-    name is kept as it was typed first.
+    Keyboards differ: an accented letter may be one character or two, and Chinese keyboards write full-width Latin
+    letters. The known spelling is the one that is kept.
     """
     if name in known:
         return name

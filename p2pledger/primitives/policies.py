@@ -17,7 +17,10 @@ _MAX_WEIGHT: Final = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class Policy:
-    """A signing policy: a ``threshold`` of weighted ``keys`` ((32-byte key, weight), by key). Versions count from 1."""
+    """A signing policy, satisfied by keys whose weights reach ``threshold``.
+
+    ``keys`` has (32-byte key, weight) pairs, sorted by key. ``version`` counts from 1.
+    """
 
     threshold: int
     keys: tuple[tuple[bytes, int], ...]
@@ -25,7 +28,7 @@ class Policy:
 
     @classmethod
     def of(cls, *keys: bytes, threshold: int = 1, version: int = 1) -> Policy:
-        """A policy over keys of weight 1. InvalidInput where it could never be satisfied."""
+        """Return a policy in which each key has weight 1. Raises InvalidInput if it could never be satisfied."""
         policy = cls(threshold, tuple((key, 1) for key in sorted(set(keys))), version)
         try:
             return cls.decode(policy.values())
@@ -53,7 +56,7 @@ class Policy:
         return cls(threshold, tuple(keys), version)
 
     def values(self) -> tuple[Value, ...]:
-        """The array that is encoded."""
+        """Return the policy as the array that is encoded."""
         return (self.threshold, self.keys, self.version)
 
     def satisfied_by(self, signers: Iterable[bytes]) -> bool:
@@ -62,4 +65,4 @@ class Policy:
 
 
 SUSPENDED: Final = Policy(1, ((b"\x02" + bytes(31), 1),))
-"""The policy of an account whose keys are switched off. Its key is no point of the curve, so no signature fits it."""
+"""The policy of an account whose keys are suspended. Its key is not on the curve, so no signature satisfies it."""

@@ -15,12 +15,12 @@ WHOLE_TRANSACTION: Final = 65535
 """The operation index of a receipt whose reason concerns the whole transaction."""
 
 MOST_RULE_BYTES: Final = 64
-"""The longest name of a rule that goes with a receipt, in UTF-8."""
+"""The maximum length in UTF-8 bytes of the name of the refusing rule, which is stored with a receipt."""
 
 
 @unique
 class Reason(IntEnum):
-    """The codes by name, each with its sentence."""
+    """The reason codes of a transaction's outcome. Each has an explanatory ``sentence``."""
 
     sentence: str
 
@@ -329,7 +329,7 @@ class Reason(IntEnum):
 REASONS: Final[tuple[tuple[int, str, str], ...]] = tuple(
     [(int(reason), reason.title, reason.sentence) for reason in Reason]
 )
-"""(code, name, sentence) of each."""
+"""All reason codes, as (code, name, sentence)."""
 _CODES: Final = frozenset(Reason)
 
 

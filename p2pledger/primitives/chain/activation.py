@@ -1,12 +1,12 @@
 """Activation: how a quorum of validators puts the next rules version (``versions.py``) into force.
 
-A block's result depends on the rules version in its header (``Header.protocol_version``). Each genesis has
-a first one; those of the first release have version 1. Any change to a result needs a new version. The old ones stay
+A block's result depends on the rules version in its header (``Header.protocol_version``). The genesis sets the first
+version; a genesis that names none has version 1. Any change to a result needs a new version. The old ones stay
 executable: a new node executes its chain from the beginning.
 
 An *activation* names a version, the epoch with whose first block it comes into force, and the approvals of validators.
-The first one travels as a file that each node reads, since version 1 has no operation for it; from version 3 on it is
-the operation ``ActivateRules``.
+The first activation travels as a file that each node reads, since version 1 has no operation for it; from version 3 on
+it is the operation ``ActivateRules``.
 """
 
 from __future__ import annotations
@@ -29,10 +29,10 @@ _MOST_APPROVALS: Final = 1_024
 
 
 def may_exist(version: int) -> bool:
-    """Whether a block may have this rules version: a known one, or one of a newer release.
+    """Return whether a block may have this rules version: a known one, or one of a newer release.
 
-    Its header has the same schema in any case. So a node that cannot execute it still sees that a quorum has moved on,
-    and stops for that reason, instead of treating all others as faulty.
+    Headers have the same schema in all versions. So a node that cannot execute a block still sees that a quorum has
+    moved on, and stops for that reason, instead of treating all others as faulty.
     """
     return version in RULES_VERSIONS or version > NEWEST_RULES
 

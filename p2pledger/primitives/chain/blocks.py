@@ -16,7 +16,7 @@ from p2pledger.primitives.keys import Keypair
 __all__ = ["MAX_BLOCK_BYTES", "MAX_PROOF_BYTES", "PROTOCOL_VERSION", "Block", "Header", "sign_batch"]
 
 PROTOCOL_VERSION: Final = FIRST_RULES
-"""The rules version of the genesis; blocks have it until another one comes into force."""
+"""The default rules version of a genesis. Blocks have this version until a later one comes into force."""
 MAX_BLOCK_BYTES: Final = 65_536
 """The maximum size of an encoded block: a header, up to ``max_block_batches`` digests, and a seal."""
 MAX_PROOF_BYTES: Final = 512
@@ -58,8 +58,8 @@ class Header:
     protocol_version: int = PROTOCOL_VERSION
     """The rules version by which the block is executed (``activation.py``)."""
     proof: bytes = b""
-    """Proves that the proposer may build here, in the engine's own format. It comes last, so that a nonce search need
-    not encode the header again.
+    """The proof that the proposer may produce this block, in the consensus engine's own format. It is the last field,
+    so that a nonce search need not encode the header again.
     """
     id: bytes = field(init=False, compare=False)
 
@@ -89,7 +89,7 @@ class Header:
 
     @classmethod
     def of(cls, values: object) -> Header:
-        """Read a decoded array. Raises PeerFault ``malformed`` or ``unknown_version``."""
+        """Read a header from its decoded array. Raises PeerFault ``malformed`` or ``unknown_version``."""
         fields = Fields(values, what="header", count=14, version=1)
         header = cls(
             fields.binary("network_id", 8),
@@ -114,7 +114,8 @@ class Header:
 class Block:
     """A header, the ordered digests of the batches that it orders, and the proposer's seal.
 
-    The seal is a signature under the block's id. It is empty if votes replace it, and in the genesis block.
+    The seal is a signature over the block's id. It is empty in the genesis block, and under an engine that certifies
+    blocks by votes.
     """
 
     header: Header
@@ -133,7 +134,7 @@ class Block:
         return encode((self.header.values(), self.digests, self.seal))
 
     def sealed(self, proposer: Keypair) -> Block:
-        """This block with its proposer's signature."""
+        """Return a copy of this block with the proposer's signature as its seal."""
         return Block(self.header, self.digests, proposer.sign(SEAL_TAG + self.id))
 
     @classmethod
@@ -189,5 +190,5 @@ def genesis_block(
 
 
 def sign_batch(batch: bytes, maker: Keypair) -> bytes:
-    """The signed batch: the batch's canonical bytes and the maker's signature over its digest."""
+    """Return an encoded signed batch: the batch's canonical bytes and the maker's signature over its digest."""
     return b"\x92" + batch + encode(maker.sign(BATCH_SIGN_TAG + core.batch_digest(batch)))

@@ -44,7 +44,7 @@ class ParameterLine:
 
 @dataclass(frozen=True, slots=True)
 class AttestationLine:
-    """One validator in the present period. ``latency_ms`` is 0 if it has not attested."""
+    """A validator's latency report for the current capacity period. ``latency_ms`` is 0 if it has sent none."""
 
     validator: str
     weight: int
@@ -53,7 +53,10 @@ class AttestationLine:
 
 @dataclass(frozen=True, slots=True)
 class CapacityDecision:
-    """How a period ended. ``action``: raise, lower or hold. ``latency_ms`` is 0 if too few attested."""
+    """The decision on block capacity at the end of a period.
+
+    ``action`` is raise, lower or hold. ``latency_ms`` is 0 if too few validators reported their latency.
+    """
 
     height: int
     time_ms: int

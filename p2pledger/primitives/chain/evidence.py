@@ -56,7 +56,10 @@ class EvidenceKind(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Culprit:
-    """The signer that evidence convicts. ``epoch`` and ``view`` (a slot for seals) are from the first statement."""
+    """The key that evidence proves to have signed twice.
+
+    ``epoch`` and ``view`` come from the first of the two statements; for sealed headers, ``view`` is the slot.
+    """
 
     key: bytes
     epoch: int
@@ -93,7 +96,10 @@ class Evidence:
         return cls(EvidenceKind(kind), first, fields.binary("second", most=MAX_STATEMENT_BYTES))
 
     def check(self, network_id: bytes, validators_of: Callable[[int], Validators | None]) -> Culprit | str:
-        """Like ``check_evidence``, and return ``other_kind`` if the statements are not of the claimed kind."""
+        """Return the signer that this evidence convicts, or an error code, as ``check_evidence`` does.
+
+        The code is ``other_kind`` if the statements are not of the claimed kind.
+        """
         found = check_evidence(self.first, self.second, network_id, validators_of)
         return "other_kind" if isinstance(found, Culprit) and found.kind is not self.kind else found
 

@@ -65,14 +65,14 @@ ROLES: Final = (
 )
 _MAX_NAME_BYTES: Final = 200
 _MAX_FIRST_NAME_BYTES: Final = 64
-"""The maximum length of a name without ``Gate.LONG_GENESIS_NAMES``."""
+"""The maximum bytes of a name in a genesis. ``Gate.LONG_GENESIS_NAMES`` raises it for members and registers."""
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _RESTARTED: Final = 3
-"""The version of an encoded genesis with restarts."""
+"""The format version of an encoded genesis that has restarts."""
 
 
 def default_engine(profile: str) -> str:
-    """The engine of a profile unless another is named. BadConfiguration for an unknown profile."""
+    """Return the default consensus engine of a network profile. Raises BadConfiguration for an unknown profile."""
     if profile not in _DEFAULT_ENGINES:
         raise BadConfiguration(f"profile {profile!r} is not known", hint=f"Known: {', '.join(PROFILES)}")
     return _DEFAULT_ENGINES[profile]
@@ -102,7 +102,7 @@ class Register:
 
 @dataclass(frozen=True, slots=True)
 class Money:
-    """Native money that an account has from the beginning."""
+    """An account's initial balance of native money, the currency of fees and stakes."""
 
     account: bytes
     amount: int
@@ -110,8 +110,10 @@ class Money:
 
 @dataclass(frozen=True, slots=True)
 class Stake:
-    """Native money of an account that is staked from the beginning: ``key`` may produce blocks with it (pos), or is
-    the delegate for whom it votes (dpos)."""
+    """An account's initial stake of native money.
+
+    Under pos, ``key`` may produce blocks with the stake. Under dpos, ``key`` is the delegate for whom the stake votes.
+    """
 
     account: bytes
     amount: int
@@ -241,7 +243,7 @@ class Genesis:
         return replace(self, restarts=()) if self.restarts else self
 
     def restarted(self, restart: Restart) -> Genesis:
-        """Return the genesis that accepts one more restart. Raises BadConfiguration ``bad_restart``."""
+        """Return a copy of this genesis with one more restart. Raises BadConfiguration ``bad_restart``."""
         if self.engine != "simplex" or len(self.restarts) >= MAX_RESTARTS:
             raise BadConfiguration("this network cannot be restarted", code="bad_restart")
         restart.check(self.hash, len(self.restarts) + 1, self.parameters.epoch_blocks)
@@ -254,7 +256,8 @@ class Genesis:
     def vouches_for(self, restart: Restart) -> bool:
         """Return whether more than a third of the founders signed a restart, with the keys that this genesis names.
 
-        Only a node knows the current members, so this is all that others can check. It survives most key changes.
+        Only a node knows the current members, so a client can check no more than this. The low threshold lets the check
+        pass after most key changes.
         """
         return 3 * len(restart.approving({member.name: member.policy for member in self.members})) > len(self.members)
 
@@ -267,7 +270,10 @@ class Genesis:
         return next((restart for restart in self.restarts if restart.header.height == height), None)
 
     def excludes(self, header: Header) -> bool:
-        """Return whether a restart has abandoned this block. A closing block is not part of any chain."""
+        """Return whether a restart has abandoned this block.
+
+        The result is False for a block that only closes an epoch, because such a block is not part of any chain.
+        """
         is_closing = header.height > (header.epoch + 1) * self.parameters.epoch_blocks
         return not is_closing and any(restart.excludes(header) for restart in self.restarts)
 
@@ -368,19 +374,22 @@ class Genesis:
 
     @cached_property
     def hash(self) -> bytes:
-        """Identifies the network and its accepted restarts. It always begins with the network identifier."""
+        """The hash that identifies the network and its accepted restarts.
+
+        It always begins with the network identifier.
+        """
         if self.restarts:
             return self.restarts[-1].genesis_hash
         return tagged_hash(GENESIS_TAG, self.encode())
 
     @property
     def hashes(self) -> tuple[bytes, ...]:
-        """The hash at the founding, and after each restart."""
+        """The genesis hash at the network's founding, followed by the hash after each restart."""
         return self.founding.hash, *(restart.genesis_hash for restart in self.restarts)
 
     @property
     def network_id(self) -> bytes:
-        """8 bytes that every transaction, batch and block carries."""
+        """The network's 8-byte identifier, which every transaction, batch and block carries."""
         return self.hash[:8]
 
     @cached_property

@@ -90,7 +90,7 @@ MAX_PAYLOAD_BYTES: Final = 256 * PIECE_BYTES
 MAX_PAYLOAD_IDS: Final = 1_024
 """The maximum number of payload ids in one announcement."""
 RELAY_NAME_BYTES: Final = 8
-"""A head names a relay by the first bytes of its key."""
+"""The number of leading key bytes by which a ``BatchHead`` names a validator that forwards a piece."""
 _MAX_BATCH_PIECES: Final = 128
 MAX_ADDRESSES: Final = 256
 """The maximum number of addresses in one answer."""
@@ -125,7 +125,7 @@ class Message(Formed):
         return {"count": 1 + len(cls.form), "values": write, "encode": pack, "read": staticmethod(reader_of(cls))}
 
     def values(self) -> tuple[Value, ...]:
-        """The encoded array without the type."""
+        """Return the message's fields as they are encoded, without the type number."""
         return values_of(self.form, self)
 
     def encode(self) -> bytes:
@@ -196,7 +196,7 @@ class WantBlocks(Message):
 
 @dataclass(frozen=True, slots=True)
 class BlockMessage(Message):
-    """A block: the answer to WantBlocks or, in the chain family, an unsolicited announcement."""
+    """A block: the answer to WantBlocks or, under pow, pos, dpos and poa, an unsolicited announcement."""
 
     type: ClassVar[int] = 17
     block: bytes
@@ -230,7 +230,7 @@ class WantChain(Message):
 class Chain(Message):
     """Final blocks in order of height, and a finalisation certificate of the last one, which proves them all.
 
-    In the chain family there is no certificate (the field is empty): each block is validated as if it had been
+    Under pow, pos, dpos and poa there is no certificate (the field is empty): each block is validated as if it had been
     announced.
     """
 
@@ -241,7 +241,7 @@ class Chain(Message):
 
 @dataclass(frozen=True, slots=True)
 class MissingBatches(Message):
-    """The peer does not hold these batches (any more): ask somebody else."""
+    """Tells a peer that the sender does not hold these requested batches, so that it asks another node."""
 
     type: ClassVar[int] = 21
     digests: Annotated[tuple[Digest, ...], within(0, _MAX_DIGESTS)]
@@ -249,7 +249,10 @@ class MissingBatches(Message):
 
 @dataclass(frozen=True, slots=True)
 class WantBranch(Message):
-    """Asks for a block and its ancestors, newest first, at most ``limit``; answered by Branch. (Chain family.)"""
+    """Asks for a block and its ancestors, newest first, at most ``limit``.
+
+    The answer is a Branch. Only pow, pos, dpos and poa use this message.
+    """
 
     type: ClassVar[int] = 22
     block: Digest
@@ -258,7 +261,10 @@ class WantBranch(Message):
 
 @dataclass(frozen=True, slots=True)
 class Branch(Message):
-    """A block and its ancestors, newest first; empty if the peer lacks the requested block. (Chain family.)"""
+    """A block and its ancestors, newest first; empty if the peer lacks the requested block.
+
+    Only pow, pos, dpos and poa use this message.
+    """
 
     type: ClassVar[int] = 23
     blocks: Annotated[tuple[bytes, ...], within(0, _MAX_BLOCKS)]
@@ -266,7 +272,10 @@ class Branch(Message):
 
 @dataclass(frozen=True, slots=True)
 class BatchForLeader(Message):
-    """A small signed batch that only the receiver gets, and forwards if it proposes it. (Wire version 2.)"""
+    """A small signed batch that is sent to an upcoming leader instead of being broadcast.
+
+    The leader forwards the batch if it proposes it. (Wire version 2.)
+    """
 
     type: ClassVar[int] = 24
     data: Annotated[bytes, within(0, MAX_SMALL_PAYLOAD_BYTES)]
@@ -292,7 +301,8 @@ class Pong(Message):
 class Probe(Message):
     """Asks how far the chain has got; answered by a Confirmation (``network/freshness.py``). (Wire version 2.)
 
-    With ``hops`` above 0 the receiver also reports what it has heard, and probes its own peers with one hop less.
+    With ``hops`` above 0 the receiver also reports the confirmations that it has from other nodes, and probes its own
+    peers with one hop less.
     """
 
     type: ClassVar[int] = 50
@@ -302,9 +312,9 @@ class Probe(Message):
 
 @dataclass(frozen=True, slots=True)
 class Confirmation(Message):
-    """The sender has helped to finalise no block above ``height``. (Wire version 2.)
+    """Answers a Probe: the sender has helped to finalise no block above ``height``. (Wire version 2.)
 
-    ``others``: node keys, each with the milliseconds since the same was true of that node.
+    ``others`` has the keys of other nodes that confirmed the same, each with that confirmation's age in milliseconds.
     """
 
     type: ClassVar[int] = 51
@@ -362,7 +372,10 @@ class WantPieces(Message):
 
 @dataclass(frozen=True, slots=True)
 class Payload(Message):
-    """A small payload, whole. ``topic`` says what it is; its id is ``payload_id(topic, data)``."""
+    """A small broadcast payload, sent in one message.
+
+    ``topic`` is its type, and its id is ``payload_id(topic, data)``.
+    """
 
     type: ClassVar[int] = 40
     topic: _Topic
@@ -389,7 +402,11 @@ class PayloadHead(Message):
 
 @dataclass(frozen=True, slots=True)
 class Piece(Message):
-    """One piece of a large payload (64 KiB) or of a batch (as its head says). The last piece has the remainder."""
+    """One piece of a large payload or of a batch.
+
+    A payload's pieces have 64 KiB, and a batch's have the size that follows from its ``BatchHead``. The last piece has
+    the remainder.
+    """
 
     type: ClassVar[int] = 42
     id: Digest
@@ -407,7 +424,7 @@ class HavePayloads(Message):
 
 @dataclass(frozen=True, slots=True)
 class WantPayload(Message):
-    """Asks for an announced payload. A large one is sent from the given piece on; 0 includes its head."""
+    """Asks for an announced payload. A large payload is sent from piece ``first`` on, with its head if that is 0."""
 
     type: ClassVar[int] = 44
     id: Digest
@@ -416,7 +433,7 @@ class WantPayload(Message):
 
 @dataclass(frozen=True, slots=True)
 class MeshLink(Message):
-    """Whether the sender wants payloads pushed to it over this session (else they are only announced)."""
+    """Tells a peer whether to push whole payloads to the sender over this session, or only to announce them."""
 
     type: ClassVar[int] = 45
     wanted: bool
@@ -455,7 +472,10 @@ class Submit(Message):
 
 @dataclass(frozen=True, slots=True)
 class Submitted(Message):
-    """One code per transaction: 0 if accepted, else the reason. ``retry_after_ms`` accompanies *busy*."""
+    """Answers a Submit with one code per transaction: 0 if it was accepted, else a reason code.
+
+    ``retry_after_ms`` is the time to wait if the code is ``busy``.
+    """
 
     type: ClassVar[int] = 31
     request: int
@@ -465,9 +485,10 @@ class Submitted(Message):
 
 @dataclass(frozen=True, slots=True)
 class Settled(Message):
-    """Final outcomes of transactions that this client submitted: n ids (n x 32 bytes), n outcomes (n x 4 bytes).
+    """The final outcomes of transactions that a client submitted.
 
-    ``rules`` names what refused some of them: (index from 0, name), by index.
+    For each transaction, ``ids`` has 32 bytes and ``codes`` has 4. ``rules`` names the rules that refused some of them,
+    as pairs of a transaction's index (from 0) and a name, sorted by index.
     """
 
     type: ClassVar[int] = 32
@@ -493,7 +514,10 @@ class Query(Message):
 
 @dataclass(frozen=True, slots=True)
 class Answer(Message):
-    """The answer to a query: ``code`` "" and the values, or a stable code and one sentence."""
+    """The answer to a query. On success ``code`` is empty and ``result`` has the values.
+
+    On failure they are a stable error code and one sentence.
+    """
 
     type: ClassVar[int] = 34
     request: int
@@ -503,7 +527,7 @@ class Answer(Message):
 
 @dataclass(frozen=True, slots=True)
 class MarkedAnswer(Message):
-    """An ``Answer`` to a query about the present, from the state after ``height``. (Wire version 2.)
+    """An ``Answer`` to a query about the current state, with the ``height`` of that state. (Wire version 2.)
 
     ``stale`` is empty if the node is current. Otherwise it is the reason, and ``age_ms`` is the time since a quorum
     last confirmed the node, or 0 if none has.
@@ -522,11 +546,11 @@ class ProgressStatus(IntEnum):
     """The status of a transaction before it is final."""
 
     PENDING = 1
-    """Executed on the chain that the node follows."""
+    """The transaction was executed on the chain that the node follows, but is not final."""
     REVERTED = 2
-    """That chain is no longer followed; the transaction waits for its next chance."""
+    """The transaction's block has left the node's chain. The transaction waits to be included again."""
     CONFIRMED = 3
-    """Deep enough in the chain to meet the finality policies of all assets that it touches."""
+    """The transaction is deep enough in the chain to meet the finality policies of all assets that it touches."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -607,17 +631,17 @@ _MESSAGES: Final[dict[int, type[Message]]] = {
 
 
 def payload_id(topic: int, data: bytes) -> bytes:
-    """The identifier of a small payload."""
+    """Return the identifier of a small payload."""
     return tagged_hash(PAYLOAD_TAG, bytes((topic,)) + data)
 
 
 def head_id(head: PayloadHead) -> bytes:
-    """The identifier of a large payload."""
+    """Return the identifier of a large payload."""
     return tagged_hash(PAYLOAD_HEAD_TAG, encode(head.values()))
 
 
 def batch_head_id(maker: bytes, head: BatchHead) -> bytes:
-    """The identifier that the pieces of a batch name. ``maker`` is the key of the head's sender."""
+    """Return the identifier by which a batch's pieces refer to its head. ``maker`` is the key of the head's sender."""
     return tagged_hash(BATCH_HEAD_TAG, maker + encode(head.values()))
 
 
@@ -631,7 +655,7 @@ def _shape_of(kind: type[Message]) -> Shape | None:
 
 
 def decode_message(payload: bytes) -> Message:
-    """The message of a frame's payload. PeerFault ``malformed``, ``too_large`` or ``unknown_message``."""
+    """Decode the message in a frame. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_message``."""
     values = decode(payload, limit_bytes=MAX_MESSAGE_BYTES, what="message")
     if type(values) is not tuple or not values or type(values[0]) is not int:
         raise PeerFault("a message is not an array that starts with its type", code="malformed")

@@ -19,20 +19,24 @@ from p2pledger.primitives.schema.forms import since
 __all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Parameters", "limits_of"]
 
 MAX_GAS: Final = 3_000_000
-"""The sum of the gas limits in one transaction."""
+"""The maximum sum of the gas limits in one transaction."""
 WAKE_UP_GAS: Final = 1_000_000
 """The gas limit of a program's scheduled run."""
 CALL_WORK: Final = 1_500
-"""The work of a call of a program, apart from its gas."""
+"""The work (execution cost) that is charged for calling a program, in addition to its gas."""
 SLOTS_PER_BLOCK: Final = 4
 """Under pos, the average number of slots for each block."""
 BATCH_OVERHEAD_BYTES: Final = 160
 """The maximum size of a signed batch without its transactions."""
 FORK_HORIZON: Final = 8_192
-"""The number of final blocks within which a chain engine notices a fork. Rules version 5 depends on it."""
+"""The depth in final blocks within which pow, pos, dpos and poa notice a fork. Rules version 5 depends on this
+value.
+"""
 OF_RETENTION: Final = ("retention_days", "duplicate_window_days")
 OPTIONAL_GROUPS: Final = (OF_RETENTION, ("voted_powers",), ("accredited_issuers",))
-"""The last parameters. A genesis omits trailing groups of zeros, so that earlier networks keep their identifiers."""
+"""The groups of parameters at the end of the list. An encoded genesis omits trailing groups that are all zero, so that
+earlier networks keep their identifiers.
+"""
 OPTIONAL_NAMES: Final = tuple(name for group in OPTIONAL_GROUPS for name in group)
 MAX_RETENTION_DAYS: Final = 3_660
 DEFAULT_WINDOW_DAYS: Final = 30
@@ -52,7 +56,7 @@ VOTED_ONLY: Final = frozenset(
         "program_gas",
     }
 )
-"""The parameters that no genesis has: the fields of the ledger's ``CapacityTerms``."""
+"""The parameters that only a vote can set, and a genesis cannot: the fields of the ledger's ``CapacityTerms``."""
 
 _ENGINES_OF: Final = {
     "view_timeout_cap_ms": ("simplex",),
@@ -66,7 +70,7 @@ _ENGINES_OF: Final = {
     "initial_difficulty": ("pow",),
     "difficulty_window": ("pow", "pos"),
 }
-"""The parameters that only some engines use."""
+"""The engines that use a parameter, by its name. All engines use the parameters that are not listed."""
 _MOST_EPOCH_SLOTS: Final = 16_384
 _BOUNDS: Final = (
     ("max_operations", 65_535, "a receipt names an operation in 16 bits"),
@@ -78,7 +82,7 @@ _BOUNDS: Final = (
     ("voted_powers", 1, "1 is on, and 0 is off"),
     ("accredited_issuers", 1, "1 is on, and 0 is off"),
 )
-"""The upper bounds, as (parameter, maximum, reason)."""
+"""The upper bounds of parameters, as (name, maximum, explanation)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,24 +90,26 @@ class Parameters:
     """A network's parameters. Fields are in the order of their identifiers (from 1) in PARAMETERS and the genesis."""
 
     replay_window: int = 10_000
-    """How many heights ahead a transaction may be valid. It is remembered until it expires."""
+    """How many blocks ahead a transaction's last valid height may be. The ledger remembers the transaction until
+    then.
+    """
     max_operations: int = 256
-    """Operations in one transaction."""
+    """The maximum number of operations in one transaction."""
     max_signatures: int = 16
-    """Signatures on one transaction."""
+    """The maximum number of signatures on one transaction."""
     max_transaction_bytes: int = 65_536
     max_batch_bytes: int = 262_144
-    """The largest signed batch."""
+    """The maximum size of a signed batch, in bytes."""
     max_batch_signatures: int = 4_096
-    """Transaction signatures in one batch: bounds the work of checking it."""
+    """The maximum number of transaction signatures in one batch. It bounds the work of checking the batch."""
     block_bytes: int = 4_194_304
-    """Block capacity: bytes of the batches that one block references."""
+    """The block capacity: the maximum total bytes of the batches that one block references."""
     max_block_batches: int = 1_024
-    """Digests in one block."""
+    """The maximum number of batches that one block references."""
     max_drift_ms: int = 2_000
     """How far ahead of a voter's clock a block's time may be."""
     lane_bytes: int = 8_388_608
-    """Bytes of one maker's batches that a node holds before they are final."""
+    """The maximum bytes of non-final batches that a node holds from any one node that makes batches."""
     view_timeout_ms: int = 1_000
     """How long a view may take before it is nullified, before any backoff."""
     view_timeout_cap_ms: int = 16_000
@@ -115,30 +121,30 @@ class Parameters:
     block_interval_ms: int = 20
     """The minimum time between a block and its parent. Development clusters of Simplex use 5."""
     drop_after_heights: int = 2_000
-    """A batch that is not ordered by then may be dropped, if it is also older than drop_after_ms."""
+    """The number of blocks after which an unordered batch may be dropped, if it is also older than drop_after_ms."""
     drop_after_ms: int = 120_000
     slot_ms: int = 1_000
     """The length of a slot under pos, dpos and poa; the target block time under pow."""
     finality_depth: int = 30
     """Under pow and pos a block is final once this many blocks follow it."""
     epoch_blocks: int = 1_000
-    """Blocks in one epoch of simplex, during which the validators are fixed."""
+    """The number of blocks in one epoch of simplex, during which the validators are fixed."""
     delegates: int = 21
     """Slots in one round of dpos, which is also the maximum number of delegates."""
     epoch_rounds: int = 4
-    """Rounds for which one set of delegates serves."""
+    """The number of dpos rounds for which one set of delegates serves."""
     least_fee: int = 0
-    """Native money for each operation of a transaction; 0 = free of charge."""
+    """The fee in native money for each operation of a transaction; 0 = free of charge."""
     block_reward: int = 0
     """The initial reward in native money for a block's proposer; 0 = none."""
     halving_blocks: int = 0
-    """Heights after which the reward is halved; 0 = never."""
+    """The number of blocks after which the block reward is halved; 0 = never."""
     coin_age_cap: int = 1_000
     """The age in heights at which a stake stops gaining weight."""
     modifier_depth: int = 10
-    """Under pos a block's kernel depends on the chain this many blocks earlier."""
+    """Under pos, the draw for a block's producer depends on the chain this many blocks earlier."""
     initial_difficulty: int = 65_536
-    """Hashes that the first blocks of pow take on average."""
+    """Under pow, the average number of hashes needed to mine each of the first blocks."""
     difficulty_window: int = 45
     """The number of recent blocks from which pow and pos adjust their difficulty."""
     due_per_block: int = 1_024
@@ -150,9 +156,11 @@ class Parameters:
     duplicate_window_days: Annotated[int, since(5)] = 0
     """Calendar days for which the identifier of a retired record is refused; 0 = 30."""
     voted_powers: Annotated[int, since(5)] = 0
-    """1 = only a vote grants an office, and time locks also bind node keys and decrees. Founding files set 1."""
+    """1 = only a vote grants a privileged role, and time locks also delay changes of node keys and decrees. A genesis
+    made from a founding file has 1.
+    """
     accredited_issuers: Annotated[int, since(5)] = 0
-    """1 = a security is issued only once it is described, and so only by an accredited issuer."""
+    """1 = a security can be issued only after it has reference data, which requires an accredited issuer."""
 
     def check(self) -> None:
         """Raise BadConfiguration if the limits are inconsistent."""
@@ -201,24 +209,26 @@ class Parameters:
         return changed
 
     def stated(self) -> dict[str, int]:
-        """Return the values by name, without the optional groups that are all 0."""
+        """Return the parameters by name, without the optional groups whose values are all 0."""
         values = asdict(self)
         unset = {name for group in OPTIONAL_GROUPS if not any(values[one] for one in group) for name in group}
         return {name: value for name, value in values.items() if name not in unset}
 
     def values(self) -> tuple[int, ...]:
-        """Return the values in the order of their identifiers, up to the last one that is stated."""
+        """Return the parameters' values in the order of their identifiers, without trailing optional groups of
+        zeros.
+        """
         values = asdict(self)
         return tuple(values.values())[: list(values).index(list(self.stated())[-1]) + 1]
 
 
 def unused_under(engine: str, names: Iterable[str]) -> list[str]:
-    """Return a sentence for each of these parameters that the engine does not use."""
+    """Return a warning for each of the named parameters that the consensus engine does not use."""
     return [f"{name} has no effect under {engine}" for name in names if engine not in _ENGINES_OF.get(name, (engine,))]
 
 
 def refuse_voted_only(names: Iterable[str]) -> None:
-    """Raise InvalidInput for a parameter that exists, but cannot stand in a genesis."""
+    """Raise InvalidInput if one of the named parameters can be set only by a vote, and not in a genesis."""
     for name in names:
         if name in VOTED_ONLY:
             raise InvalidInput(
@@ -231,7 +241,7 @@ def refuse_voted_only(names: Iterable[str]) -> None:
 
 @lru_cache(maxsize=16)
 def limits_of(parameters: Parameters) -> core.Limits:
-    """The core's limits for scanning, from the network's parameters."""
+    """Return the limits that the core applies when it scans a batch, derived from the network's parameters."""
     return core.Limits(
         max_transactions=parameters.max_batch_bytes // 128,
         max_operations=parameters.max_operations,

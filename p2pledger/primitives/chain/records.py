@@ -31,7 +31,7 @@ __all__ = [
 LAZY_MS: Final = 50
 """The longest delay before records that nothing waits for are written to disk."""
 SEAL_KIND: Final = 4
-"""The kind of a vote record that holds a block producer's promise rather than a vote."""
+"""The ``kind`` of a ``VoteRecord`` that holds a block producer's promise to seal no conflicting block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,9 +41,9 @@ class Record:
 
 @dataclass(frozen=True, slots=True)
 class VoteRecord(Record):
-    """The node's own vote, or a promise (``SEAL_KIND``). It is durable before the vote or sealed block is sent.
+    """The node's own vote, or its promise to seal no conflicting block (``SEAL_KIND``).
 
-    A node that forgot a vote may contradict it.
+    The record is durable before the vote or block is sent, because a node that forgot it could sign a conflicting one.
     """
 
     epoch: int
@@ -55,7 +55,10 @@ class VoteRecord(Record):
 
 @dataclass(frozen=True, slots=True)
 class BatchRecord(Record):
-    """A checked batch that is held; a notarise vote promises that its batches are on disk."""
+    """A validated batch that the node holds.
+
+    It is stored because a notarise vote promises that the block's batches are on disk.
+    """
 
     digest: bytes
     maker: bytes
@@ -87,7 +90,7 @@ class CertificateRecord(Record):
 
 @dataclass(frozen=True, slots=True)
 class FinalRecord(Record):
-    """This block is final at this height; its bytes and its batches are already stored."""
+    """Marks a block as final at a height. The block and its batches are already stored."""
 
     height: int
     block: bytes
@@ -95,7 +98,10 @@ class FinalRecord(Record):
 
 @dataclass(frozen=True, slots=True)
 class ReceiptsRecord(Record):
-    """The outcome of a final block: 4 bytes a transaction (code, operation). It may be computed again."""
+    """The receipts of a final block: for each transaction, a reason code and an operation index in 4 bytes.
+
+    They can be recomputed by executing the block.
+    """
 
     height: int
     block: bytes
@@ -112,7 +118,9 @@ class TurnRecord(Record):
 
 @dataclass(frozen=True, slots=True)
 class ForgetRecord(Record):
-    """A request to delete data: unordered batches, and blocks and certificates below a view that are not final."""
+    """A request to delete these unordered ``batches``, and the non-final blocks and certificates below
+    ``below_view``.
+    """
 
     batches: tuple[bytes, ...]
     below_view: int

@@ -55,14 +55,15 @@ _MAX_APPROVALS: Final = 65_536
 
 
 def restart_commitment(genesis_hash: bytes, base_height: int, seats: Validators, record_hash: bytes) -> bytes:
-    """Return the ``proof`` of a restart block, by which its identifier covers the rest of the restart."""
+    """Return the hash that a restart block has as its ``proof``, so that the block's id covers the whole restart."""
     named = [[seat.key, seat.weight, seat.name] for seat in seats.members]
     return tagged_hash(RESTART_TAG, encode((genesis_hash, base_height, named, record_hash)))
 
 
 @dataclass(frozen=True, slots=True)
 class Restart:
-    """A restart by agreement. ``blocks`` are the blocks above the base; the last one is the restart block.
+    """A restart of the chain with new validators, signed by the members. ``blocks`` are the blocks above the *base*, a
+    block with a finalisation. The last of them is the restart block.
 
     ``record_hash`` commits to the reports and addresses in the members' file. ``approvals`` are (key, signature).
     """
@@ -92,13 +93,15 @@ class Restart:
         return self.header.network_id + self.header.id[8:]
 
     def commits_to(self, genesis_hash: bytes) -> bool:
-        """Return whether the restart block covers the other fields, and follows the genesis with this hash."""
+        """Return whether the restart block's ``proof`` matches this restart's other fields and the given genesis
+        hash.
+        """
         return self.header.proof == restart_commitment(
             genesis_hash, self.base_height, self.validators, self.record_hash
         )
 
     def excludes(self, header: Header) -> bool:
-        """Return whether this restart has abandoned a block. Do not ask it about closing blocks."""
+        """Return whether this restart has abandoned a block. The block must not be one that only closes an epoch."""
         if header.height > self.header.height:
             return header.view <= self.header.view
         if header.height == self.base_height:

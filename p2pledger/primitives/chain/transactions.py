@@ -98,7 +98,7 @@ class Lock(Operation):
     asset: AssetName
     amount: Amount
     controller: Account
-    """The only account that can release them."""
+    """The only account that can release the units."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,13 +166,13 @@ class Define(Operation):
     asset: AssetName
     """The new asset: an ISIN or a currency code, and its register."""
     kind: Annotated[int, fields.Choice("kind", AssetKind)]
-    """Whether it is a security or money."""
+    """Whether the asset is a security or money."""
     decimals: Annotated[int, within(0, 18)]
-    """The number of decimal places of its amounts."""
+    """The number of decimal places of the asset's amounts."""
     issuer: Account
-    """The account that may issue and redeem it."""
+    """The account that may issue and redeem the asset."""
     name: Annotated[str, within(1, 200), beyond(64, 4)]
-    """Its display name."""
+    """The asset's display name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -254,7 +254,7 @@ class Stake(Operation):
 
     @property
     def id(self) -> bytes:
-        """The identifier of the stake that it makes."""
+        """The identifier of the stake that this operation creates."""
         return stake_id(self.account, self.salt)
 
 
@@ -344,7 +344,7 @@ class Report(Operation):
     first: Annotated[bytes, within(1, _MAX_STATEMENT)]
     """One of the two signed statements."""
     second: Annotated[bytes, within(1, _MAX_STATEMENT)]
-    """The statement that conflicts with it."""
+    """The signed statement that conflicts with the first."""
 
 
 CORE_OPERATIONS: Final[tuple[type[Operation], ...]] = (
@@ -369,7 +369,7 @@ CORE_OPERATIONS: Final[tuple[type[Operation], ...]] = (
 
 
 def _by_code(kinds: Iterable[type[Operation]]) -> dict[int, type[Operation]]:
-    """Index the ledger's operations. TypeError for one whose code or rules version is missing or impossible."""
+    """Return operation classes by code. Raises TypeError if a code or rules version is missing, invalid or repeated."""
     listed: dict[int, type[Operation]] = {}
     for kind in kinds:
         if vars(kind).get("rules_version") not in RULES_VERSIONS:
@@ -385,7 +385,7 @@ _loaded: Final = _by_code(CORE_OPERATIONS)
 
 @cache
 def all_operations() -> dict[int, type[Operation]]:
-    """Return every operation by its code. The first call imports the market's."""
+    """Return every operation class by its code. The first call imports the market's operations."""
     from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 
     _loaded.update(_by_code((*CORE_OPERATIONS, *MARKET_OPERATIONS)))
@@ -467,11 +467,11 @@ class Transaction:
 
     @property
     def message(self) -> bytes:
-        """The message that its signers sign."""
+        """The bytes that the transaction's signers sign."""
         return TRANSACTION_SIGN_TAG + self.id
 
     def signed(self, signatures: Mapping[bytes, bytes]) -> bytes:
-        """Like ``sign``, but with signatures that were made elsewhere, given by public key."""
+        """Return the transaction's canonical bytes with signatures that were made elsewhere, given by public key."""
         return _with_signatures(self.encode(), signatures)
 
 

@@ -22,18 +22,18 @@ __all__ = ["Validator", "Validators", "faulty_of", "quorum_of"]
 
 
 def faulty_of(total_weight: int) -> int:
-    """The largest weight of faulty validators that is tolerated: floor((W - 1) / 3)."""
+    """Return the largest weight of faulty validators that is tolerated: floor((W - 1) / 3)."""
     return (total_weight - 1) // 3
 
 
 def quorum_of(total_weight: int) -> int:
-    """The weight that a certificate needs: floor(2 W / 3) + 1."""
+    """Return the weight that a certificate needs: floor(2 W / 3) + 1."""
     return 2 * total_weight // 3 + 1
 
 
 @dataclass(frozen=True, slots=True, order=True)
 class Validator(Formed):
-    """One seat: the node's public key (32 bytes), its weight, and the name of its operator."""
+    """A validator: its node's public key (32 bytes), its voting weight, and the name of its operator."""
 
     key: PublicKey
     """The node's public key."""
@@ -45,7 +45,7 @@ class Validator(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Validators:
-    """The set of one epoch, ordered by key; a *signer* is an index in this order."""
+    """The validator set of one epoch, ordered by key. A *signer* is an index in this order."""
 
     epoch: int
     members: tuple[Validator, ...]
@@ -84,11 +84,14 @@ class Validators:
         return self._index.get(key)
 
     def leader(self, view: int) -> int:
-        """The index of the validator who may propose in ``view``, by round robin."""
+        """Return the index of the validator who may propose in ``view``. The validators take turns."""
         return view % len(self.members)
 
     def weight_of(self, signers: Iterable[int]) -> int:
-        """The weight of distinct signers; an index out of range or a repeated one is a ValueError."""
+        """Return the total voting weight of these signers.
+
+        Raises ValueError for an index that is repeated or out of range.
+        """
         seen: set[int] = set()
         for signer in signers:
             if signer in seen or not 0 <= signer < len(self.members):

@@ -24,7 +24,10 @@ NEWEST_RULES: Final = RULES_VERSIONS[-1]
 
 @unique
 class Gate(Enum):
-    """A difference between rules versions: the first version that has it, and one sentence for the protocol's table."""
+    """A named change of behaviour between rules versions.
+
+    Its value is the first version that has the change, and a one-sentence description.
+    """
 
     ACTIVATION_BY_OPERATION = 3, "A transaction activates the next rules version, instead of a file on each node."
     VERSION_IN_GENESIS = 3, "The encoded genesis states its rules version."
@@ -138,5 +141,5 @@ class Gate(Enum):
         self.description = description
 
     def applies(self, rules_version: int) -> bool:
-        """Return whether this rules version has the difference."""
+        """Return whether this change of behaviour is in force under a rules version."""
         return rules_version >= self.since

@@ -35,14 +35,14 @@ _NULLIFY: Final = int(VoteKind.NULLIFY)
 # The core checks a value against its shape in one call. Only a value that fails is read field by field, for the error.
 _NUMBER: Final = ("number", 0, U64_MAX)
 _SUBJECT: Final = (("number", 1, 1), _NUMBER, _NUMBER, ("number", 1, len(VoteKind)), ("bytes", 32, 32))
-"""Version, epoch, view, kind and block."""
+"""The shapes of the fields with which votes and certificates begin: version, epoch, view, kind and block."""
 _SIGNED: Final = (("number", 0, 2**16), ("bytes", 64, 64))
 _VOTE: Final = ("record", *_SUBJECT, *_SIGNED)
 _CERTIFICATE: Final = ("record", *_SUBJECT, ("list", 1, _MAX_SIGNERS, True, ("record", *_SIGNED)))
 
 
 def vote_message(network_id: bytes, epoch: int, view: int, kind: VoteKind, block: bytes) -> bytes:
-    """The bytes that a vote signs."""
+    """Return the bytes that a vote signs."""
     return VOTE_TAG + encode((network_id, epoch, view, int(kind), block))
 
 
@@ -98,7 +98,7 @@ class Vote:
         return vote_message(network_id, self.epoch, self.view, self.kind, self.block)
 
     def is_valid(self, network_id: bytes, validators: Validators) -> bool:
-        """Whether a validator of this epoch signed the vote."""
+        """Return whether a validator of this epoch signed the vote."""
         if self.epoch != validators.epoch or self.signer >= len(validators):
             return False
         key = validators.members[self.signer].key
@@ -107,7 +107,10 @@ class Vote:
 
 @dataclass(frozen=True, slots=True)
 class Certificate:
-    """Votes of one kind, view and block from a quorum: (signer, signature), ascending by signer."""
+    """A quorum's votes of one kind, view and block.
+
+    ``signatures`` has (signer, signature) pairs, ascending by signer.
+    """
 
     epoch: int
     view: int
@@ -130,7 +133,8 @@ class Certificate:
     def decode(cls, data: bytes, *, repeats: bool = False) -> Certificate:
         """Decode a certificate.
 
-        Raises PeerFault if it is malformed. Weight and signatures are not checked. ``repeats`` is for tests.
+        Raises PeerFault if it is malformed. Weight and signatures are not checked. ``repeats`` allows repeated signers,
+        for tests that inject that fault.
         """
         values = decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate")
         if core.has_shape(values, _CERTIFICATE):
@@ -155,7 +159,7 @@ class Certificate:
         return tuple([signer for signer, _ in self.signatures])
 
     def is_valid(self, network_id: bytes, validators: Validators) -> bool:
-        """Whether a quorum of this epoch's validators signed the certificate.
+        """Return whether a quorum of this epoch's validators signed the certificate.
 
         The weight is checked before the signatures.
         """

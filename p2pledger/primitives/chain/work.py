@@ -26,31 +26,41 @@ from p2pledger.primitives.schema.forms import Operation, operation_name
 __all__ = ["COSTS", "DEFAULT_WORK", "DUE_WORK", "LEAST_BLOCK_WORK", "LEGS_INCLUDED", "TRANSACTION_WORK", "WORK"]
 
 DUE_WORK: Final = 400
-"""The work of one unit of ``due_per_block``."""
+"""The work that one unit of a block's budget for scheduled tasks (``due_per_block``) stands for."""
 LEAST_BLOCK_WORK: Final = 250_000
 """The lowest work limit of a block that a vote may set. Every kind of operation fits within it."""
 LEGS_INCLUDED: Final = 16
-"""The legs of an instruction that an operation's base cost covers. The core executes none with more."""
+"""The number of an instruction's legs that an operation's base cost covers. The core executes no instruction with
+more.
+"""
 TRANSACTION_WORK: Final = 100
 """The work of a transaction, excluding its operations."""
 DEFAULT_WORK: Final = Operation.work
 """The work of an operation that declares no ``work``."""
 MAX_SIMPLE_OPERATIONS: Final = 64
-"""The maximum operations in a simple transaction, which bounds one surcharge. Both cores use this number."""
+"""The maximum number of operations in a transaction that is charged as *simple*. It bounds the surcharge of one
+transaction. The C core and the Python reference both use it.
+"""
 MAX_SIMPLE_DEALINGS: Final = 16
-"""The same limit for instructions and trading orders, whose surcharges are larger."""
+"""The maximum number of operations in a *simple* transaction of instructions or trading orders. It is lower than
+``MAX_SIMPLE_OPERATIONS`` because their surcharges are larger.
+"""
 SIMPLE_TRANSACTION_WORK: Final = 2
 SIMPLE_OPERATION_WORK: Final = 5
 PERMISSION_WORK: Final = 2
-"""The surcharge for weighing one of the ledger's permissions against one operation."""
+"""The extra work charged for evaluating one of the ledger's permissions against one operation."""
 MATCH_WORK: Final = 1_000
-"""The surcharge for one match in Python. An order that is not simple has paid for its first two."""
+"""The extra work charged for matching a trading order once in Python. Outside a simple transaction, the order's base
+cost covers its first two matches.
+"""
 LEG_WORK: Final = 1_000
-"""The surcharge for one leg of a settlement with unusually many."""
+"""The extra work charged for each leg of a settlement that has unusually many legs."""
 SEARCH_STEP_WORK: Final = 50
-"""The surcharge for one step of a long search for an instruction's counterpart."""
+"""The extra work charged for each step of a long search for an instruction's counterpart."""
 MAX_EFFORT: Final = 128 * MATCH_WORK
-"""The limit on the three surcharges above in one transaction. It bounds the excess over a block's budget."""
+"""The maximum extra work of one transaction for matches, legs and search steps together. It bounds how far a block can
+exceed its work limit.
+"""
 
 _PLAIN: Final = frozenset({"transfer", "lock", "release"})
 SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(
@@ -59,15 +69,19 @@ SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(
 SIMPLE_DEALINGS: Final[Mapping[str, int]] = MappingProxyType(
     {"instruct": 120, "affirm": 120, "settle": 150, "enter_trading_order": 120, "cancel_trading_order": 25}
 )
-"""The groups of rules version 6, with the work of each operation. Both scanners know them. The work covers the worst
-case that bears no surcharge, such as an order with two fills under holder rules and 256 permissions."""
+"""The work of each instruction or trading operation in a simple transaction, from rules version 6 on.
+
+Both batch scanners know these operations. The work covers the worst case without a surcharge, such as an order with two
+fills under holder rules and 256 permissions.
+"""
 
 
 @cache
 def costs_in(rules_version: int) -> bytes:
-    """Return the charges of a rules version as ``core.Columns.work`` takes them; code 0 is the transaction.
+    """Return the work charges of a rules version, as the tables that ``core.Columns.work`` takes.
 
-    A second table has the charges of simple transactions under rules version 5, and a third those from version 6 on.
+    A table is indexed by operation code, and entry 0 is the transaction itself. The first table has the ordinary
+    charges, a second those of simple transactions under rules version 5, and a third those from version 6 on.
     """
     by_code = {code: _work_in(rules_version, kind) for code, kind in all_operations().items()}
     costs = [by_code.get(code, (TRANSACTION_WORK, 0)) for code in range(256)]
@@ -82,14 +96,17 @@ def costs_in(rules_version: int) -> bytes:
 
 @cache
 def simple_marks(rules_version: int) -> bytes:
-    """Return costs under which ``core.Columns.work`` is 1 for a simple transaction, and 0 for any other."""
+    """Return cost tables that make ``core.Columns.work`` yield 1 for a simple transaction, and 0 for any other."""
     table_bytes = 256 * 8
     marked = struct.pack(">II", 1, 0).ljust(table_bytes, b"\0")
     return bytes(table_bytes) + marked * (len(costs_in(rules_version)) // table_bytes - 1)
 
 
 def is_simple(operations: Sequence[Operation], rules_version: int) -> bool:
-    """Return whether a transaction of these operations is simple, under a rules version with surcharges."""
+    """Return whether a transaction of these operations qualifies for the low work charge of *simple* transactions.
+
+    The rules version must be one with surcharges (5 or later).
+    """
     if len(operations) > MAX_SIMPLE_OPERATIONS:
         return False
     names = {operation_name(type(operation)) for operation in operations}
@@ -106,7 +123,10 @@ def _work_in(rules_version: int, kind: type[Operation]) -> tuple[int, int]:
 
 
 def surcharge_of(operations: Sequence[Operation], permissions: int, size_bytes: int = 0) -> int:
-    """Return the surcharge of a simple transaction of this size, in a ledger with so many permissions."""
+    """Return the extra work charged if a simple transaction turns out expensive.
+
+    ``permissions`` is the number of permissions on the ledger.
+    """
     each = (operation.work.fixed + PERMISSION_WORK * permissions for operation in operations)
     return TRANSACTION_WORK + sum(each) + size_bytes * max(operation.work.per_byte for operation in operations)
 
@@ -118,9 +138,11 @@ def _declared_work() -> Mapping[str, tuple[int, int]]:
 
 if TYPE_CHECKING:
     COSTS: Final = costs_in(NEWEST_RULES)
-    """The charges of the newest rules version."""
+    """The work charges of the newest rules version, as ``costs_in`` encodes them."""
     WORK: Final = _declared_work()
-    """Name of an operation -> its newest work, where that is not the default."""
+    """The work (fixed, per byte) in the newest rules version, by operation name. Operations with the default are
+    omitted.
+    """
 else:
 
     def __getattr__(name: str) -> object:  # On first use, since they import all operations.

@@ -32,17 +32,17 @@ class ActionKind(IntEnum):
     """The kind of payment. The numbers are stored in operations and rows, and never change their meaning."""
 
     INTEREST = 0
-    """on a bond"""
+    """An interest payment on a bond."""
     DIVIDEND = 1
-    """in money, on a share"""
+    """A cash dividend on a share."""
     REDEMPTION = 2
-    """of a bond, whose units are destroyed"""
+    """The repayment of a bond, whose units are destroyed."""
     AMORTISATION = 3
-    """of a part of a bond's principal; the units remain"""
+    """The repayment of a part of a bond's principal. The units remain."""
     RIGHTS = 4
-    """a dividend in subscription rights, which are another security of the issuer"""
+    """A dividend in subscription rights, which are another security of the issuer."""
     REORGANISATION = 5
-    """marks the action of an ``announce_reorganisation``, and cannot be announced here"""
+    """The kind of an action that ``announce_reorganisation`` creates. ``announce_action`` refuses it."""
 
     @property
     def has_ex_date(self) -> bool:
@@ -146,7 +146,7 @@ class FundAction(Operation):
 
     action: Reference
     money: AssetName
-    """The asset in which the action pays, or one of its outturns."""
+    """The asset in which the action pays, or one of the assets that a reorganisation delivers."""
     amount: Amount
 
 
@@ -180,8 +180,8 @@ class ServiceBond(Operation):
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """The sources of rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """Days after its own date for which a published value stays valid."""
+    """The number of days after its date for which a published value stays valid."""
 
 
 ACTION_OPERATIONS: Final = (AnnounceAction, WithdrawAction, FundAction, ServiceBond)
-"""Codes 85 to 87, and 94."""
+"""The operations of corporate actions, with codes 85 to 87 and 94."""

@@ -15,10 +15,10 @@ from typing import Final
 from p2pledger.primitives.text.rates import BILLION
 
 PAR: Final = 100_000_000
-"""A price of 100 per 100 of face value. Such prices have six decimals."""
+"""The par price, 100 per 100 of face value. Auction prices are integers with six decimals."""
 ALL_BASIS_POINTS: Final = 10_000
 COUPON_STEP: Final = BILLION // 800
-"""One eighth of a percent. Rates here count billionths, without the offset of their encoding."""
+"""The step of coupon rates, one eighth of a percent. Rates here count billionths, without their encoding's offset."""
 RATE_TICK: Final = BILLION // 100_000
 _DRAW_TAG: Final = b"p2pledger lottery"
 
@@ -32,31 +32,34 @@ def half_up(above: int, below: int) -> int:
 
 
 def share_rounded_down(asked: int, pool: int, demand: int, step: int) -> tuple[int, int]:
-    """Return a bid's share of a pool in multiples of ``step``, and its remainder, which is below ``demand``.
+    """Return a bid's pro rata share of ``pool``, rounded down to a multiple of ``step``, and the remainder.
 
-    ``asked`` and ``pool`` are multiples of ``step``. The largest remainders get one more step each.
+    ``asked`` and ``pool`` are multiples of ``step``. The remainder is below ``demand``, and ranks the bids: those with
+    the largest remainders get one more step each.
     """
     steps, remainder = divmod(asked // step * pool, demand)
     return steps * step, remainder
 
 
 def share_rounded_half_up(asked: int, pool: int, demand: int, step: int) -> int:
-    """Return a bid's share of a pool, rounded to the nearest step (SEBI ICDR, Schedule XV)."""
+    """Return a bid's pro rata share of ``pool``, rounded to the nearest multiple of ``step`` (SEBI ICDR, Schedule
+    XV).
+    """
     return half_up(asked * pool, demand * step) * step
 
 
 def basis_points_filled(pool: int, demand: int) -> int:
-    """Return the percentage at the high rate in hundredths of a percent, rounded up."""
+    """Return the fraction of each bid at the highest accepted rate that is filled, in basis points, rounded up."""
     return ceiling(pool * ALL_BASIS_POINTS, demand)
 
 
 def share_rounded_up(asked: int, basis_points: int, step: int) -> int:
-    """Return the award of a bid at the high rate, rounded up to a multiple of ``step``."""
+    """Return the award of a bid at the highest accepted rate, rounded up to a multiple of ``step``."""
     return ceiling(asked * basis_points, ALL_BASIS_POINTS * step) * step
 
 
 def bidder_cap(offered: int, percent: int, net_long: int = 0) -> int:
-    """Return the largest award to one bidder."""
+    """Return the most that one bidder may be awarded: ``percent`` of the offering, less its net long position."""
     return max(0, offered * percent // 100 - net_long)
 
 
@@ -85,7 +88,7 @@ def bill_price(discount_rate: int, days: int) -> int:
 
 
 def draw_seed(offering: bytes, issuer_secret: bytes, witness_secret: bytes) -> bytes:
-    """Return the seed of a lottery. No block contributes to it."""
+    """Return a lottery's seed, a hash of the offering and both secrets. No block data enters it."""
     return sha256(_DRAW_TAG + offering + issuer_secret + witness_secret).digest()
 
 

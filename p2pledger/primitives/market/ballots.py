@@ -21,14 +21,14 @@ VotesPerShare: TypeAlias = Annotated[int, f.Number("votes", 1, 1_000_000)]
 
 
 class MajorityBase(IntEnum):
-    """The votes of which a majority is a fraction."""
+    """The set of votes against which a majority is measured."""
 
     PRESENT = 0
-    """all votes of the ballots, so an abstention counts like a vote against"""
+    """All votes on the ballots, so that an abstention counts like a vote against."""
     CAST = 1
-    """the votes of the ballots, without abstentions"""
+    """The votes on the ballots, without abstentions."""
     ELIGIBLE = 2
-    """all votes at the record date"""
+    """All votes that existed at the record date."""
 
 
 _CALLING: Final = ArticleTerms(44, "issuers call votes of their holders")
@@ -69,7 +69,7 @@ class CallVote(Operation):
     majority: Annotated[str, within(1, 32)] = "more than 1/2"
     """The threshold that the resolution, or each elected candidate, must reach."""
     majority_of: MajorityBase = MajorityBase.PRESENT
-    """The votes to which the majority refers. In an election they are not multiplied by the seats."""
+    """The votes against which the majority is measured. In an election they are not multiplied by the seats."""
     candidates: Annotated[tuple[ChoiceName, ...], within(0, MAX_CANDIDATES)] = ()
     """The candidates of an election."""
     seats: Annotated[int, within(0, MAX_CANDIDATES)] = 0
@@ -86,12 +86,12 @@ class CallVote(Operation):
 
     @property
     def choices(self) -> tuple[str, ...]:
-        """The choices of a ballot. The last one abstains."""
+        """The choices on a ballot. The last one is abstention."""
         return (*(self.candidates or (FOR, AGAINST)), ABSTAIN)
 
     @property
     def multiplier(self) -> int:
-        """The factor between a holder's votes and those that its ballot may spend."""
+        """The factor by which each holder's votes are multiplied: the number of seats in an election, otherwise 1."""
         return self.seats or 1
 
     def weight(self, share_class: int) -> int:
@@ -117,7 +117,7 @@ class WithdrawVote(Operation):
 class CastBallot(Operation):
     """Casts the votes of one holder in one share class, and replaces the earlier ballot.
 
-    A holder's own ballot stands against its proxy's, and both stand against that of its omnibus account.
+    A holder's own ballot overrides its proxy's, and both override that of its omnibus account.
     """
 
     code: ClassVar[int] = 214
@@ -133,11 +133,11 @@ class CastBallot(Operation):
     asset: AssetName
     """The share class, in any of its registers."""
     choices: Annotated[tuple[ChoiceName, ...], within(0, MAX_CANDIDATES + 1)]
-    """Any of for, against and abstain; in an election, candidates and abstain. None withdraws the ballot."""
+    """Any of for, against and abstain; in an election, candidates and abstain. An empty list withdraws the ballot."""
     votes: Annotated[tuple[Amount, ...], within(0, MAX_CANDIDATES + 1)] = ()
     """The votes for each choice, with the asset's decimals. Omit them to divide all votes equally, rounded down."""
     holder: Annotated[Account, OPTIONAL] = b""
-    """The account that held the shares, or the customer of `omnibus`. Omit it for `by`."""
+    """The account that held the shares, or the customer of `omnibus`. Omit it if that is `by`."""
     omnibus: Annotated[Account, OPTIONAL] = b""
     """The omnibus account in which the holder had its share, if any."""
 
@@ -159,7 +159,7 @@ class AppointProxy(Operation):
     proxy: Annotated[Account, OPTIONAL] = b""
     """The account that may vote for the holder in all classes. Omit it to revoke."""
     holder: Annotated[Account, OPTIONAL] = b""
-    """The account that held the shares, or the customer of `omnibus`. Omit it for `by`."""
+    """The account that held the shares, or the customer of `omnibus`. Omit it if that is `by`."""
     omnibus: Annotated[Account, OPTIONAL] = b""
     """The omnibus account in which the holder had its share, if any."""
 

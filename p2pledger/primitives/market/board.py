@@ -20,7 +20,7 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
 
 MAX_DEALERS: Final = 32
-"""The maximum dealers in one request, and the maximum open negotiations of one indication or request."""
+"""The maximum number of dealers in one request, and of open negotiations on one indication or request."""
 
 
 def _posting_id(posting: Posting) -> bytes:
@@ -33,7 +33,7 @@ _NEGOTIATING: Final = ArticleTerms(41, "owners negotiate on the board")
 
 @dataclass(frozen=True, slots=True)
 class PostIndication(Operation):
-    """Tells everybody of an interest to buy or sell. It is not binding, and reserves nothing."""
+    """Publishes an indication of interest to buy or sell. It is not binding, and reserves nothing."""
 
     code: ClassVar[int] = 170
     rules_version: ClassVar[int] = 5
@@ -50,15 +50,15 @@ class PostIndication(Operation):
     quantity: Amount
     """The quantity of the security."""
     money: AssetName
-    """The money that pays for it."""
+    """The money in which the security would be paid."""
     expires_ms: TimeMs
-    """The last moment at which it can be answered, within 31 days."""
+    """The last moment at which the indication can be answered, within 31 days."""
     price: Price = 0
     """An indicative price of one unit; 0 for none."""
 
     @property
     def id(self) -> bytes:
-        """The identifier of the posting that it makes."""
+        """The identifier of the posting that this operation creates."""
         return _posting_id(self)
 
 
@@ -81,15 +81,15 @@ class RequestQuotes(Operation):
     quantity: Amount
     """The quantity of the security."""
     money: AssetName
-    """The money that pays for it."""
+    """The money in which the security would be paid."""
     expires_ms: TimeMs
-    """The last moment at which it can be answered, within 31 days."""
+    """The last moment at which the request can be answered, within 31 days."""
     dealers: Annotated[tuple[Account, ...], within(0, MAX_DEALERS), ASCENDING] = ()
     """The parties or accounts that are asked. Omit them to ask everybody."""
 
     @property
     def id(self) -> bytes:
-        """The identifier of the posting that it makes."""
+        """The identifier of the posting that this operation creates."""
         return _posting_id(self)
 
 
@@ -110,7 +110,7 @@ class SendQuote(Operation):
     """The account that trades if the quote is accepted."""
     salt: Salt
     answers: Reference
-    """The indication, request or quote that it answers. Only its author can accept."""
+    """The indication, request or quote that this quote answers. Only that posting's author can accept."""
     side: Side
     """The side that `by` takes, which is opposite to that of the answered posting."""
     security: AssetName
@@ -122,18 +122,21 @@ class SendQuote(Operation):
     money: AssetName
     """The money of the answered posting."""
     expires_ms: TimeMs
-    """The last moment at which it can be accepted, within 31 days."""
+    """The last moment at which the quote can be accepted, within 31 days."""
     lot: Annotated[int, f.Amount("lot", of="security", zero="any")] = 0
-    """It can be accepted in multiples of this quantity. Give the whole quantity for all or nothing."""
+    """The quote can be accepted in multiples of this quantity. Give the whole quantity for all or nothing."""
 
     @property
     def id(self) -> bytes:
-        """The identifier of the posting that it makes, and of its standing offer."""
+        """The identifier of the posting that this operation creates, and of its standing offer."""
         return _posting_id(self)
 
     def offer(self, security_decimals: int, money_decimals: int, taker: bytes = b"") -> PlaceOffer:
-        """Return the terms of the standing offer. Its lot is the smallest multiple of ``lot`` whose value needs no
-        rounding, so it may not divide ``quantity``; the rule then refuses the quote."""
+        """Return the standing offer that backs this quote.
+
+        The offer's lot is the smallest multiple of ``lot`` whose value needs no rounding. If it does not divide
+        ``quantity``, the ledger refuses the quote.
+        """
         numerator, denominator = self.price * 10**money_decimals, 10 ** (PRICE_DECIMALS + security_decimals)
         lot = lcm(self.lot or 1, denominator // gcd(numerator, denominator))
         securities, money = (self.security, lot), (self.money, lot * numerator // denominator)

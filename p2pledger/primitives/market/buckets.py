@@ -1,4 +1,4 @@
-"""The names of a holding's buckets. ``market/holdings/buckets.py`` explains each."""
+"""The buckets of a holding: free, locked, pledged and so on. ``market/holdings/buckets.py`` explains each."""
 
 from __future__ import annotations
 

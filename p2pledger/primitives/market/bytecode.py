@@ -1,4 +1,4 @@
-"""Finds what a program's code needs and this machine lacks (docs/reference/protocol/programs.md#missing-features).
+"""Finds EVM features that a program needs and the ledger lacks (docs/reference/protocol/programs.md#missing-features).
 
 Code and data are mixed in bytecode, and any byte of data can look like an instruction. So the scan follows the control
 flow from position 0, and knows the constants on the stack:
@@ -32,7 +32,7 @@ LEDGER_FUNCTIONS: Final[Mapping[str, Gate | None]] = {
     )),
     "final_price(address,string,uint256,uint256)": Gate.FINAL_PRICES,
 }  # fmt: skip
-"""The system functions, with the gates of those that came later."""
+"""The signatures of the system functions that programs can call, each with the gate that added it, or None."""
 
 _INSTRUCTIONS: Final = {
     0x1E: "CLZ",
@@ -59,30 +59,34 @@ _ALWAYS_ZERO: Final = frozenset(
 _ETHER: Final = frozenset({"CALLVALUE", "BALANCE", "SELFBALANCE"})
 _CALLS: Final = frozenset({"CALL", "CALLCODE", "DELEGATECALL", "STATICCALL"})
 _WRITES: Final = {"MSTORE8": 0, "CALLDATACOPY": 0, "RETURNDATACOPY": 0, "MCOPY": 0, "EXTCODECOPY": 1}
-"""The operand that has the address in memory."""
+"""For each instruction that writes to memory, the index of the operand that holds the destination address."""
 _PASSES_FAILURE_ON: Final = re.compile(rb"(\x15\x80\x15)?(\x60.|\x61..)\x57\x3d", re.DOTALL)
-"""What Solidity and Vyper put after a call that must succeed: a JUMPI around the copying of the revert data."""
+"""Matches the code that Solidity and Vyper emit after a call that must succeed: a JUMPI around the copying of the
+revert data.
+"""
 _SYSTEM: Final = int.from_bytes(core.evm.SYSTEM_ADDRESS, "big")
 _UNKNOWN: Final = -1
-"""A word is a constant, or ``~offset`` for an unknown number plus a constant offset."""
+"""The scan's value for an unknown word. A known word is its own value, and ``~offset`` stands for an unknown number
+plus a constant offset.
+"""
 _MAX_STACK_WORDS: Final = 64
 _MAX_MEMORY_WORDS: Final = 16
 _JUMP_STEPS: Final = 4
 
 
 class Need(NamedTuple):
-    """Something that the instruction at ``pc`` needs."""
+    """An EVM feature that the instruction at position ``pc`` needs."""
 
     name: str
     pc: int
 
 
 class Scan:
-    """The reachable instructions of some code. ``selectors`` are those of the ledger's functions.
+    """A scan of the reachable instructions of EVM code. ``selectors`` identify the ledger's system functions.
 
-    ``missing`` is the first need that the machine cannot meet. ``zeros`` has the position of each block value that is
-    read and always zero. ``returned`` has the parts of the code that it returns, as a constructor does.
-    The scan is incomplete if ``steps`` exceeds ``max_steps``.
+    ``missing`` is the first needed feature that the ledger lacks. ``zeros`` has the position of each instruction that
+    reads a block value which is always zero here. ``returned`` has the ranges of its own code that the code returns, as
+    a constructor does. The scan is incomplete if ``steps`` exceeds ``max_steps``.
     """
 
     def __init__(self, code: bytes, selectors: Container[bytes], max_steps: int = 2**32) -> None:
@@ -137,7 +141,7 @@ class Scan:
             self._pending.append((target, kept))
 
     def _follow(self, start: int, entry: tuple[int, ...]) -> None:
-        """Scan up to the end of the control flow or the next JUMPDEST. ``memory`` has the words that are known."""
+        """Scan instructions from ``start``, with the stack ``entry``, until control flow ends or reaches a JUMPDEST."""
         code, pc, stack, memory, copied = self._code, start, list(entry), dict[int, int](), None
         while pc < len(code) and self.missing is None and self.steps <= self._max_steps:
             opcode, at, pc = code[pc], pc, pc + 1
@@ -206,7 +210,9 @@ class Scan:
         return None
 
     def _written(self, memory: dict[int, int], address: int, size: int = WORD) -> dict[int, int]:
-        """Return the words that are still known after a write."""
+        """Return the words of ``memory`` whose values are still known after a write of ``size`` bytes at
+        ``address``.
+        """
         self.steps += 1 + len(memory) // 4
         start, end = _offset(address), address + size if address >= 0 else WORD
         return {at: word for at, word in memory.items() if not start - 32 < at < end}
@@ -229,7 +235,7 @@ class Scan:
 
 
 def missing_instruction(code: bytes, pc: int) -> Need | None:
-    """Return the instruction at a position if the machine lacks it."""
+    """Return the instruction at ``pc`` as a ``Need`` if the ledger's EVM does not support it; otherwise None."""
     if pc >= len(code) or code[pc] == 0xFE or INSTRUCTIONS[code[pc]][0] != "INVALID":
         return None
     return Need(_INSTRUCTIONS.get(code[pc], f"the instruction {code[pc]:#04x}"), pc)
@@ -246,7 +252,10 @@ def selectors_of(rules_version: int) -> set[bytes]:
 
 
 def scan_deployment(bytecode: bytes, rules_version: int = NEWEST_RULES) -> Scan:
-    """Return the scan of the code that creation code returns. It is empty if only a run could tell that code."""
+    """Scan the runtime code that this creation code returns.
+
+    The scan is empty if only running the creation code could determine the runtime code.
+    """
     selectors = selectors_of(rules_version)
     parts = list(Scan(bytecode, selectors).returned)
     return Scan(bytecode[slice(*parts[0])] if len(parts) == 1 else b"", selectors)

@@ -34,7 +34,7 @@ __all__ = [
 AS_ON_OTHER_DAYS: Final = 1_440
 """The ``settlement_minute`` of a half-day that has no settlement time of its own."""
 MOST_OFFSET_CHANGES: Final = 256
-"""The maximum changes of UTC offset in one calendar: 128 years of daylight saving time."""
+"""The maximum number of changes of UTC offset in one calendar: 128 years of daylight saving time."""
 
 
 class Lateness(IntEnum):
@@ -60,14 +60,14 @@ class HalfDay(Formed):
     day: Day
     """The date."""
     cut_off_minute: TimeOfDay
-    """The local time of its cut-off."""
+    """The local time of the cut-off on this day."""
     settlement_minute: Annotated[TimeOfDay, within(0, AS_ON_OTHER_DAYS)] = AS_ON_OTHER_DAYS
-    """The local time of its settlement. 24:00 derives it from the usual time."""
+    """The local time of settlement on this day. With 24:00 it is derived from the usual settlement time."""
 
 
 @dataclass(frozen=True, slots=True)
 class OffsetChange(Formed):
-    """The market's offset from UTC from this time on."""
+    """A change of a market's offset from UTC, such as the start of daylight saving time."""
 
     time_ms: TimeMs
     """The moment of the change."""

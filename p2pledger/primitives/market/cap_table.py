@@ -29,22 +29,22 @@ Label: TypeAlias = Annotated[str, f.Text("label", 1, 48)]
 
 
 class GrantKind(IntEnum):
-    """What a grant gives. The ledger treats the three kinds of options alike."""
+    """The kind of equity award in a grant. The ledger treats the three kinds of options alike."""
 
     OPTION = 0
     OPTION_ISO = 1
-    """an incentive stock option"""
+    """An incentive stock option."""
     OPTION_NSO = 2
-    """a non-qualified stock option"""
+    """A non-qualified stock option."""
     RSU = 3
-    """restricted stock units, which have no exercise price"""
+    """Restricted stock units, which have no exercise price."""
 
 
 class LeavingReason(IntEnum):
     """Why a holder has left the company, as the Open Cap Table Format distinguishes it."""
 
     ANY = 0
-    """every reason that has no window of its own"""
+    """Any reason for leaving that has no exercise window of its own."""
     VOLUNTARY_OTHER = 1
     VOLUNTARY_GOOD_CAUSE = 2
     VOLUNTARY_RETIREMENT = 3
@@ -67,37 +67,37 @@ class ExerciseWindow:
     """How long a holder can exercise vested options after leaving."""
 
     reason: LeavingReason
-    """The reason for leaving to which it applies."""
+    """The reason for leaving to which the window applies."""
     period: Annotated[int, within(0, 36_600)]
-    """Its length. With 0 it ends on the day of leaving."""
+    """The window's length. With 0 the window ends on the day of leaving."""
     unit: PeriodUnit
-    """The unit of the length."""
+    """The unit of the window's length."""
 
 
 class RecordKind(IntEnum):
-    """The subject of a record."""
+    """The kind of a cap table record: an agreement that the ledger shows but does not enforce."""
 
     SAFE = 0
-    """a simple agreement for future equity"""
+    """A simple agreement for future equity."""
     NOTE = 1
-    """a convertible note"""
+    """A convertible note."""
     CONVERTIBLE = 2
-    """another convertible security"""
+    """A convertible security other than a SAFE or a note."""
     WARRANT = 3
     STOCK_VESTING = 4
-    """the vesting of issued shares, such as those of a founder"""
+    """The vesting of issued shares, such as those of a founder."""
 
 
 class RecordEnding(IntEnum):
-    """Why a record ends."""
+    """Why a cap table record, such as a SAFE or a warrant, ends."""
 
     CANCELLATION = 0
-    """it is repaid, waived or no longer applies"""
+    """The agreement is repaid, waived or no longer applies."""
     CONVERSION = 1
-    """it is converted or exercised"""
+    """The agreement is converted or exercised."""
     TRANSFER = 2
     RETRACTION = 3
-    """it was entered by mistake"""
+    """The record was entered by mistake."""
 
 
 _CAP_TABLES: Final = ArticleTerms(3, "issuers keep their cap tables")
@@ -121,13 +121,13 @@ class SetShareClass(Operation):
     prefix: Annotated[str, within(1, 16)]
     """The prefix of the labels of new certificates, such as CS."""
     authorised: Annotated[int, f.Amount("authorised", of="asset", zero="any")] = 0
-    """The limit of its outstanding shares and options together."""
+    """The maximum of the class's outstanding shares and options together."""
     preferred: bool = False
-    """Whether it is preferred stock rather than common stock."""
+    """Whether the class is preferred stock rather than common stock."""
     converts_to: Annotated[AssetName, OPTIONAL] = b""
-    """The class in which it counts when the cap table is fully diluted."""
+    """The class into which this class converts when the cap table is fully diluted."""
     numerator: Annotated[int, within(1, 2**64 - 1)] = 1
-    """The shares of that class for `denominator` shares of this one."""
+    """The number of `converts_to` shares that `denominator` shares of this class convert into."""
     denominator: Annotated[int, within(1, 2**64 - 1)] = 1
     """The denominator of the conversion ratio."""
     votes_per_share: Annotated[str, within(1, 24)] = "1"
@@ -149,7 +149,7 @@ class SetOptionPool(Operation):
     name: Annotated[str, within(1, 100)]
     """The name of the pool or plan."""
     reserved: Amount
-    """Its whole size, including what has been granted and exercised."""
+    """The pool's total size in shares, including those already granted or exercised."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -169,7 +169,7 @@ class GrantOptions(Operation):
     grant: Label
     """A new label, such as EC-1."""
     holder: Account
-    """The account that may exercise them, pays, and receives the shares."""
+    """The account that may exercise the options, pays for them, and receives the shares."""
     quantity: Amount
     """The number of shares."""
     price: Price = 0
@@ -177,7 +177,7 @@ class GrantOptions(Operation):
     money: Annotated[AssetName, OPTIONAL] = b""
     """The money of the exercise price."""
     pool: Annotated[str, within(0, 100)] = ""
-    """The option pool that they come from."""
+    """The option pool that the options come from."""
     kind: GrantKind = GrantKind.OPTION
     """The kind of award."""
     expiry_day: Annotated[Day, zero_is("never")] = 0
@@ -185,15 +185,15 @@ class GrantOptions(Operation):
     start_day: Annotated[Day, zero_is("none")] = 0
     """The vesting start. Without it `months` count from today, and `conditions` wait until it is recorded."""
     months: Annotated[int, within(0, 1_200)] = 0
-    """The months over which they vest in equal instalments."""
+    """The number of months over which the options vest in equal instalments."""
     cliff_months: Annotated[int, within(0, 1_200)] = 0
-    """The months before which no instalment vests."""
+    """The length of the cliff in months. No instalment vests before its end."""
     every_months: Annotated[int, within(1, 1_200)] = 1
     """The months between two instalments."""
     allocation: Allocation = Allocation.CUMULATIVE_ROUND_DOWN
     """How instalments are rounded to whole shares."""
     conditions: Annotated[tuple[VestingCondition, ...], within(0, MAX_CONDITIONS)] = ()
-    """Vesting terms of any other shape."""
+    """The vesting conditions, for a schedule other than equal instalments with a cliff."""
     windows: Annotated[tuple[ExerciseWindow, ...], within(0, len(LeavingReason)), ASCENDING, since(6)] = ()
     """The exercise windows after the holder leaves, such as `any,90,days`."""
 
@@ -215,9 +215,9 @@ class RecordVesting(Operation):
     condition: Annotated[str, within(0, 64)] = ""
     """The condition with the trigger `start` or `event` that has been met."""
     day: Annotated[Day, zero_is("today")] = 0
-    """The day on which it was met."""
+    """The day on which the condition was met."""
     accelerated: Amount = 0
-    """Instead of a condition: the options that vest now. The last instalments shrink by as many."""
+    """The number of options that vest now, given instead of a condition. The last instalments shrink by as many."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -236,9 +236,9 @@ class ExerciseOptions(Operation):
     quantity: Amount
     """The number of shares."""
     price: Price = 0
-    """The exercise price that the holder expects, if it wants that checked. A split changes the price."""
+    """The exercise price that the holder expects; if given, it is checked. A split changes the price."""
     money: Annotated[AssetName, OPTIONAL] = b""
-    """Another money of the grant's currency. The issuer must then sign too."""
+    """The money to pay in, if it is another money of the grant's currency. The issuer must then sign too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,9 +256,9 @@ class CancelOptions(Operation):
     grant: Label
     """The label of the grant."""
     quantity: Annotated[Amount, zero_is("all")] = 0
-    """The number of options. Without the holder, `all` means the unvested ones."""
+    """The number of options. Unless the holder signs too, `all` means all unvested options."""
     with_holder: bool = False
-    """Whether the holder signs too, which cancelling vested options needs."""
+    """Whether the holder signs too. Required to cancel vested options."""
     reason: Annotated[str, within(0, 100)] = ""
     """The reason, for the journal."""
 
@@ -285,7 +285,7 @@ class RecordLeaver(Operation):
     last_day: Annotated[Day, zero_is("window")] = 0
     """The last day of exercise, instead of the end of the grant's window."""
     with_holder: bool = False
-    """Whether the holder signs too, which an earlier last day than the grant's terms give needs."""
+    """Whether the holder signs too. Required if the last day is earlier than the grant's terms allow."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -304,7 +304,7 @@ class AddRecord(Operation):
     company: Account
     """The issuer of the share classes."""
     label: Label
-    """A label that no open record has. For vesting shares, that of their certificate."""
+    """A label that no open record has. For vesting shares, use the label of their certificate."""
     kind: RecordKind
     """The kind of record."""
     holder: Account
@@ -326,15 +326,15 @@ class AddRecord(Operation):
     months: Annotated[int, within(0, 1_200)] = 0
     """The months over which the shares vest in equal instalments."""
     cliff_months: Annotated[int, within(0, 1_200)] = 0
-    """The months before which no instalment vests."""
+    """The length of the cliff in months. No instalment vests before its end."""
     every_months: Annotated[int, within(1, 1_200)] = 1
     """The months between two instalments."""
     allocation: Allocation = Allocation.CUMULATIVE_ROUND_DOWN
     """How instalments are rounded to whole shares."""
     conditions: Annotated[tuple[VestingCondition, ...], within(0, MAX_CONDITIONS)] = ()
-    """Vesting terms of any other shape."""
+    """The vesting conditions, for a schedule other than equal instalments with a cliff."""
     details: Annotated[str, within(0, MAX_DETAILS_BYTES)] = ""
-    """The full terms, which an import brings: a JSON object with fields of the Open Cap Table Format."""
+    """The full terms of an imported record: a JSON object with fields of the Open Cap Table Format."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -355,18 +355,20 @@ class VestRecord(Operation):
     condition: Annotated[str, within(0, 64)] = ""
     """The condition with the trigger `start` or `event` that has been met."""
     day: Annotated[Day, zero_is("today")] = 0
-    """The day on which it was met."""
+    """The day on which the condition was met."""
     asset: Annotated[AssetName, OPTIONAL] = b""
-    """The class of the record, which an acceleration names."""
+    """The record's share class. An acceleration must name it."""
     accelerated: Amount = 0
-    """Instead of a condition: the shares that vest now."""
+    """The number of shares that vest now, given instead of a condition."""
     stop: bool = False
     """Whether vesting stops today because the holder leaves. Use it instead of a condition or an acceleration."""
 
 
 @dataclass(frozen=True, slots=True)
 class EndRecord(Operation):
-    """Ends a record. Its successors must exist already, because it issues nothing. Signed by the company."""
+    """Ends a cap table record, such as a SAFE. It issues nothing, so the resulting certificates or records must exist
+    already. Signed by the company.
+    """
 
     code: ClassVar[int] = 211
     rules_version: ClassVar[int] = 6
@@ -380,11 +382,11 @@ class EndRecord(Operation):
     label: Label
     """The label of the record."""
     ending: RecordEnding = RecordEnding.CANCELLATION
-    """Why it ends."""
+    """Why the record ends."""
     successors: Annotated[tuple[Label, ...], within(0, 32)] = ()
     """The certificates that result from a conversion, or the records that result from a transfer."""
     balance: Annotated[str, within(0, 48)] = ""
-    """The record of the part that remains with the holder."""
+    """The label of the record for the part that remains with the holder."""
     trigger: Annotated[str, within(0, 100)] = ""
     """The trigger of a conversion, by its identifier in the record's details."""
     reason: Annotated[str, within(0, 100)] = ""
@@ -396,14 +398,16 @@ class PastEntry:
     """An entry of a company's journal from before it came onto the ledger."""
 
     day: Day
-    """Its own date."""
+    """The date on which the event happened."""
     event: Annotated[bytes, within(1, MAX_ENTRY_BYTES)]
     """The encoded event."""
 
 
 @dataclass(frozen=True, slots=True)
 class ImportHistory(Operation):
-    """Appends entries with their own dates to the journal of a company that is not live yet. It moves no units."""
+    """Appends past entries, with their dates, to the journal of a company whose import is not finished. It moves no
+    units.
+    """
 
     code: ClassVar[int] = 206
     rules_version: ClassVar[int] = 5
@@ -414,14 +418,14 @@ class ImportHistory(Operation):
     company: Account
     """The issuer of the share classes."""
     first: int
-    """The number of the first entry, counted from 1, so that no entry enters twice."""
+    """The journal number of the first of these entries, counted from 1. It prevents importing an entry twice."""
     entries: Annotated[tuple[PastEntry, ...], within(1, MAX_IMPORTED)]
     """The entries, in the order of their dates."""
 
 
 @dataclass(frozen=True, slots=True)
 class ImportedHolding:
-    """A holding that imported certificates state."""
+    """An account's holding of one share class, according to imported certificates."""
 
     asset: AssetName
     holder: Account
@@ -458,4 +462,4 @@ CAP_TABLE_OPERATIONS: Final = (
     VestRecord,
     EndRecord,
 )
-"""Codes 200 to 211."""
+"""The operations of cap tables, with codes 200 to 211."""

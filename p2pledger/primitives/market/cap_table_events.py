@@ -31,9 +31,11 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.forms import Operation, operation_name, within
 
 MAX_CERTIFICATES: Final = 64
-"""The maximum live certificates of one holding, which bounds a movement's work. Further shares are consolidated."""
+"""The maximum number of live certificates for one holding; further shares are consolidated. It bounds the work of a
+movement.
+"""
 MAX_PAST_CERTIFICATES: Final = 512
-"""The maximum live certificates of one holding during an imported history."""
+"""The maximum number of live certificates for one holding while a company's history is imported."""
 
 _Term: TypeAlias = Annotated[int, within(1, U64_MAX)]
 
@@ -54,20 +56,24 @@ class Occasion(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Company(Operation):
-    """The issuer's particulars, which an import brings."""
+    """A journal event with the company's name, country and date of formation, from an imported history."""
 
     code: ClassVar[int] = 1
     name: Annotated[str, within(1, 200)]
     country: Annotated[str, within(2, 2)]
     formed: Annotated[str, within(10, 10)]
-    """An ISO date, which may be before 1970."""
+    """The company's date of formation in ISO 8601. It is a text because it may be before 1970."""
     has_uncounted_rights: bool = False
-    """Whether it has issued rights to shares that the ledger does not keep, such as warrants."""
+    """Whether the company has issued rights to shares that the ledger does not track, such as warrants."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewCertificate:
-    """A new certificate. ``balance_of``: the ended one whose remainder it is. ``price``: per share, as ``0.01 USD``."""
+    """A share certificate that a journal event issues.
+
+    ``balance_of`` is the label of the ended certificate whose remaining shares it holds, if any. ``price`` is the price
+    per share, such as ``0.01 USD``.
+    """
 
     label: Label
     asset: AssetName
@@ -79,7 +85,7 @@ class NewCertificate:
 
 @dataclass(frozen=True, slots=True)
 class Certificates(Operation):
-    """Ends certificates and issues their successors. ``price``: of one repurchased share."""
+    """A journal event that ends certificates and issues their successors. ``price`` is per share, for a repurchase."""
 
     code: ClassVar[int] = 2
     occasion: Occasion
@@ -91,7 +97,9 @@ class Certificates(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Split(Operation):
-    """A class has been split, new shares to old ones. It scales the pools; certificates and grants have own events."""
+    """A journal event that splits a class into ``numerator`` new shares for ``denominator`` old ones. It scales the
+    option pools. Certificates and grants are adjusted by separate events.
+    """
 
     code: ClassVar[int] = 3
     asset: AssetName
@@ -101,7 +109,7 @@ class Split(Operation):
 
 @dataclass(frozen=True, slots=True)
 class GrantSplit(Operation):
-    """A grant follows a split: its quantities round down, and its exercise price rounds up."""
+    """A journal event that adjusts a grant for a split. Quantities round down, and the exercise price rounds up."""
 
     code: ClassVar[int] = 4
     asset: AssetName
@@ -144,5 +152,8 @@ def decode_event(data: bytes) -> Event:
 
 
 def chained(digest: bytes, entry: PastEntry) -> bytes:
-    """Return the digest of an imported history after one more entry. It lets an import recognise its own beginning."""
+    """Return the running hash of an imported history after one more entry.
+
+    A resumed import uses it to recognise the entries that it has already sent.
+    """
     return sha256(encode((digest, entry.day, entry.event))).digest()

@@ -83,7 +83,7 @@ _DAY_S: Final = 86_400
 
 
 class Question(IntEnum):
-    """The kinds of question. Each has its own voting rule."""
+    """The categories of governance decision. Each has its own voting rule."""
 
     MEMBERS = 0
     VALIDATORS = 1
@@ -94,7 +94,9 @@ class Question(IntEnum):
 
 
 CONSTITUTION: Final = frozenset({Question.VALIDATORS, Question.RULES, Question.GOVERNANCE})
-"""The questions that can take over or stop the network. They need a majority, and no operator may decide them."""
+"""The categories of decision that can take over or stop the network. They need a majority, and no operator may decree
+them.
+"""
 
 
 class Method(IntEnum):
@@ -120,9 +122,11 @@ _Percent: TypeAlias = Annotated[int, within(0, 99)]
 
 
 class Change:
-    """Base class of the changes. ``asks`` lists the questions that every change of this kind raises.
+    """Base class of the changes that a proposal can make. ``asks`` lists the categories of decision whose voting rules
+    apply to every change of the class.
 
-    A change gains fields in the same way as an operation. A kind added after governance states its ``rules_version``.
+    A change gains fields in the same way as an operation. A class that is newer than the operation ``propose`` states
+    its ``rules_version``.
     """
 
     __slots__ = ()
@@ -256,7 +260,7 @@ class SetBylaw(Change):
 
 @dataclass(frozen=True, slots=True)
 class ActivateRules(Change):
-    """Activates a rules version from ``epoch``, or from the first epoch that is still open if that is later."""
+    """Activates a rules version from ``epoch``, or from the earliest epoch that is still possible if that is later."""
 
     code = 14
     asks = (Question.RULES,)
@@ -266,7 +270,10 @@ class ActivateRules(Change):
 
 @dataclass(frozen=True, slots=True)
 class SetVotingRule(Change):
-    """A voting rule. More than ``threshold`` per cent must be in favour, and more than ``quorum`` per cent vote."""
+    """Sets the voting rule for a category of decision.
+
+    More than ``threshold`` per cent must be in favour, and more than ``quorum`` per cent must vote.
+    """
 
     code = 15
     asks = (Question.GOVERNANCE,)
@@ -313,7 +320,7 @@ class OpenRegister(Change):
 
 @dataclass(frozen=True, slots=True)
 class NameSuccessor(Change):
-    """The successor takes over the functions of an expelled member, but neither its holdings nor its debts."""
+    """Names a successor that takes over an expelled member's functions, but neither its holdings nor its debts."""
 
     code = 20
     asks = (Question.MEMBERS, Question.GOVERNANCE)
@@ -324,7 +331,7 @@ class NameSuccessor(Change):
 
 @dataclass(frozen=True, slots=True)
 class IssueNativeMoney(Change):
-    """Creates the money in which fees are paid. Under pos and dpos it is also a question of validators."""
+    """Creates native money, in which fees are paid. Under pos and dpos, the voting rule for validators applies too."""
 
     code = 21
     asks = (Question.GOVERNANCE,)
@@ -345,9 +352,9 @@ class AssetCap(Formed):
 class LinkLedger(Change):
     """Admits another ledger by its founding genesis hash, or renews its link. The trust period starts again.
 
-    ``validators`` are those of its ``epoch``; ``next_epoch_too`` if a restart has fixed them for the following one.
-    Without them, a link that is neither frozen nor closed keeps those that it knows. ``restarts`` is the number of the
-    ledger's restarts. With ``caps``, no other assets may be earmarked.
+    ``validators`` are the other ledger's validators in ``epoch``. Set ``next_epoch_too`` if a restart has fixed them
+    for the following epoch as well. If they are omitted, a link that is neither frozen nor closed keeps the validators
+    that it knows. ``restarts`` is the number of the ledger's restarts. With ``caps``, no other assets may be earmarked.
     """
 
     code = 22
@@ -368,7 +375,7 @@ class LinkLedger(Change):
 
 @dataclass(frozen=True, slots=True)
 class UnlinkLedger(Change):
-    """Closes a link. Its open trades then wait for ``ForceVotes``."""
+    """Closes the link to another ledger. Open trades with that ledger then wait for ``ForceVotes``."""
 
     code = 23
     asks = (Question.MEMBERS, Question.GOVERNANCE)
@@ -378,7 +385,10 @@ class UnlinkLedger(Change):
 
 @dataclass(frozen=True, slots=True)
 class ForceVotes(Change):
-    """Stands in for the votes of a ledger whose link is closed. A vote that differs from its own splits the trade."""
+    """Decides open trades in place of a ledger whose link is closed.
+
+    If ``vote`` differs from that ledger's real vote, a trade can settle on one ledger and not on the other.
+    """
 
     code = 24
     asks = (Question.MEMBERS, Question.GOVERNANCE)
@@ -419,7 +429,7 @@ CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _KINDS
 
 
 def change_name(kind: type[Change]) -> str:
-    """The name of a change in files, such as ``set_parameter``."""
+    """Return the name of a change in proposal files, such as ``set_parameter``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()
 
 

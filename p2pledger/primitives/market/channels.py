@@ -18,7 +18,7 @@ MAX_DATA_BYTES: Final = 32_768
 MAX_MEMBERS: Final = 32
 """The maximum number of writers of a channel, and separately of its readers."""
 COMMAND_ONCE: Final = b"\xf2"
-"""The first byte of a header that is an idempotency key."""
+"""The first byte of an entry's header if the header is an idempotency key."""
 
 _Name: TypeAlias = Annotated[str, f.Text("channel", 1, MAX_NAME_BYTES)]
 _Members: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_MEMBERS), ASCENDING]
@@ -37,11 +37,11 @@ class OpenChannel(Operation):
     owner: Account
     """The party that owns the channel. It may always write and read."""
     channel: _Name
-    """The channel's name among those of its owner."""
+    """The channel's name, which is unique among its owner's channels."""
     writers: _Members = ()
     """The other accounts that may append and read entries."""
     readers: _Members = ()
-    """The other accounts that may read entries in a closed network. In an open one everybody may."""
+    """The other accounts that may read entries in a closed network. In an open network everybody may read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +63,9 @@ class AppendEntry(Operation):
     data: Annotated[bytes, f.Blob("data", 0, MAX_DATA_BYTES)]
     """The entry's content, which the ledger does not interpret."""
     header: Annotated[bytes, f.Blob("header", 0, 64)] = b""
-    """Further bytes for readers. If the first is f2, they are an idempotency key, with which the author pays once."""
+    """Metadata for readers. A header that begins with byte f2 is an idempotency key: a repeat of it is refused if both
+    entries come with a transfer, so the author pays only once.
+    """
 
 
 @dataclass(frozen=True, slots=True)

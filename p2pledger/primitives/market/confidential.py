@@ -30,7 +30,7 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, 
 BOX_BYTES: Final = 745
 MAX_INPUTS: Final = 4
 MAX_NAMED_NOTES: Final = 64
-"""The most notes that one operation freezes, releases or redeems."""
+"""The maximum number of notes that one operation freezes, releases or redeems."""
 
 _POOL_PREFIX: Final = 2 * POOL_TAG
 
@@ -51,7 +51,10 @@ def pooled_asset(account: bytes) -> bytes | None:
 
 
 def collected_id(money: bytes) -> bytes:
-    """Return the identifier that stands in for a corporate action in a pool's collected income of one money."""
+    """Return the identifier under which a pool keeps its collected income in one money.
+
+    It is used in place of a corporate action's identifier.
+    """
     return money + bytes(16)
 
 
@@ -72,25 +75,27 @@ class PoolKey:
     key: _Element
     """The ElGamal key."""
     proof: Annotated[bytes, within(64, 64)]
-    """The proof that its secret is known."""
+    """The proof that the owner of the ElGamal key knows its secret key."""
     box_key: _Element
-    """The X25519 key to which boxes are sealed."""
+    """The X25519 key to which each note's secret data (its box) is encrypted."""
 
 
 @dataclass(frozen=True, slots=True)
 class NewNote:
-    """A note that a leg creates."""
+    """A confidential note that an operation creates, with its encrypted amount."""
 
     key: PublicKey
     """The one-time Ed25519 key that signs the note's spending."""
     ticket: Digest
     """The hash of the owner's account, this key and a secret salt."""
     low: _Ciphertext
-    """The low 32 bits of the amount: commitment, regulator's handle, keeper's handle."""
+    """The encrypted low 32 bits of the amount: a commitment, and decryption handles for the regulator and the
+    keeper.
+    """
     high: _Ciphertext
-    """The high 32 bits, likewise."""
+    """The encrypted high 32 bits of the amount, in the same format as the low bits."""
     box: Annotated[bytes, within(BOX_BYTES, BOX_BYTES)]
-    """Ticket, amount and blinders, sealed for owner, keeper and regulator."""
+    """The note's ticket, amount and blinding factors, encrypted for its owner, the keeper and the regulator."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,14 +105,14 @@ class SpentNote:
     note: Reference
     """The note's identifier."""
     key: PublicKey
-    """Its one-time key, which signs the transaction."""
+    """The note's one-time key, which signs the transaction."""
     commitment: _Element
-    """Its commitment: the low half's plus 2^32 times the high half's."""
+    """The commitment to the note's amount: that of the low 32 bits, plus 2^32 times that of the high 32 bits."""
 
 
 @dataclass(frozen=True, slots=True)
 class NoteLeg:
-    """Spends notes of one pool and creates two, with proofs that no units appear or vanish."""
+    """A confidential transfer that spends notes of one pool and creates two, with proofs that the amounts balance."""
 
     regulator_key: _Element
     """The regulator's current ElGamal key."""
@@ -118,11 +123,11 @@ class NoteLeg:
     outputs: Annotated[tuple[NewNote, ...], within(2, 2)]
     """The new notes."""
     range_proof: Annotated[bytes, within(736, 736)]
-    """Proves that each half of each output is below 2^32."""
+    """The range proof that both halves of each new note's amount are below 2^32."""
     validity_proofs: Annotated[tuple[_ValidityProof, ...], within(2, 2)]
-    """For each output, proves that regulator and keeper can decrypt it."""
+    """For each new note, the proof that the regulator and the keeper can decrypt it."""
     offset: _Element
-    """The blinders of the outputs minus those of the inputs."""
+    """The sum of the new notes' blinding factors, minus that of the spent notes."""
 
 
 _USING_POOLS: Final = ArticleTerms(50, "keepers run confidential pools, and owners use them")
@@ -181,13 +186,13 @@ class EnterPool(Operation):
     work = Work(4_000)
 
     source: Account
-    """The account that the units leave. For collected income, another pool's account, whose keeper then signs."""
+    """The account that the units leave. For collected income it is another pool's account, whose keeper then signs."""
     asset: AssetName
     amount: Amount
     leg: NoteLeg
-    """Its outputs exceed its inputs by the amount."""
+    """The spent and new notes. The new notes exceed the spent ones by the amount."""
     expires_ms: Annotated[TimeMs, zero_is("never")] = 0
-    """The last block time at which it can be executed."""
+    """The last block time at which the operation can be executed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -202,9 +207,9 @@ class TransferNotes(Operation):
 
     asset: AssetName
     leg: NoteLeg
-    """It spends at least one note."""
+    """The spent and new notes. At least one note must be spent."""
     expires_ms: Annotated[TimeMs, zero_is("never")] = 0
-    """The last block time at which it can be executed."""
+    """The last block time at which the operation can be executed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,14 +227,14 @@ class LeavePool(Operation):
     asset: AssetName
     amount: Amount
     leg: NoteLeg
-    """Its inputs exceed its outputs by the amount."""
+    """The spent and new notes. The spent notes exceed the new ones by the amount."""
     expires_ms: Annotated[TimeMs, zero_is("never")] = 0
-    """The last block time at which it can be executed."""
+    """The last block time at which the operation can be executed."""
 
 
 @dataclass(frozen=True, slots=True)
 class WithdrawNote(Operation):
-    """Opens a note in public and pays it to its owner's account, without the keeper. Signed by ``by``."""
+    """Reveals a note's amount and owner, and pays it to the owner's account without the keeper. Signed by ``by``."""
 
     code: ClassVar[int] = 246
     rules_version: ClassVar[int] = 5
@@ -239,7 +244,9 @@ class WithdrawNote(Operation):
     refers_to: ClassVar = {"note": ""}  # Looking up a prefix would tell the node whose note it is.
 
     by: Account
-    """The owner's account; for another pool, its keeper. Once the pool is closing, also its keeper or regulator."""
+    """The note's owner or, if that is another pool, that pool's keeper. Once this pool is closing, its own keeper or
+    regulator may sign too.
+    """
     asset: AssetName
     note: Reference
     """The note's identifier."""
@@ -249,7 +256,7 @@ class WithdrawNote(Operation):
     """The salt in the note's ticket."""
     amount: Amount
     blinder: _Element
-    """The blinder of the note's commitment."""
+    """The blinding factor of the note's commitment."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -356,10 +363,11 @@ class PayPoolIncome(Operation):
     asset: AssetName
     """The asset of the pool that has received the income."""
     action: Reference
-    """The corporate action that paid it; for arrears of a redemption, the issuer's obligation; for collected income,
-    the identifier that the view ``pool`` shows."""
+    """The corporate action that paid the income. For arrears of a redemption, give the issuer's obligation. For
+    collected income, give the identifier that the view ``pool`` shows.
+    """
     money: AssetName
-    """The asset in which it was paid."""
+    """The asset in which the income was paid."""
     amount: Amount
     target: Account
     """The account that is paid."""
@@ -381,7 +389,7 @@ class RedeemNotes(Operation):
     """The identifiers of the notes."""
     amount: Amount
     blinder: _Element
-    """The sum of their blinders."""
+    """The sum of the notes' blinding factors."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -423,4 +431,4 @@ CONFIDENTIAL_OPERATIONS: Final = (
     RedeemNotes,
     ClosePool,
 )
-"""Codes 241 to 252."""
+"""The operations of confidential pools, with codes 241 to 252."""

@@ -55,7 +55,7 @@ class AgreeContract(Operation):
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """The sources of prices and rates, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """Days after its own date for which a published value stays valid."""
+    """The number of days after its date for which a published value stays valid."""
 
     @property
     def id(self) -> bytes:
@@ -154,7 +154,7 @@ class Eligible(Formed):
 
     asset: AssetName
     haircut: Rate
-    """The share of its value that does not count."""
+    """The fraction of the asset's value that does not count as collateral."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,8 +174,9 @@ class AgreeMargin(Operation):
     minimum_transfer: Amount = 0
     """The minimum transfer amount: smaller amounts are neither called nor returned."""
     mark: Annotated[str, within(0, 64)] = ""
-    """The name of the published value that gives the contract's worth to its side ``by``. Required except for a loan,
-    which is otherwise valued at the amount lent."""
+    """The name of the published value that gives the contract's market value to the side that was ``by`` in its
+    agreement. Required except for a loan, which is otherwise valued at the amount lent.
+    """
     eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
     """The assets accepted as collateral in addition to the money."""
 
@@ -189,4 +190,4 @@ CONTRACT_OPERATIONS: Final = (
     PublishValue,
     AgreeMargin,
 )
-"""Codes 88 to 93, and 95."""
+"""The operations of contracts, with codes 88 to 93 and 95."""

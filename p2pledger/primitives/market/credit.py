@@ -1,4 +1,4 @@
-"""Credit before the trade: limits that trades use, and units that are set aside for a venue.
+"""Pre-trade credit: limits on open trades, and units that are set aside for a venue.
 
 Rules: ``credit/rules.py``; the manual: docs/market/credit-limits.md.
 """
@@ -30,7 +30,7 @@ class LimitKind(IntEnum):
 
     @property
     def title(self) -> str:
-        """Its display name."""
+        """The display name of this kind of limit."""
         return "credit line" if self is LimitKind.CREDIT else f"{self.name.lower()} limit"
 
 
@@ -91,7 +91,7 @@ class CommitUnits(Operation):
     account: Account
     """The account that owns the units."""
     venue: Account
-    """The venue that may settle against them."""
+    """The venue that may settle against the units."""
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
@@ -111,7 +111,7 @@ class ReserveUnits(Operation):
     venue: Account
     """The venue that reserves the units."""
     account: Account
-    """The account that owns them."""
+    """The account that owns the units."""
     asset: AssetName
     amount: Amount
     calendar: Annotated[str, within(0, 16)] = ""
@@ -134,11 +134,11 @@ class ReleaseUnits(Operation):
     account: Account
     """The account that owns the units."""
     venue: Account
-    """The venue to which they are committed."""
+    """The venue to which the units are committed."""
     asset: AssetName
     amount: Amount = 0
     """The amount to release. 0 releases as much as possible."""
 
 
 CREDIT_OPERATIONS: Final = (SetLimit, EndLimit, CommitUnits, ReserveUnits, ReleaseUnits)
-"""Codes 116 to 120."""
+"""The operations of credit limits and committed positions, with codes 116 to 120."""

@@ -33,9 +33,9 @@ MAX_LEDGERS: Final = 8
 MAX_LEGS: Final = 16
 """The maximum number of legs in one ledger's part of a trade."""
 MAX_TERM_MS: Final = 30 * DAY_MS
-"""How far ahead of an earmark its deadline may be."""
+"""The maximum time from an earmark to its trade's deadline, in milliseconds."""
 STEP_BYTES: Final = 34
-"""One step of a Merkle path: the branch's bit (2 bytes, big-endian) and the sibling's hash."""
+"""The size of one step of a Merkle path: the branch's bit (2 bytes, big-endian) and the sibling's hash."""
 TABLES_BYTES: Final = 6 * 32
 _MAX_TERMS_BYTES: Final = 32_768
 
@@ -43,12 +43,12 @@ _Refusers: TypeAlias = Annotated[tuple[Annotated[bytes, fields.Account("refuser"
 _Calendar: TypeAlias = Annotated[str, within(0, 16)]
 _Header: TypeAlias = Annotated[bytes, fields.Blob("header", 1, 1_024)]
 _Bytes: TypeAlias = Annotated[bytes, within(0, 24_576)]
-"""A certificate or a row proof. Two fit a transaction, and each serves a set of 300 validators."""
+"""An encoded certificate or row proof. The size limit is enough for 300 validators, and lets two fit a transaction."""
 _Path: TypeAlias = Annotated[bytes, within(0, 160 * STEP_BYTES)]
 
 
 class TradeVote(IntEnum):
-    """A ledger's vote on a trade. It never changes. NONE is the lack of one, which no operation accepts."""
+    """A ledger's irrevocable vote on a cross-ledger trade. NONE means no vote yet, and no operation accepts it."""
 
     NONE = 0
     EARMARKED = 1
@@ -69,12 +69,12 @@ class CrossLeg(Formed):
 
 @dataclass(frozen=True, slots=True)
 class PartDigest(Formed):
-    """A ledger of a trade, and the commitment to its part."""
+    """One ledger in a cross-ledger trade, and the hash of that ledger's part of the trade."""
 
     ledger: Digest
     """The ledger's genesis hash."""
     digest: Digest
-    """The salted hash of the other fields of its earmark."""
+    """The salted hash of that ledger's part: its legs, calendar, refusers and ``as_of_ms``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,13 +85,13 @@ class VoteProof(Formed):
     vote: TradeVote
     """The foreign ledger's vote."""
     path: _Path
-    """The path from the row to the root of its table."""
+    """The Merkle path from the vote's row to the root of its table."""
 
 
 def part_digest(
     salt: bytes, legs: Iterable[CrossLeg], calendar: str, refusers: tuple[bytes, ...], as_of_ms: int
 ) -> bytes:
-    """Return the commitment to one ledger's part."""
+    """Return the salted hash of one ledger's part of a cross-ledger trade."""
     listed = tuple([(leg.deliverer, leg.receiver, leg.asset, leg.amount) for leg in legs])
     return tagged_hash(CROSS_PART_TAG, encode((salt, listed, calendar, refusers, as_of_ms)))
 
@@ -113,7 +113,8 @@ _FINISHING: Final = ArticleTerms(54, "trades across ledgers finish by proof", fi
 class Earmark(Operation):
     """Votes for a trade across ledgers, and sets this ledger's legs aside. Signed by their deliverers.
 
-    Only proof of the other ledgers' votes releases the units: to the receivers if all have earmarked, else back.
+    Only proof of the other ledgers' votes releases the units: to the receivers if all ledgers have earmarked, otherwise
+    back to the deliverers.
     """
 
     code: ClassVar[int] = 225
@@ -126,7 +127,7 @@ class Earmark(Operation):
     """The genesis hash of this ledger."""
     salt: Salt
     deadline_ms: TimeMs
-    """The last moment at which any ledger may earmark. It releases nothing."""
+    """The last moment at which any ledger may earmark the trade. Units are not released when it passes."""
     legs: Annotated[tuple[CrossLeg, ...], within(1, MAX_LEGS)]
     """The deliveries on this ledger."""
     others: Annotated[tuple[PartDigest, ...], within(1, MAX_LEDGERS - 1), ASCENDING]
@@ -134,9 +135,11 @@ class Earmark(Operation):
     calendar: _Calendar = ""
     """A calendar of this ledger that must be open."""
     refusers: _Refusers = ()
-    """Accounts that may refuse the trade here, beside those of the legs."""
+    """The accounts that may refuse the trade on this ledger, in addition to the accounts in the legs."""
     as_of_ms: TimeMs = 0
-    """The amounts are in the units of this time. A later mandatory reorganisation of an asset bars the earmark."""
+    """The time at which the amounts were stated. The earmark is refused if a mandatory reorganisation, such as a split,
+    has changed one of its assets since then.
+    """
 
     @property
     def parts(self) -> tuple[PartDigest, ...]:
@@ -153,7 +156,8 @@ class Earmark(Operation):
 class RefuseTrade(Operation):
     """Votes against a trade across ledgers that is not earmarked here. Signed by ``by``.
 
-    Until the deadline it must show this ledger's part, and that part must name ``by``. Afterwards anybody may refuse.
+    Until the deadline the operation must state this ledger's part, and that part must name ``by``. Afterwards anybody
+    may refuse.
     """
 
     code: ClassVar[int] = 226
@@ -176,15 +180,17 @@ class RefuseTrade(Operation):
     calendar: _Calendar = ""
     """The calendar of this ledger's part."""
     refusers: _Refusers = ()
-    """The refusers of this ledger's part."""
+    """The further accounts that may refuse the trade, as this ledger's part lists them."""
     as_of_ms: TimeMs = 0
-    """The ``as_of_ms`` of this ledger's part."""
+    """The time at which the amounts of this ledger's part were stated."""
     witness: Annotated[Digest, OPTIONAL] = b""
-    """A ledger that has earmarked the trade. With proof of that, the refusal counts against no quota."""
+    """Another ledger that has earmarked the trade. With proof of that, the refusal does not count against the party's
+    quota of refusals.
+    """
     headers: Annotated[tuple[_Header, ...], within(0, 128)] = ()
-    """Linked headers of the witness. The first has the state root."""
+    """Consecutive block headers of the witness ledger. The first has the state root for the proof."""
     certificate: _Bytes = b""
-    """The finalisation of the last header."""
+    """The finalisation certificate of the last header."""
     proof: _Bytes = b""
     """The row proof of the witness's vote."""
 
@@ -196,7 +202,9 @@ class RefuseTrade(Operation):
 
 @dataclass(frozen=True, slots=True)
 class RelayVotes(Operation):
-    """Proves a final header of a linked ledger, and votes in its state. Finishes the trades that they decide."""
+    """Proves a final header of a linked ledger and that ledger's votes on trades. Finishes the trades that these votes
+    decide.
+    """
 
     code: ClassVar[int] = 227
     rules_version: ClassVar[int] = 5
@@ -208,17 +216,17 @@ class RelayVotes(Operation):
     ledger: Digest
     """The genesis hash of the foreign ledger."""
     headers: Annotated[tuple[_Header, ...], within(1, 128)]
-    """Linked headers. The first has the state root."""
+    """Consecutive block headers of the foreign ledger. The first has the state root for the proofs."""
     certificate: _Bytes = b""
-    """The finalisation of the last header. A header that is stored here needs none."""
+    """The finalisation certificate of the last header. It is not needed if this ledger has stored that header."""
     tables: Annotated[bytes, within(0, TABLES_BYTES)] = b""
-    """The six hashes from the votes' table to the state root."""
+    """The six Merkle hashes that lead from the root of the votes' table to the state root."""
     votes: Annotated[tuple[VoteProof, ...], within(0, 256)] = ()
-    """The votes, with their paths."""
+    """The foreign ledger's votes, each with its Merkle path."""
     checkpoint_ms: TimeMs = 0
-    """The foreign ledger's checkpoint for this one."""
+    """The foreign ledger's checkpoint: none of its trades with an earlier deadline awaits this ledger's vote."""
     checkpoint_path: _Path = b""
-    """The path of that checkpoint's row."""
+    """The Merkle path of the checkpoint's row."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,11 +243,11 @@ class RelayValidators(Operation):
     ledger: Digest
     """The genesis hash of the foreign ledger."""
     proof: _Bytes
-    """The row proof of that epoch's validators, or of their absence."""
+    """The proof of the row with the next epoch's validators, or of that row's absence."""
     headers: Annotated[tuple[_Header, ...], within(1, 128)]
-    """Linked headers of the epoch before. The first has the state root."""
+    """Consecutive block headers of the preceding epoch. The first has the state root for the proof."""
     certificate: _Bytes
-    """The finalisation of the last header."""
+    """The finalisation certificate of the last header."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -256,18 +264,22 @@ class ReportFork(Operation):
     ledger: Digest
     """The genesis hash of the foreign ledger."""
     headers: Annotated[tuple[_Header, ...], within(1, 128)]
-    """Linked headers, from the first block on."""
+    """Consecutive block headers, starting with the first of the two conflicting blocks."""
     certificate: _Bytes
-    """The finalisation of the last of them."""
+    """The finalisation certificate of the last header."""
     other_headers: Annotated[tuple[_Header, ...], within(0, 128)] = ()
-    """The same for the second block, unless its header is stored here."""
+    """Consecutive block headers, starting with the second conflicting block. Omit them if this ledger has stored its
+    header.
+    """
     other_certificate: _Bytes = b""
-    """The finalisation of the last of those."""
+    """The finalisation certificate of the last of ``other_headers``."""
 
 
 @dataclass(frozen=True, slots=True)
 class CheckpointLink(Operation):
-    """Records the deadline before which no trade awaits a linked ledger's vote, so that it can retire those votes."""
+    """Records a checkpoint for a linked ledger: no trade with an earlier deadline awaits that ledger's vote. That
+    ledger can then remove its old votes from its state.
+    """
 
     code: ClassVar[int] = 230
     rules_version: ClassVar[int] = 5
@@ -285,7 +297,7 @@ CROSS_LEDGER_OPERATIONS: Final = (Earmark, RefuseTrade, RelayVotes, RelayValidat
 
 @dataclass(frozen=True, slots=True)
 class LedgerPart(Formed):
-    """One ledger's part of a trade, with the meanings of ``Earmark``."""
+    """One ledger's part of a cross-ledger trade. The fields have the same meanings as in ``Earmark``."""
 
     ledger: Digest
     legs: Annotated[tuple[CrossLeg, ...], within(1, MAX_LEGS)]
@@ -296,7 +308,8 @@ class LedgerPart(Formed):
 
 @dataclass(frozen=True, slots=True)
 class CrossTerms(Formed):
-    """The whole trade, which only its parties know. ``salt`` is 16 random bytes, and hides each part from the others.
+    """The full terms of a cross-ledger trade, which only its parties know. ``salt`` is 16 random bytes, and hides each
+    ledger's part from the other ledgers.
 
     A deliverer should be named in every other part, so that it can refuse there before the deadline.
     """

@@ -59,7 +59,7 @@ class PostDraft(Operation):
     ]
     """The draft's operations, each in its canonical encoding."""
     expires_ms: TimeMs
-    """The deadline for signing and executing it, at most 30 days ahead."""
+    """The deadline for signing and executing the draft, at most 30 days ahead."""
 
     @property
     def id(self) -> bytes:
@@ -121,4 +121,4 @@ class DeclineDraft(Operation):
 
 
 DRAFT_OPERATIONS: Final = (PostDraft, SignDraft, ExecuteDraft, DeclineDraft)
-"""Codes 45 to 48."""
+"""The operations of posted drafts, with codes 45 to 48."""

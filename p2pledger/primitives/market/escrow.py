@@ -43,11 +43,11 @@ class OpenEscrow(Operation):
     asset: AssetName
     amount: Amount
     beneficiary: Account
-    """The account that receives them on fulfilment."""
+    """The account that receives the units on fulfilment."""
     signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
     """Condition: the accounts of which ``threshold`` must sign the fulfilment."""
     threshold: Annotated[int, within(0, _MOST_SIGNERS)] = 0
-    """The number of ``signers`` that must sign. Required with them."""
+    """The number of ``signers`` that must sign. Required if there are any."""
     after_ms: TimeMs = 0
     """Condition: the earliest time of fulfilment."""
     after_height: int = 0
@@ -59,7 +59,7 @@ class OpenEscrow(Operation):
 
     @property
     def id(self) -> bytes:
-        """The identifier of the escrow that it makes."""
+        """The identifier of the escrow that this operation creates."""
         return object_id(self.code, self.account, self.salt)
 
 
@@ -99,4 +99,4 @@ class ReturnEscrow(Operation):
 
 
 ESCROW_OPERATIONS: Final = (OpenEscrow, FulfilEscrow, ReturnEscrow)
-"""Codes 82 to 84."""
+"""The operations of escrows, with codes 82 to 84."""

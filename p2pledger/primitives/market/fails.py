@@ -43,11 +43,11 @@ class PenaltyRate(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Categorised(Formed):
-    """The category of one security. An empty category removes an earlier entry."""
+    """Assigns one security to a penalty category. An empty category removes an earlier assignment."""
 
     asset: AssetName
     category: Annotated[str, within(0, 24)]
-    """The name of its category."""
+    """The name of the security's penalty category."""
 
 
 EU_2017_389: Final = (
@@ -59,7 +59,9 @@ EU_2017_389: Final = (
     PenaltyRate("sme_debt", read_rate("0.0015%")),
     PenaltyRate("other", read_rate("0.005%")),
 )
-"""Points 1 to 7 of the annex of Delegated Regulation (EU) 2017/389. Point 8 is ``SetFailRules.cash_rate``."""
+"""The daily penalty rates in points 1 to 7 of the annex of Delegated Regulation (EU) 2017/389. Point 8 is
+``SetFailRules.cash_rate``.
+"""
 
 
 _PARTS_AND_PENALTIES: Final = ArticleTerms(26, "parties split their own trades and pay their own penalties")
@@ -93,9 +95,9 @@ class SetFailRules(Operation):
     securities: Annotated[tuple[Categorised, ...], within(0, 1_000)] = ()
     """Categories of single securities, added to the market's earlier ones."""
     cash_rate: Rate = NO_RATE
-    """The annual rate (360 days) for a lack of cash: the central bank's overnight rate, with a floor of 0%."""
+    """The annual penalty rate (360 days) for a lack of cash: the central bank's overnight rate, with a floor of 0%."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """Days after its own date for which a published price stays valid."""
+    """The number of days after its date for which a published price stays valid."""
     buy_in_days: Annotated[int, within(0, 20)] = 4
     """Business days from the settlement date to the buy-in. 0 means no buy-in."""
     retry_minutes: Annotated[int, within(0, 1_440)] = 0
@@ -171,7 +173,7 @@ class Allocation(Formed):
     account: Account
     """The sub-account."""
     quantity: Amount
-    """Its quantity."""
+    """The quantity allocated to the sub-account."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -192,13 +194,15 @@ class AllocateBlock(Operation):
     allocations: Annotated[tuple[Allocation, ...], within(1, 128)]
     """The sub-accounts and their quantities, which must add up to the block."""
     agreed_by: Annotated[tuple[Account, ...], within(0, 16)] = ()
-    """Other sides of the trade who sign. Not needed if they allow parts and all sub-accounts are the same party's."""
+    """The trade's other sides that sign. A side need not sign if it allows parts of these sizes, all sub-accounts
+    belong to the block account's party, and that account is no netting member.
+    """
 
 
 def part_id(instruction: bytes, number: int) -> bytes:
-    """The identifier of a settled part or an allocation of an instruction. They are numbered from 1."""
+    """Return the identifier of a settled part or an allocation of an instruction. ``number`` counts from 1."""
     return object_id(SettlePart.code, instruction, number.to_bytes(16, "big"))
 
 
 FAIL_OPERATIONS: Final = (SetFailRules, AuthorisePenalties, AllowPartial, SettlePart, AllocateBlock)
-"""Codes 123 to 127."""
+"""The operations for penalties, partial settlement and block allocation, with codes 123 to 127."""

@@ -10,7 +10,7 @@ from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 TASK_BYTES: Final = 41
-"""A task is identified by its key in the queue: time, kind and reference."""
+"""The size of a scheduled task's identifier, which is its key in the queue: time, kind and reference."""
 
 _Task: TypeAlias = Annotated[bytes, within(TASK_BYTES, TASK_BYTES)]
 
@@ -20,7 +20,7 @@ _PARKED_TASKS: Final = ArticleTerms(59, "parties and operators retry or cancel p
 
 @dataclass(frozen=True, slots=True)
 class RetryTask(Operation):
-    """Puts a parked task back into the queue."""
+    """Puts a parked task, a scheduled task that was suspended after a fault, back into the queue."""
 
     code: ClassVar[int] = 128
     rules_version: ClassVar[int] = 5
@@ -36,7 +36,7 @@ class RetryTask(Operation):
 
 @dataclass(frozen=True, slots=True)
 class CancelTask(Operation):
-    """Deletes a parked task, with the signatures of all its parties."""
+    """Deletes a parked task, a scheduled task that was suspended after a fault. Signed by all of its parties."""
 
     code: ClassVar[int] = 129
     rules_version: ClassVar[int] = 5
@@ -51,4 +51,4 @@ class CancelTask(Operation):
 
 
 FAULT_OPERATIONS: Final = (RetryTask, CancelTask)
-"""Codes 128 and 129."""
+"""The operations on parked tasks, with codes 128 and 129."""

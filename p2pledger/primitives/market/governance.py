@@ -1,6 +1,6 @@
 """Operations of governance: proposals, votes and decrees, and how customers leave an expelled custodian.
 
-``changes.py`` lists the possible changes; the rules are in ``market/governance/``.
+``changes.py`` lists the possible changes; the rules are in ``market/features/governance/``.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ MOST_CHANGES: Final = 64
 """The maximum number of changes in all options of a proposal together."""
 MOST_CHANGE_BYTES: Final = 4_096
 NO_CHANGE: Final = 0
-"""The option that every proposal has. The others count from 1."""
+"""The number of the option "no change", which every proposal has. The other options count from 1."""
 
 _Change: TypeAlias = Annotated[bytes, fields.Blob("change", 1, MOST_CHANGE_BYTES)]
 _Title: TypeAlias = Annotated[str, within(1, 200)]
@@ -44,10 +44,10 @@ _Title: TypeAlias = Annotated[str, within(1, 200)]
 
 @dataclass(frozen=True, slots=True)
 class Option(Formed):
-    """Encoded changes that are made together or not at all."""
+    """One alternative of a proposal: encoded changes that are made together or not at all."""
 
     name: Annotated[str, within(1, 32)]
-    """The name by which voters choose it."""
+    """The name by which voters choose the option."""
     changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
     """The encoded changes."""
 
@@ -144,7 +144,7 @@ class Decree(Operation):
     """The designated operator."""
     salt: Salt
     title: _Title
-    """The title under which it is recorded."""
+    """The title under which the decree is recorded."""
     changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
     """The encoded changes."""
 
@@ -168,9 +168,13 @@ class PortAccount(Operation):
     custodian: Account
     """The new custodian."""
     policy: Policy
-    """The new keys and threshold. Its version is ignored, since the old keys could always be one ahead."""
+    """The new keys and threshold. Its version is ignored, so that the old keys cannot block the move by raising
+    theirs.
+    """
     upper: Annotated[Account, OPTIONAL] = b""
-    """The new custodian's account at the next tier. Required unless it is a depository or a bank."""
+    """The new custodian's account at the next tier of custody. Required unless the custodian is a depository or a
+    bank.
+    """
 
     def winds_down_for(self, signer: bytes) -> bool:
         return signer != self.custodian
@@ -178,8 +182,9 @@ class PortAccount(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PortHolding(Operation):
-    """Moves a customer's share out of the omnibus account of an expelled member; restricted shares also out of any
-    other, into the customer's own account. Signed by the customer and the owner of the target."""
+    """Moves a customer's units out of an expelled member's omnibus account. A customer may also move restricted shares
+    from any omnibus account into its own. Signed by the customer and the owner of the target.
+    """
 
     code: ClassVar[int] = 24
     rules_version: ClassVar[int] = 4

@@ -9,12 +9,17 @@ FLAGGED: Final = "lei_flagged"
 """The topic of a claim that exists while a party's LEI is not in good standing. Holder rules can refuse it."""
 DIRECT_PARENT: Final = "direct_parent"
 ULTIMATE_PARENT: Final = "ultimate_parent"
-"""The value of a parent's claim is its LEI, then a space and its name, if that is known."""
+"""The topic of the claim that names a party's ultimate parent. The claim's value is the parent's LEI, then a space and
+its name if that is known.
+"""
 TOPICS: Final = (FLAGGED, DIRECT_PARENT, ULTIMATE_PARENT)
 
 
 def ultimate_parent(lei: str, direct: Mapping[str, str], ultimate: Mapping[str, str]) -> str:
-    """Return the top of a company's group, which may be the company itself. A cycle's top is its smallest LEI."""
+    """Return the LEI of a company's ultimate parent, which may be the company itself.
+
+    ``direct`` and ``ultimate`` map LEIs to their reported parents. If these form a cycle, its smallest LEI is returned.
+    """
     path: dict[str, int] = {}
     while lei not in path:
         path[lei] = len(path)

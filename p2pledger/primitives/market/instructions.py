@@ -70,9 +70,10 @@ def terms_digest(trade_day: int, settle_day: int, calendar: str) -> bytes:
 
 
 def legs_digest(legs: Iterable[Leg], before: bytes) -> bytes:
-    """The digest that is affirmed: a chain over the legs in order, the same however they were uploaded.
+    """Return the digest that participants affirm: a hash chain over an instruction's legs, in order.
 
-    ``before`` is the digest over the legs before these; before the first one ``terms_digest``.
+    ``before`` is the digest of the preceding legs, or ``terms_digest`` if there are none. So the result does not depend
+    on how the legs were split over operations.
     """
     for leg in legs:
         before = tagged_hash(LEGS_TAG, before + encode((leg.giver, leg.taker, leg.asset, leg.amount)))
@@ -96,9 +97,9 @@ class Instruct(Operation):
     """The sender: a party to the trade, or its venue."""
     salt: Salt
     origin: Origin
-    """Whether a party or a venue sends it. A venue's instruction is already matched."""
+    """Whether a party or a venue sends the instruction. A venue's instruction is already matched."""
     counterparty: Annotated[Account, OPTIONAL]
-    """The party that must agree, by a matching instruction or an affirmation. Omit it for all deliverers."""
+    """The party that must agree, by a matching instruction or an affirmation. If omitted, all deliverers must agree."""
     reference: Annotated[str, within(0, 35)]
     """The sender's own reference for the trade."""
     trade_day: Day
@@ -116,12 +117,15 @@ class Instruct(Operation):
 
     @property
     def id(self) -> bytes:
-        """The identifier of the instruction that it makes."""
+        """The identifier of the instruction that this operation creates."""
         return object_id(self.code, self.by, self.salt)
 
     @property
     def digest(self) -> bytes:
-        """The ``legs_digest`` of its terms and legs. For a complete instruction this is the digest to affirm."""
+        """The ``legs_digest`` of this operation's dates and legs.
+
+        For a complete instruction it is the digest to affirm.
+        """
         return legs_digest(self.legs, terms_digest(self.trade_day, self.settle_day, self.calendar))
 
 

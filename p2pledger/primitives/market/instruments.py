@@ -1,7 +1,7 @@
 """Operations on instruments: reference data, status, venues and holder rules.
 
-An asset becomes an *instrument* when its depository describes it. Rules, in ``market/conditions/``:
-``instruments/listing.py`` and ``holders.py``; codes and schemas: docs/reference/operations.md.
+An asset becomes an *instrument* when its depository describes it. Rules, in ``market/features/instruments/``:
+``listing.py`` and ``holder_rules.py``; codes and schemas: docs/reference/operations.md.
 """
 
 from __future__ import annotations
@@ -41,9 +41,9 @@ class Nature(IntEnum):
     """The legal nature of a holding in this register."""
 
     NATIVE = 0
-    """it carries title: this is the instrument's own register"""
+    """A holding carries legal title, because this is the instrument's own register."""
     MIRROR = 1
-    """it reflects the holdings of another register, and never counts in supply"""
+    """A holding only reflects one in another register, and never counts towards supply."""
 
 
 class InstrumentStatus(IntEnum):
@@ -93,11 +93,11 @@ class Describe(Operation):
     cfi: Annotated[str, within(6, 6)]
     """The classification code (ISO 10962), such as ESVUFR."""
     mic: Annotated[str, within(0, 4)]
-    """The market identifier code (ISO 10383) of its listing. Omit it if the asset is not listed."""
+    """The market identifier code (ISO 10383) of the asset's listing. Omit it if the asset is not listed."""
     ticker: Annotated[str, within(1, 16)]
     """The ticker symbol."""
     currency: Annotated[str, within(3, 3)]
-    """The code of its currency (ISO 4217)."""
+    """The code of the instrument's currency (ISO 4217)."""
     issue_size: Annotated[Amount, zero_is("any")]
     """The maximum amount outstanding."""
     issue_day: Day
@@ -107,7 +107,7 @@ class Describe(Operation):
     governing_law: Annotated[str, within(1, 64)]
     """The law that governs the instrument."""
     documents: Annotated[tuple[_Document, ...], within(0, 16)] = ()
-    """The hashes of its legal documents."""
+    """The hashes of the instrument's legal documents."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,4 +200,4 @@ class SetHolderRules(Operation):
 
 
 INSTRUMENT_OPERATIONS: Final = (Describe, SetStatus, Accredit, SetVenue, SetHolderRules)
-"""Codes 37 to 41."""
+"""The operations on instruments, with codes 37 to 41."""

@@ -1,6 +1,6 @@
-"""Operations between registers: standing links, crossings, and the reconciliation of mirrors.
+"""Operations between registers: links, transfers over them (crossings), and the reconciliation of mirror assets.
 
-Rules, in ``market/``: ``links/rules.py`` and ``instruments/mirrors.py``; codes and schemas:
+Rules, in ``market/features/``: ``links/rules.py`` and ``instruments/mirrors.py``; codes and schemas:
 docs/reference/operations.md.
 """
 
@@ -90,26 +90,28 @@ class Cross(Operation):
     account: Account
     """The account that holds the units, in both registers."""
     asset: AssetName
-    """The asset in the register that it leaves."""
+    """The asset, named with the register that the units leave."""
     register: RegisterCode
-    """The register that it enters."""
+    """The register that the units enter."""
     amount: Amount
     salt: Salt
 
     @property
     def id(self) -> bytes:
-        """The identifier of the crossing that it makes."""
+        """The identifier of the transfer between registers that this operation creates."""
         return object_id(self.code, self.account, self.salt)
 
     @property
     def target(self) -> bytes:
-        """The instrument as the other register keeps it."""
+        """The asset that the units become: the same instrument in the target register."""
         return self.asset[:12] + self.register
 
 
 @dataclass(frozen=True, slots=True)
 class Reconcile(Operation):
-    """Reports the end-of-day holdings of the external register behind a mirror. Signed by the mirror's depository."""
+    """Reports the end-of-day total of the external register that a mirror asset reflects. Signed by the mirror's
+    depository.
+    """
 
     code: ClassVar[int] = 75
     rules_version: ClassVar[int] = 1
@@ -119,7 +121,7 @@ class Reconcile(Operation):
     winds_down = True
 
     asset: AssetName
-    """The mirror."""
+    """The mirror asset, which reflects the external register."""
     day: Day
     """The date (UTC) of the report."""
     total: Amount
@@ -129,4 +131,4 @@ class Reconcile(Operation):
 
 
 LINK_OPERATIONS: Final = (AgreeLink, EndLink, Cross, Reconcile)
-"""Codes 72 to 75."""
+"""The operations between registers, with codes 72 to 75."""

@@ -30,15 +30,18 @@ __all__ = ["LATIN", "name_is_clean", "name_keys", "skeleton", "skeleton_key", "s
 
 _NEVER: Final = frozenset({"Cc", "Cf", "Cn", "Co", "Cs", "Zl", "Zp", "Zs"})
 _BLANK: Final = frozenset("\u115f\u1160\u17b4\u17b5\u2800\u3164\uffa0\U0001d159")
-"""Fillers and empty patterns: letters and symbols that nobody sees."""
+"""The filler letters and blank symbols that are invisible when displayed."""
 _SCRIPTS: Final = (
     *(range(start, start + 0x80) for start in range(0x0900, 0x0F00, 0x80)),  # Devanagari to Lao
     *(range(0x0F00, 0x1000), range(0x1000, 0x10A0), range(0x1700, 0x1780), range(0x1780, 0x1800)),
     range(0x3040, 0x3100),
 )
-"""The scripts whose marks are parts of letters. The last five are Tibetan, Myanmar, Philippine, Khmer and kana."""
+"""The code point ranges of scripts whose combining marks are parts of letters.
+
+The last five are Tibetan, Myanmar, Philippine, Khmer and kana.
+"""
 _NUKTA: Final = 7
-"""The combining class of a dot below, which writers often omit."""
+"""The Unicode combining class of the nukta, a dot below Indic letters that writers often omit."""
 _SPELLED: Final = 0x80
 LATIN: Final[Mapping[int, str]] = MappingProxyType(str.maketrans(
     {
@@ -96,7 +99,7 @@ LATIN: Final[Mapping[int, str]] = MappingProxyType(str.maketrans(
 
 
 def name_is_clean(text: str) -> bool:
-    """Whether a text may be a name: printable characters of Unicode 3.2, at least one of them a letter or a digit."""
+    """Return whether a text may be a name: only printable Unicode 3.2 characters, with at least one letter or digit."""
     return not any(_is_hidden(character) for character in text) and bool(skeleton(text))
 
 
@@ -105,14 +108,17 @@ def _is_hidden(character: str) -> bool:
 
 
 def skeleton(text: str) -> str:
-    """Return a name without the differences that readers overlook. The result may be empty."""
+    """Return a name's skeleton: the name without case, accents, punctuation and look-alike letters. It may be empty."""
     folded = _plain(_plain(text).casefold())
     letters = folded.translate(LATIN)
     return "".join(character for character in letters if unicode.category(character)[0] in "LN")
 
 
 def spelling(text: str) -> str:
-    """The skeleton, in which each letter of ``_SCRIPTS`` keeps the marks of its own script, once and in one order."""
+    """Return a name's skeleton with the vowel and voicing marks of ``_SCRIPTS`` kept.
+
+    Each letter keeps the marks of its own script, sorted and without duplicates.
+    """
     letters: list[tuple[str, set[str]]] = []
     script: range | None = None
     for character in unicode.normalize("NFKD", text):
@@ -140,9 +146,11 @@ def skeleton_key(kind: int, text: str) -> bytes:
 
 
 def name_keys(kind: int, text: str) -> tuple[bytes, ...]:
-    """The keys at which to look for a name, in order: that of its spelling, if it can have marks, and its skeleton's.
+    """Return the keys in table LOOKALIKES under which a name may be stored, in the order in which to try them.
 
-    The first name of a skeleton has that key. Only a later one, which is spelled otherwise, has its spelling's.
+    The first name with a given skeleton is stored under the skeleton's key. A later name that differs only in vowel or
+    voicing marks is stored under the key of its ``spelling``. That key comes first, if the name's script has such
+    marks.
     """
     key = skeleton_key(kind, text)
     if text.isascii() or not any(map(_script_of, skeleton(text))):

@@ -1,8 +1,8 @@
 """Operations on money: authorising issuers, attesting its backing, and paying customers of other banks.
 
 *Base money* is the central bank's own. *Bank money* is a promise of one bank and an asset of its own: ``CNY@ICBC`` and
-``CNY@CCB`` are two. Rules, in ``market/``: ``conditions/money.py`` and ``payments/rules.py``; codes and schemas:
-docs/reference/operations.md.
+``CNY@CCB`` are two. Rules, in ``market/``: ``conditions/money.py`` and ``features/payments/rules.py``; codes and
+schemas: docs/reference/operations.md.
 """
 
 from __future__ import annotations
@@ -31,12 +31,14 @@ __all__ = [
 
 
 class MoneyKind(IntEnum):
-    """Whose liability a money is."""
+    """The kind of institution that is liable for a money: the central bank or a commercial bank."""
 
     BASE = 0
-    """the central bank's: it alone issues it, and banks hold their reserves in it"""
+    """Central bank money. Only the central bank issues it, and banks hold their reserves in it."""
     BANK = 1
-    """a bank's: backed by attested deposits, and paid to other banks' customers through reserves"""
+    """A commercial bank's money. It is backed by attested deposits, and paid to other banks' customers through
+    reserves.
+    """
 
 
 _AUTHORISING: Final = ArticleTerms(32, "central banks authorise money", roles=(Role.CENTRAL_BANK,))
@@ -59,7 +61,7 @@ class AuthoriseMoney(Operation):
     """The central bank of the currency."""
     asset: AssetName
     kind: MoneyKind
-    """Whether it is the central bank's own money (base), or a commercial bank's."""
+    """Whether the asset is the central bank's own money (base), or a commercial bank's."""
     reserve_asset: Annotated[AssetName, OPTIONAL] = b""
     """The base money in which the bank holds its reserves. Required for bank money."""
     reserve_account: Annotated[Account, OPTIONAL] = b""
@@ -84,7 +86,7 @@ class Attest(Operation):
     asset: AssetName
     """The bank's money."""
     value: Amount
-    """The deposits that back it."""
+    """The total of the deposits that back the bank's money."""
     as_of_ms: TimeMs
     """The time at which the deposits were measured."""
     document: Digest
@@ -124,7 +126,7 @@ class PayAcross(Operation):
 
     @property
     def id(self) -> bytes:
-        """The identifier of the payment that it makes."""
+        """The identifier of the payment that this operation creates."""
         return object_id(self.code, self.payer, self.salt)
 
     def given_by(self) -> bytes | None:
@@ -163,11 +165,11 @@ class CancelPayment(Operation):
 
 
 class LockedTrades(IntEnum):
-    """How a quarantine treats locked trades in the money."""
+    """How the quarantine of a bank's money treats irrevocable (locked) trades that are payable in that money."""
 
     SETTLE = 0
     HOLD = 1
-    """all of their legs stay reserved"""
+    """The trades do not settle during the quarantine, and all of their legs stay reserved."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,7 +196,7 @@ class Quarantine(Operation):
     document: Digest
     """The hash of the decision."""
     locked_trades: Annotated[LockedTrades, since(4)] = LockedTrades.SETTLE
-    """Whether trades that are locked in the money settle, or hold both legs while the quarantine lasts."""
+    """Whether locked trades that are payable in the money still settle, or are held while the quarantine lasts."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,4 +226,4 @@ MONEY_OPERATIONS: Final = (
     Quarantine,
     SetPaymentPolicy,
 )
-"""Codes 65 to 71."""
+"""The operations on money, with codes 65 to 71."""

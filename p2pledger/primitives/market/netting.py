@@ -1,7 +1,6 @@
-"""Operations of netting: a market's settlement mode, its members, their cover, and defaults.
+"""Operations of netting: a market's settlement mode, its members, their collateral (*cover*), and defaults.
 
-A *market* is the calendar that its instructions name. Rules: ``market/dealings/netting/``;
-docs/market/netting.md.
+A *market* is the calendar that its instructions name. Rules: ``market/features/netting/``; docs/market/netting.md.
 """
 
 from __future__ import annotations
@@ -59,7 +58,9 @@ class SetNetting(Operation):
     times: Annotated[tuple[TimeOfDay, ...], within(0, 96), ASCENDING] = ()
     """The local times at which cycles close, in addition to the calendar's settlement time."""
     money: Annotated[AssetName, OPTIONAL] = b""
-    """The money of caps, cover and claims. Required for cash netting, members or a central counterparty."""
+    """The money in which net debit caps, cover and claims are stated. Required for cash netting, members or a central
+    counterparty.
+    """
     central_counterparty: Annotated[Account, OPTIONAL] = b""
     """The market's central counterparty, if it has one."""
     eligible: Annotated[tuple[Eligible, ...], within(0, 16)] = ()
@@ -67,7 +68,7 @@ class SetNetting(Operation):
     publishers: Annotated[tuple[Account, ...], within(0, 4)] = ()
     """The sources of prices, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 0
-    """Days after its own date for which a published price stays valid."""
+    """The number of days after its date for which a published price stays valid."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +113,7 @@ class PostCover(Operation):
 
 @dataclass(frozen=True, slots=True)
 class WithdrawCover(Operation):
-    """Withdraws cover that the account's cap does not require."""
+    """Withdraws collateral (cover) that the account's net debit cap does not require."""
 
     code: ClassVar[int] = 99
     rules_version: ClassVar[int] = 4
@@ -176,4 +177,4 @@ class LeaveMarket(Operation):
 
 
 NETTING_OPERATIONS: Final = (SetNetting, JoinMarket, PostCover, WithdrawCover, CloseCycle, DeclareDefault, LeaveMarket)
-"""Codes 96 to 102."""
+"""The operations of netting, with codes 96 to 102."""

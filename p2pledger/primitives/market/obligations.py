@@ -49,7 +49,9 @@ class SetOffObligations(Operation):
 
 @dataclass(frozen=True, slots=True)
 class WriteOffObligation(Operation):
-    """Forgives an amount of an obligation. A debt to a customer of an omnibus account needs that customer too."""
+    """Forgives an amount of an obligation. If it is owed to a customer of an omnibus account, that customer signs
+    too.
+    """
 
     code: ClassVar[int] = 134
     rules_version: ClassVar[int] = 5

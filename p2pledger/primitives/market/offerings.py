@@ -30,9 +30,9 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command
 from p2pledger.primitives.text.rates import NO_RATE
 
 MAX_BIDS: Final = 16
-"""The different prices or rates at which one party may bid in an auction."""
+"""The maximum number of different prices or rates at which one party may bid in an auction."""
 MAX_REPORTS: Final = 3
-"""The reports on one milestone. If the last one is rejected, the campaign stops."""
+"""The maximum number of reports on one milestone. If the last one is rejected, the campaign stops."""
 
 
 class Method(IntEnum):
@@ -89,7 +89,9 @@ class OpenOffering(Operation):
     quantity: Amount
     """The quantity on offer."""
     price: Price
-    """The price of one unit. In a price auction it is the lowest bid, and in an auction by rate the face value."""
+    """The price of one unit. In a price auction it is the lowest allowed bid, and in an auction by rate the face
+    value.
+    """
     money: AssetName
     """The money in which investors pay."""
     closes_ms: TimeMs
@@ -107,7 +109,7 @@ class OpenOffering(Operation):
     insiders: Annotated[tuple[Account, ...], within(0, 32), ASCENDING] = ()
     """Parties that may not subscribe, in addition to the issuer."""
     target: Annotated[int, f.Amount("target", of="money", zero="none")] = 0
-    """The least proceeds. Below them everybody is refunded."""
+    """The minimum proceeds. If less is raised, everybody is refunded."""
     withdraw_until_ms: Annotated[int, f.TimeMs("withdraw_until_ms", zero="close")] = 0
     """The cut-off for withdrawing a subscription."""
     over_allotment: Annotated[int, f.Amount("over_allotment", of="security", zero="none")] = 0
@@ -115,9 +117,9 @@ class OpenOffering(Operation):
     cap_percent: Annotated[int, within(1, 100)] = 100
     """The largest subscription of one party, in percent of the quantity on offer."""
     max_price: Price = 0
-    """In a price auction: the highest bid."""
+    """In a price auction: the highest price that may be bid."""
     max_rate: Rate = NO_RATE
-    """In an auction by rate: the highest bid."""
+    """In an auction by rate: the highest rate that may be bid."""
     term: Annotated[int, within(0, 366)] = 0
     """The time to maturity: years in a yield auction, days in a discount auction."""
     max_noncompetitive: Annotated[int, f.Amount("max_noncompetitive", of="security", zero="any")] = 0
@@ -152,9 +154,9 @@ class Milestone:
     title: Annotated[str, within(1, 64)]
     """The result that the issuer promises."""
     percent: Annotated[int, within(1, 100)]
-    """The part of the proceeds that it releases."""
+    """The percentage of the proceeds that the milestone releases."""
     due_ms: TimeMs
-    """The deadline for its report."""
+    """The deadline for the issuer's report on the milestone."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -179,7 +181,7 @@ class OpenCampaign(Operation):
     money: AssetName
     """The money in which investors pay."""
     target: Amount
-    """The least proceeds. Below them everybody is refunded."""
+    """The minimum proceeds. If less is raised, everybody is refunded."""
     withdraw_until_ms: TimeMs
     """The cut-off for withdrawing a subscription."""
     closes_ms: TimeMs
@@ -191,13 +193,13 @@ class OpenCampaign(Operation):
     milestones: Annotated[tuple[Milestone, ...], within(1, 16)]
     """The stages in order. With `upfront_percent` their parts add up to 100."""
     voting_days: Annotated[int, within(1, 90)] = 7
-    """The length of a vote on a report."""
+    """The number of days for which investors can vote on a milestone report."""
     quorum_percent: Annotated[int, within(1, 100)] = 50
     """The part of all stakes that must vote for a release to be valid."""
     lead: Annotated[Account, OPTIONAL] = b""
     """The lead investor. It cannot withdraw, and its securities are locked until the campaign ends."""
     lead_quantity: Annotated[int, f.Amount("lead_quantity", of="security", zero="none")] = 0
-    """The least subscription of the lead investor, without which the campaign fails."""
+    """The minimum subscription of the lead investor, without which the campaign fails."""
     lot: Annotated[int, f.Amount("lot", of="security", zero="any")] = 0
     """Subscriptions are multiples of this quantity."""
     prospectus: Annotated[Digest, OPTIONAL] = b""
@@ -215,7 +217,7 @@ class OpenCampaign(Operation):
         return object_id(self.code, self.by, encode(self.values()))
 
     def offering(self) -> OpenOffering:
-        """Return the terms of its offering."""
+        """Return the terms of the offering by which this campaign raises its money."""
         shared = {field.name for field in OpenOffering.form} & {field.name for field in self.form}
         return OpenOffering(**{name: getattr(self, name) for name in shared})
 
@@ -256,7 +258,9 @@ class BidRate(Operation):
     rate: Rate
     """The lowest yield or discount rate that the investor accepts, in steps of 0.001%."""
     net_long: Annotated[int, f.Quantity("net_long")] = 0
-    """The bidder's net long position in the security, which lowers its cap. The largest one reported counts."""
+    """The bidder's net long position in the security, which lowers its maximum award. If it reports several, the
+    largest counts.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -279,7 +283,8 @@ class WithdrawSubscription(Operation):
 class CancelOffering(Operation):
     """Cancels an offering before its close, or gives up a funded campaign. The investors are refunded.
 
-    After a campaign has stopped, this pays the withheld repayments without their securities.
+    After a campaign has stopped, this pays out the withheld repayments although the investors have not returned their
+    securities.
     """
 
     code: ClassVar[int] = 183
@@ -289,7 +294,7 @@ class CancelOffering(Operation):
     winds_down = True
 
     by: Account
-    """The account that opened it."""
+    """The account that opened the offering or campaign."""
     offering: Reference
 
 
@@ -343,7 +348,9 @@ class VoteInCampaign(Operation):
     """The account that subscribed, or its party."""
     campaign: Reference
     verdict: Verdict
-    """A vote to stop needs no report, stands until it is replaced, and counts against every release."""
+    """The investor's vote. A vote to stop needs no report, stands until it is replaced, and counts against every
+    release.
+    """
     report: Annotated[Digest, OPTIONAL] = b""
     """The SHA-256 hash of the report under vote. Needed to release or reject."""
 

@@ -40,11 +40,11 @@ class PlaceOffer(Operation):
     expires_ms: TimeMs
     """The last moment at which the offer can be taken."""
     taker: Annotated[Account, OPTIONAL]
-    """The only account that may take it. Omit it to let anybody."""
+    """The only account that may take the offer. If omitted, anybody may."""
 
     @property
     def id(self) -> bytes:
-        """The identifier of the offer that it makes."""
+        """The identifier of the offer that this operation creates."""
         return object_id(self.code, self.by, self.salt)
 
 
@@ -52,7 +52,8 @@ class PlaceOffer(Operation):
 class TakeOffer(Operation):
     """Takes lots of an offer. Both assets are exchanged atomically.
 
-    State all of ``pays``, ``pays_amount``, ``gets`` and ``gets_amount``, and it is refused on any other terms.
+    If ``pays``, ``pays_amount``, ``gets`` and ``gets_amount`` are all given, the operation is refused unless the offer
+    has exactly these terms.
     """
 
     code: ClassVar[int] = 58

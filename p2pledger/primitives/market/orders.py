@@ -25,15 +25,15 @@ class Power(IntEnum):
     """The effect of a regulatory order. The numbers are stored, and never change their meaning."""
 
     FREEZE = 0
-    """freezes all units in its scope"""
+    """Freezes all units in the order's scope."""
     PARTIAL_FREEZE = 1
-    """freezes a quantity of the units in its scope"""
+    """Freezes a quantity of the units in the order's scope."""
     CLAWBACK = 2
-    """recovers units that the holder should not have had; rights that others acquired meanwhile take precedence"""
+    """Recovers units that the holder should not have had. Rights that others have since acquired take precedence."""
     FORCED_TRANSFER = 3
-    """transfers the holder's title with its encumbrances, for example after a judgment, inheritance or insolvency"""
+    """Transfers the holder's title with its encumbrances, for example after a judgment, inheritance or insolvency."""
     RELEASE = 4
-    """lifts another order"""
+    """Lifts another regulatory order."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +78,7 @@ class Order(Operation):
     consumes: Annotated[tuple[Annotated[Bucket, up_to(Bucket.PENDING)], ...], within(0, 5)] = ()
     """The buckets from which the quantity is taken, in order. Omit them to use all."""
     catches_later: bool = False
-    """Whether it also covers units that arrive later."""
+    """Whether the order also covers units that arrive later."""
     target: Annotated[Account, OPTIONAL] = b""
     """The account that receives the seized units. Required for a clawback or a forced transfer."""
     lifts: Annotated[Reference, OPTIONAL] = b""
@@ -88,7 +88,7 @@ class Order(Operation):
 
     @property
     def id(self) -> bytes:
-        """The identifier of the order that it makes."""
+        """The identifier of the regulatory order that this operation creates."""
         return object_id(self.code, self.authority, self.salt)
 
 
@@ -140,9 +140,9 @@ class StopMarket(Operation):
 
     @property
     def id(self) -> bytes:
-        """The identifier of the order that it makes."""
+        """The identifier of the regulatory order that this operation creates."""
         return object_id(self.code, self.authority, self.salt)
 
 
 ORDER_OPERATIONS: Final = (Order, Appeal)
-"""Codes 80 and 81."""
+"""The operations that issue and appeal regulatory orders, with codes 80 and 81."""

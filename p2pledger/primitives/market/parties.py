@@ -2,8 +2,8 @@
 
 A *party* is an account that has a name and roles. It owns further accounts, which a custodian keeps for it. Permissions
 narrow what roles may do; claims say what is known about a party, by issuers whom the network trusts. Rules, in
-``market/conditions/``: ``parties/registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes
-and schemas: docs/reference/operations.md.
+``market/features/parties/``: ``registration.py``, ``omnibus.py``, ``permissions.py`` and ``claims.py``; codes and
+schemas: docs/reference/operations.md.
 
 Moments named ``until_ms`` are inclusive; 0 means no end.
 """
@@ -70,7 +70,7 @@ class RoleNumber(IntEnum):
 
     @property
     def role(self) -> Role | None:
-        """The role; None for ANYBODY."""
+        """The ``Role`` that this number stands for; None for ANYBODY."""
         return Role(self.name.lower()) if self else None
 
 
@@ -86,11 +86,11 @@ class AccountKind(IntEnum):
     """On whose behalf an account holds units."""
 
     OWN = 0
-    """for its owner, who trades for itself"""
+    """The account holds units for its owner, who trades for itself."""
     OMNIBUS = 1
-    """for many customers of its owner; the ledger keeps the share of each"""
+    """The account holds units for many customers of its owner. The ledger records each customer's share."""
     SEGREGATED = 2
-    """for its owner alone, a customer of the custodian"""
+    """The account holds units for its owner alone, who is a customer of the custodian."""
 
 
 class Effect(IntEnum):
@@ -103,7 +103,8 @@ class Effect(IntEnum):
 def lei_is_valid(text: str, *, strict: bool = True) -> bool:
     """Check an LEI (ISO 17442): 18 letters and digits, then two check digits (ISO 7064 MOD 97-10).
 
-    These are 02 to 98; without ``strict`` 00, 01 and 99 count for the 97, 98 and 02 that leave the same remainder.
+    Valid check digits are 02 to 98. Without ``strict``, 00, 01 and 99 are accepted too, because they leave the same
+    remainders as 97, 98 and 02.
     """
     if not _LEI.fullmatch(text) or (strict and text.endswith(_NEVER_CHECK_DIGITS)):
         return False
@@ -143,13 +144,13 @@ class RegisterParty(Operation):
     party: Account
     """The account that becomes a party."""
     name: Annotated[str, within(1, 200), beyond(64, 4)]
-    """Its name, which must not resemble another party's."""
+    """The party's name, which must not resemble another party's."""
     lei: Annotated[str, fields.Lei("lei")]
-    """Its legal entity identifier (ISO 17442). Required unless its only role is investor."""
+    """The party's legal entity identifier (ISO 17442). Required unless its only role is investor."""
     country: Country
-    """Its ISO 3166-1 country code, such as DE."""
+    """The party's ISO 3166-1 country code, such as DE."""
     roles: Annotated[tuple[_Role, ...], within(1, 10), ASCENDING]
-    """All of its roles."""
+    """All of the party's roles."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -171,13 +172,13 @@ class RegisterAccount(Operation):
     account: Account
     """The account to register."""
     owner: Account
-    """The party that owns it."""
+    """The party that owns the account."""
     custodian: Account
-    """The depository, broker or bank that keeps it."""
+    """The depository, broker or bank that keeps the account."""
     tier: Tier
-    """Its level in the custody chain."""
+    """The account's level in the custody chain."""
     kind: AccountKind
-    """Whether it holds the owner's own units, those of many customers, or those of one customer."""
+    """Whether the account holds the owner's own units, those of many customers, or those of one customer."""
     upper: Annotated[Account, OPTIONAL] = b""
     """The custodian's account at the next tier. Required unless the custodian is a depository or a bank."""
 
@@ -200,9 +201,9 @@ class Allocate(Operation):
     account: Account
     """The omnibus account."""
     source: Annotated[Account, OPTIONAL]
-    """The beneficiary whose share decreases. Omit it for the house."""
+    """The beneficiary whose share decreases. Omit it for the units that are allocated to no customer."""
     target: Annotated[Account, OPTIONAL]
-    """The beneficiary whose share increases. Omit it for the house."""
+    """The beneficiary whose share increases. Omit it for the units that are allocated to no customer."""
     asset: AssetName
     amount: Amount
 
@@ -233,11 +234,11 @@ class SetPermission(Operation):
     effect: Effect
     """Whether the operations are allowed or denied."""
     role: RoleNumber
-    """The role to which it applies."""
+    """The role to which the permission applies."""
     party: Annotated[Account, OPTIONAL]
-    """The only party to which it applies. Omit it for all parties with the role."""
+    """The only party to which the permission applies. Omit it for all parties with the role."""
     operations: Annotated[tuple[OperationCode, ...], within(1, 64), ASCENDING]
-    """The operations that it covers."""
+    """The operations that the permission covers."""
     instrument_class: Annotated[str, within(0, 6)] = ""
     """Covers only assets whose CFI code has this prefix, such as ``D`` for debt."""
     register: Annotated[RegisterCode, OPTIONAL] = b""
@@ -245,9 +246,9 @@ class SetPermission(Operation):
     most_amount: Annotated[Amount, counted(zero="any")] = 0
     """The largest amount allowed, or the amount above which operations are denied."""
     from_ms: TimeMs = 0
-    """The start of its validity. Omit it to start at once."""
+    """The start of the permission's validity. Omit it to start at once."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
-    """The end of its validity."""
+    """The end of the permission's validity."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,4 +347,4 @@ PARTY_OPERATIONS: Final = (
     IssueClaim,
     RevokeClaim,
 )
-"""Codes 32 to 36 and 42 to 44; those between are of instruments."""
+"""The operations on parties, with codes 32 to 36 and 42 to 44. Codes 37 to 41 are operations on instruments."""

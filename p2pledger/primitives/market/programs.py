@@ -21,9 +21,9 @@ MAX_DATA_BYTES: Final = 16_384
 MAX_FILE_BYTES: Final = 61_440
 MAX_ALLOWANCES: Final = 8
 MAX_PROGRAMS: Final = 256
-"""The unfinished programs of one party."""
+"""The maximum number of unfinished programs of one party."""
 MAX_SLOTS: Final = 262_144
-"""The storage slots that one party may reserve for its programs."""
+"""The maximum number of storage slots that one party may reserve for its programs."""
 
 
 def address_of(account: bytes) -> bytes:
@@ -64,7 +64,7 @@ class DeployProgram(Operation):
     """The deployer. The constructor sees it as the caller."""
     salt: Salt
     name: Annotated[str, within(1, 64)]
-    """A title for people. It need not be unique."""
+    """The program's display name. It need not be unique."""
     bytecode: Annotated[bytes, within(1, 2 * MAX_CODE_BYTES)]
     """The creation code, followed by the constructor's arguments. It returns the program's code."""
     gas: Annotated[int, within(1, MAX_GAS)] = MAX_GAS
@@ -113,7 +113,7 @@ class CallProgram(Operation):
 
 @dataclass(frozen=True, slots=True)
 class PublishProgramFile(Operation):
-    """Publishes a program's source or ABI on the ledger. Its deployment has stated the file's hash."""
+    """Publishes a program's source or ABI on the ledger. The file must have the hash that was given at deployment."""
 
     code: ClassVar[int] = 219
     rules_version: ClassVar[int] = 5
@@ -127,12 +127,12 @@ class PublishProgramFile(Operation):
     program: Account
     """The program's account."""
     content: Annotated[bytes, within(1, MAX_FILE_BYTES)]
-    """The file."""
+    """The content of the source or ABI file."""
 
 
 @dataclass(frozen=True, slots=True)
 class WakeProgram(Operation):
-    """Runs a failed wake-up again now, instead of waiting for the ledger's next attempt."""
+    """Retries a program's failed scheduled run (wake-up) now, instead of waiting for the ledger's next attempt."""
 
     code: ClassVar[int] = 220
     rules_version: ClassVar[int] = 5
@@ -142,7 +142,7 @@ class WakeProgram(Operation):
     winds_down = True
 
     by: Account
-    """Any account. The program does not see it."""
+    """Any account. The program is not told who sent the operation."""
     program: Account
     """The program's account."""
     gas: Annotated[int, within(WAKE_UP_GAS, MAX_GAS)] = MAX_GAS
@@ -178,12 +178,12 @@ class SweepProgram(Operation):
     winds_down = True
 
     by: Account
-    """The heir."""
+    """The heir: the account that the program named when it finished."""
     program: Account
     """The program's account."""
     asset: AssetName
     amount: Amount = 0
-    """0 moves all that no regulatory order holds."""
+    """The amount to move. 0 moves all free units that no regulatory order holds."""
 
 
 PROGRAM_OPERATIONS: Final[tuple[type[Operation], ...]] = (
@@ -195,7 +195,7 @@ PROGRAM_OPERATIONS: Final[tuple[type[Operation], ...]] = (
     SweepProgram,
 )
 RunningOperation: TypeAlias = DeployProgram | CallProgram | WakeProgram
-"""The operations that run code."""
+"""The operations that run a program's code."""
 _RUNNING: Final = DeployProgram, CallProgram, WakeProgram
 
 

@@ -25,7 +25,9 @@ _GUARDIANS: Final = ArticleTerms(57, "owners name guardians, who replace their k
 
 @dataclass(frozen=True, slots=True)
 class SetRecovery(Operation):
-    """Names the guardians who may replace an account's keys. A later change waits for the time lock in force."""
+    """Names the guardians who may replace an account's keys. A later change takes effect only after the current time
+    lock.
+    """
 
     code: ClassVar[int] = 26
     rules_version: ClassVar[int] = 4
@@ -37,7 +39,9 @@ class SetRecovery(Operation):
     account: Account
     """The account to protect."""
     guardians: Annotated[tuple[Account, ...], within(0, _MOST_GUARDIANS), ASCENDING]
-    """The accounts that may replace its keys. Omit them, with threshold 0, to remove all guardians."""
+    """The accounts that may replace the protected account's keys. Omit them, with threshold 0, to remove all
+    guardians.
+    """
     threshold: Annotated[int, within(0, _MOST_GUARDIANS)]
     """The number of guardians that must sign a recovery."""
     lock_hours: Annotated[int, within(1, _MOST_HOURS)] = 48
@@ -110,4 +114,4 @@ class CancelRecovery(Operation):
 
 
 RECOVERY_OPERATIONS: Final = (SetRecovery, StartRecovery, OrderRecovery, CancelRecovery)
-"""Codes 26 to 29."""
+"""The operations of key recovery, with codes 26 to 29."""

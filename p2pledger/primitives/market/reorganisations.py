@@ -23,37 +23,39 @@ class ReorganisationKind(IntEnum):
     """The kind of reorganisation. The numbers are stored, and never change their meaning."""
 
     SPLIT = 0
-    """each holding is multiplied by a ratio, which is below 1 in a reverse split"""
+    """Each holding is multiplied by a ratio, which is below 1 in a reverse split."""
     STOCK_DIVIDEND = 1
-    """holders get more of the same asset"""
+    """Holders receive more of the same asset."""
     SPIN_OFF = 2
-    """holders keep their units, and get other assets"""
+    """Holders keep their units, and receive other assets."""
     MERGER = 3
-    """all units are exchanged for other assets"""
+    """All units are exchanged for other assets."""
     PARTIAL_CALL = 4
-    """a number of units is repaid, drawn evenly from all positions"""
+    """A number of units is repaid, drawn evenly from all positions."""
     TENDER = 5
-    """holders may sell their units to the announcing account"""
+    """Holders may sell their units to the announcing account."""
     CONVERSION = 6
-    """holders may exchange their units for other assets"""
+    """Holders may exchange their units for other assets."""
     EXERCISE = 7
-    """holders of rights may subscribe; unused rights lapse"""
+    """Holders of rights may subscribe for new units. Unused rights lapse."""
 
 
 @dataclass(frozen=True, slots=True)
 class Outturn(Formed):
-    """What holders receive: ``new`` of an asset for each ``old`` units, both as people write them. Rounded down."""
+    """The proceeds of a reorganisation in one asset: ``new`` whole units for each ``old`` whole units held, rounded
+    down.
+    """
 
     min_parts: ClassVar[int] = 3
     asset: AssetName
     new: Price
     """The units or money received, with up to eight decimals."""
     old: Annotated[int, within(1, 10**12)] = 1
-    """The whole units for which they are received."""
+    """The number of whole units held for which ``new`` is received."""
     fraction_price: Price = 0
     """The price of one new unit at which fractions are paid in ``money``. At 0 they are forfeited."""
     option: Annotated[int, within(1, MAX_OPTIONS)] = 1
-    """The option to which it belongs, if holders have a choice."""
+    """The number of the option to which this outturn belongs, if holders have a choice."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,19 +81,24 @@ class AnnounceReorganisation(Operation):
     asset: AssetName
     """The asset whose units change."""
     record_day: Day
-    """The last day of the old units, and of elections."""
+    """The record date: the last day on which the old units exist and holders can elect."""
     outturns: Annotated[tuple[Outturn, ...], within(1, 8)]
-    """What holders receive: in a split or stock dividend, the asset itself. The last two parts are optional."""
+    """The assets that holders receive; in a split or stock dividend, the asset itself. Each entry's fraction price and
+    option may be omitted.
+    """
     units: Annotated[int, fields.Amount("units", of="asset")] = 0
     """The units that a partial call repays, or the most that a tender accepts (0 for all)."""
     min_units: Annotated[int, fields.Amount("min_units", of="asset")] = 0
-    """A tender lapses if fewer units are tendered."""
+    """The minimum number of units for a tender. The tender lapses if fewer are tendered."""
     money: Annotated[AssetName, OPTIONAL] = b""
     """The money in which fractions and the subscription price are paid."""
     price: Price = 0
     """The subscription price of one new unit, for an exercise of rights."""
     default: Annotated[int, within(0, MAX_OPTIONS)] = 0
-    """The option of holders who do not elect. If omitted, a merger gives option 1, rights lapse, and others keep."""
+    """The option for holders who do not elect.
+
+    If omitted, they get option 1 in a merger, lose unexercised rights, and otherwise keep their units.
+    """
     calendar: Annotated[str, within(0, 16)] = ""
     """The calendar that fixes the end of the record date. Omit it for UTC."""
 
@@ -112,7 +119,7 @@ class AnnounceReorganisation(Operation):
 
     @property
     def is_mandatory(self) -> bool:
-        """Whether it changes the units of holders who do not elect."""
+        """Whether the reorganisation changes the units of holders who do not elect."""
         return self.kind not in (ReorganisationKind.TENDER, ReorganisationKind.CONVERSION) or bool(self.default)
 
     @property
@@ -148,4 +155,4 @@ class Elect(Operation):
 
 
 REORGANISATION_OPERATIONS: Final = (AnnounceReorganisation, Elect)
-"""Codes 167 and 168."""
+"""The operations of reorganisations, with codes 167 and 168."""

@@ -46,11 +46,11 @@ class RepoKind(IntEnum):
     """How collateral secures cash. The numbers are stored in operations and rows."""
 
     PLEDGE = 0
-    """secures a debt that exists already: no cash is paid at the start"""
+    """A pledge that secures an existing debt. No cash is paid at the start."""
     PLEDGED_REPO = 1
-    """cash against a pledge: title stays with the seller"""
+    """Cash is lent against a pledge, and title stays with the seller."""
     TITLE_TRANSFER = 2
-    """cash against title: the buyer owes equivalent securities"""
+    """Cash is lent against a transfer of title, and the buyer owes equivalent securities."""
 
 
 class IncomeTo(IntEnum):
@@ -61,14 +61,17 @@ class IncomeTo(IntEnum):
 
 
 class Adjusted(IntEnum):
-    """The side of a repo that a repricing adjusts."""
+    """Whether a repricing adjusts a repo's cash or its collateral."""
 
     CASH = 0
     COLLATERAL = 1
 
 
 def agreement_id(one: bytes, other: bytes, money: bytes) -> bytes:
-    """Two accounts have one master agreement in each money, so a close-out reaches all their repos in it."""
+    """Return the identifier of the master agreement of two accounts in one money.
+
+    There is only one such agreement, so a close-out reaches all their repos in that money.
+    """
     return hashlib.sha256(b"p2pledger repo agreement" + min(one, other) + max(one, other) + money).digest()
 
 
@@ -95,7 +98,7 @@ class AgreeRepoTerms(Operation):
     publishers: Annotated[tuple[Account, ...], within(1, 4)]
     """The sources of prices, in order of precedence."""
     greatest_age: Annotated[int, within(0, 10_000)] = 3
-    """Days after its own date for which a published price stays valid."""
+    """The number of days after its date for which a published price stays valid."""
     threshold: Amount = 0
     """The margin threshold: a shortfall up to this amount is not called."""
     grace_days: Annotated[int, within(0, 30)] = 1
@@ -130,7 +133,7 @@ class OpenRepo(Operation):
     """The side that lends the cash."""
     salt: Salt
     kind: RepoKind
-    """A pledge secures an existing debt. A repo pays cash against a pledge, or against title."""
+    """The kind of trade. A pledge secures an existing debt. A repo pays cash against a pledge, or against title."""
     asset: AssetName
     """The collateral."""
     units: Amount
@@ -211,7 +214,7 @@ class SubstituteRepo(Operation):
     asset: AssetName
     """The new collateral."""
     units: Annotated[Amount, zero_is("auto")] = 0
-    """Its quantity. ``auto`` is the smallest that covers the cash."""
+    """The quantity of the new collateral. ``auto`` is the smallest quantity that covers the cash."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -227,7 +230,7 @@ class ChangeRepoRate(Operation):
     rate: Rate
     """The new annual repo rate."""
     day: Annotated[Day, zero_is("today")] = 0
-    """The business day from which it applies."""
+    """The business day from which the new rate applies."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -286,7 +289,7 @@ class DeliverRepoPart(Operation):
 
     @property
     def id(self) -> bytes:
-        """The identifier of the rest."""
+        """The identifier of the new repo that holds the unsettled remainder."""
         return object_id(self.code, self.repo, self.salt)
 
 
@@ -327,7 +330,7 @@ class NovatedTerms(Formed):
     rate_day: Annotated[Day, zero_is("none")] = 0
     """The date of an agreed change of the rate."""
     next_rate: Rate = NO_RATE
-    """The rate from that date on."""
+    """The annual repo rate from the date of the agreed change on."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -374,7 +377,7 @@ class CloseOutRepos(Operation):
     money: AssetName
     """The money of the master agreement."""
     prices: Annotated[tuple[Obtained, ...], within(0, 32), ASCENDING] = ()
-    """The prices obtained for securities. Others count at their published price."""
+    """The prices at which securities were sold or replaced. Other securities count at their published price."""
     agreed: bool = False
     """Whether the other side signs too. Then no default is needed, and any price counts."""
 
@@ -393,4 +396,4 @@ REPO_OPERATIONS: Final = (
     NovateRepo,
     CloseOutRepos,
 )
-"""Codes 104 to 115."""
+"""The operations of repos and pledges, with codes 104 to 115."""

@@ -20,7 +20,7 @@ from p2pledger.primitives.text.rates import NO_RATE
 MAX_FOUNDERS: Final = 128
 MAX_REPRESENTATIVES: Final = 12
 MAX_PERIOD_DAYS: Final = 90
-"""The longest time for one decision."""
+"""The maximum number of days that the company or the investors may be given to decide on a sale."""
 
 _Representatives: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_REPRESENTATIVES), ASCENDING]
 _Days: TypeAlias = Annotated[int, within(1, MAX_PERIOD_DAYS)]
@@ -48,11 +48,11 @@ class RestrictTransfers(Operation):
     money: AssetName
     """The money in which sales are paid, and in which the floor price is stated."""
     founders: Annotated[tuple[Account, ...], within(0, MAX_FOUNDERS), ASCENDING] = ()
-    """The holders who are no investors. Whoever buys from a founder by name becomes one."""
+    """The holders who are founders rather than investors. The named buyer in a founder's sale becomes a founder too."""
     representatives: _Representatives = ()
     """The investors' representatives, without whom these terms cannot be amended or lifted."""
     threshold: Annotated[int, within(0, MAX_REPRESENTATIVES)] = 0
-    """The number of representatives who must approve. Required with them."""
+    """The number of representatives who must approve an amendment. Required if there are any."""
     needs_approval: bool = False
     """Whether the company may reject a sale."""
     company_refusal: bool = False
@@ -130,7 +130,9 @@ class OfferSale(Operation):
 
 @dataclass(frozen=True, slots=True)
 class AcceptSale(Operation):
-    """Accepts a sale as its buyer, and reserves the whole price. The periods of the company and investors begin."""
+    """Accepts a sale as its buyer, and reserves the whole price. The company and then the investors have their time to
+    decide.
+    """
 
     code: ClassVar[int] = 193
     rules_version: ClassVar[int] = 5
@@ -185,9 +187,9 @@ class ExerciseFirstRefusal(Operation):
     """An account of the company, or an investor's account that holds the share."""
     sale: Reference
     asset: Annotated[AssetName, OPTIONAL] = b""
-    """The share of the sale, which gives the quantity its decimals. Commands fill it in."""
+    """The share that is being sold, which gives the quantity its decimals. Commands fill it in."""
     quantity: Annotated[int, f.Amount("quantity", zero="all")] = 0
-    """The most to buy. An investor who asks for more than its proportion shares in what others leave."""
+    """The maximum quantity to buy. An investor who asks for more than its proportion shares in what others leave."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -204,9 +206,9 @@ class TagAlong(Operation):
     """An investor's account that holds the share."""
     sale: Reference
     asset: Annotated[AssetName, OPTIONAL] = b""
-    """The share of the sale, which gives the quantity its decimals. Commands fill it in."""
+    """The share that is being sold, which gives the quantity its decimals. Commands fill it in."""
     quantity: Annotated[int, f.Amount("quantity", zero="all")] = 0
-    """The most to sell. ``all`` sells the investor's whole proportion."""
+    """The maximum quantity to sell. ``all`` sells the investor's whole proportion."""
 
 
 @dataclass(frozen=True, slots=True)

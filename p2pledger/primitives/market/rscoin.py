@@ -20,17 +20,21 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, 
 
 SHARD_SIZE: Final = 4
 QUORUM: Final = 3
-"""Two quorums of a shard share two mintettes, so one cheat cannot certify two spends of a note."""
+"""The number of a shard's four mintettes that certify a spend. Any two quorums share two mintettes, so one dishonest
+mintette cannot get a double spend certified.
+"""
 MAX_SHARDS: Final = 8
 NOTICE_MS: Final = 365 * 86_400_000
 """The time that holders have to redeem their notes before a scheme can end."""
 NOTE_ID_BYTES: Final = 33
-"""The hash of the payment or issue that made a note, and the note's position among its outputs."""
+"""The size of a note's identifier: the hash of the payment or issue that made it, and its position among the
+outputs.
+"""
 
 VOTE: Final = b"v"
 """The prefix of a mintette's statement that a note (33 bytes) is spent by a payment (32 bytes) and by no other."""
 COMMIT: Final = b"c"
-"""The prefix of its statement that a payment (32 bytes) is in its log."""
+"""The prefix of a mintette's statement that a payment (32 bytes) is in its log."""
 SEAL: Final = b"s"
 """The statement by which a mintette ends its log."""
 
@@ -45,7 +49,7 @@ MerklePath: TypeAlias = Annotated[tuple[Digest, ...], within(0, 40)]
 
 
 def scheme_id(network_id: bytes, asset: bytes) -> bytes:
-    """Return the identifier of the notes of one money on one network. Their reserve is encumbered under it."""
+    """Return the identifier of one money's RSCoin scheme on one network. The notes' reserve is encumbered under it."""
     return tagged_hash(_SCHEME_TAG, network_id + asset)
 
 
@@ -59,7 +63,9 @@ def shard_of(identifier: bytes, shards: int) -> int:
 
 
 class Note(NamedTuple):
-    """An unspent output. One that names a ledger ``account`` cannot be spent, only redeemed into that account."""
+    """An unspent RSCoin output. A note that names a ledger ``account`` cannot be spent, only redeemed into that
+    account.
+    """
 
     id: bytes
     owner: bytes
@@ -84,16 +90,16 @@ class MintetteAddress:
     """A mintette's key, and where it listens."""
 
     key: PublicKey
-    """The key that signs its log."""
+    """The key that signs the mintette's log."""
     host: Annotated[str, within(1, 253)]
-    """Its host name or address."""
+    """The mintette's host name or address."""
     port: Annotated[int, within(1, 65_535)]
-    """Its TCP port."""
+    """The mintette's TCP port."""
 
 
 @dataclass(frozen=True, slots=True)
 class NoteRoot:
-    """The Merkle root of a shard's notes in ascending order, and their number."""
+    """The Merkle root over a shard's sorted notes, and the number of these notes."""
 
     root: Digest
     """The Merkle root."""
@@ -132,7 +138,7 @@ class LogHead:
 
     @property
     def digest(self) -> bytes:
-        """The ``previous`` of the next entry."""
+        """The hash of this head, which the log's next entry has as its ``previous``."""
         return tagged_hash(b"", self.message)
 
 
@@ -143,11 +149,11 @@ class Testimony:
     head: LogHead
     """The signed head of the entry."""
     statement: Annotated[bytes, within(1, 128)]
-    """A vote, a commit or the seal."""
+    """The encoded statement: a vote on a note's spending, a payment's commit, or the seal that ends the log."""
     index: int
     """The statement's position in the entry."""
     path: MerklePath
-    """Its Merkle path."""
+    """The Merkle path from the statement to the entry's root."""
 
     def is_by(self, key: bytes) -> bool:
         head = self.head
@@ -156,7 +162,7 @@ class Testimony:
 
 
 def offence_of(first: Testimony, second: Testimony) -> str:
-    """Name the offence if one mintette made both statements; empty if an honest one could have."""
+    """Return the name of the offence that two statements of one mintette prove; empty if they do not conflict."""
     if first.head.period != second.head.period:
         return ""
     one, other, note = first.statement, second.statement, 1 + NOTE_ID_BYTES
@@ -194,7 +200,7 @@ class OpenRscoinPeriod(Operation):
     roots: NoteRoots
     """The Merkle root and the number of each shard's notes."""
     entries: int = 0
-    """How many of the ledger's issues and redemptions the notes reflect."""
+    """The number of the ledger's issues and redemptions that the new period's notes reflect."""
     total: Amount = 0
     """The sum of the notes."""
     cover: Amount = 0
@@ -246,7 +252,7 @@ class RedeemRscoin(Operation):
 
 @dataclass(frozen=True, slots=True)
 class ExpelMintette(Operation):
-    """Expels a mintette by two of its own statements that contradict each other."""
+    """Expels a mintette, given two of its signed statements that contradict each other."""
 
     code: ClassVar[int] = 238
     rules_version: ClassVar[int] = 5
@@ -257,19 +263,23 @@ class ExpelMintette(Operation):
     winds_down = True
 
     by: Account
-    """The account that reports it."""
+    """The account that reports the mintette."""
     asset: AssetName
     mintette: PublicKey
     """The mintette's key."""
     first: Testimony
-    """A vote, any entry of its log, or its seal."""
+    """The mintette's first statement: a vote on a note, any entry of its log, or the seal that ends its log."""
     second: Testimony
-    """Another vote on that note, another entry at that position, or an entry after the seal."""
+    """The conflicting statement: another vote on that note, another entry at that position, or an entry after the
+    seal.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class EndRscoin(Operation):
-    """Ends a money's RSCoin scheme: at once if no note is left, otherwise when repeated after a year's notice."""
+    """Ends a money's RSCoin scheme at once if no note is left. Otherwise it gives a year's notice, and must be sent
+    again after that year.
+    """
 
     code: ClassVar[int] = 239
     rules_version: ClassVar[int] = 5
@@ -284,4 +294,4 @@ class EndRscoin(Operation):
 
 
 RSCOIN_OPERATIONS: Final = (OpenRscoinPeriod, IssueRscoin, RedeemRscoin, ExpelMintette, EndRscoin)
-"""Codes 235 to 239."""
+"""The operations of RSCoin, with codes 235 to 239."""

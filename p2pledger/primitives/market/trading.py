@@ -37,17 +37,17 @@ class TimeInForce(IntEnum):
     """How long a trading order stays in the book."""
 
     DAY = 0
-    """Until the book closes."""
+    """The order stays until the book closes."""
     GTC = 1
     """Good till cancelled."""
     IOC = 2
-    """Immediate or cancel. In a call it waits for the auction."""
+    """Immediate or cancel. In a call phase the order waits for the auction."""
     FOK = 3
-    """Fill or kill: it is refused unless it fills at once."""
+    """Fill or kill: the order is refused unless it fills completely at once."""
 
 
 class SelfTradePolicy(IntEnum):
-    """Which trading order is cancelled when two of one party meet. The newer one decides."""
+    """Which trading order is cancelled when two orders of one party would match. The newer order's policy applies."""
 
     CANCEL_INCOMING = 0
     CANCEL_RESTING = 1
@@ -57,20 +57,22 @@ class AuctionRule(IntEnum):
     """How an auction chooses among prices with equal volume and surplus."""
 
     SHANGHAI = 0
-    """Their midpoint, rounded half up to the tick (Trading Rules of the Shanghai Stock Exchange, 3.5.2)."""
+    """The midpoint of the tied prices, rounded half up to the tick (Trading Rules of the Shanghai Stock Exchange,
+    3.5.2).
+    """
     XETRA = 1
-    """The limit nearest to the last price, the higher on a tie (Xetra Market Model Equities, release 14)."""
+    """The limit price nearest to the last price, the higher on a tie (Xetra Market Model Equities, release 14)."""
 
 
 class BookPhase(IntEnum):
-    """The trading phase of a book. The end of a call runs its auction."""
+    """The trading phase of an order book. When a call phase ends, its auction runs."""
 
     CLOSED = 0
     CONTINUOUS = 1
     CALL = 2
     """Orders are collected for an auction."""
     LOCKED_CALL = 3
-    """A call in which orders cannot be cancelled or replaced."""
+    """Orders are collected for an auction, and cannot be cancelled or replaced."""
     BATCH = 4
     """The orders of each block meet in an auction at the start of the next."""
     DELISTED = 5
@@ -127,17 +129,19 @@ class SetBook(Operation):
     security: AssetName
     """The security that is traded."""
     money: AssetName
-    """The money in which it is paid."""
+    """The money in which the security is paid."""
     tick: Price
-    """Every price is a multiple of it."""
+    """The tick size. Every price is a multiple of it."""
     lot: Annotated[int, fields.Amount("lot", of="security")]
-    """Every quantity is a multiple of it. One lot at one tick must be a whole amount of the money's smallest unit."""
+    """The lot size. Every quantity is a multiple of it. One lot at one tick must be a whole amount of the money's
+    smallest unit.
+    """
     buy_lot: Annotated[int, fields.Amount("buy_lot", of="security", zero="none")] = 0
     """A larger lot for buy orders only."""
     quoted_per: Annotated[int, within(1, 1_000_000)] = 1
     """The whole units for which a price is quoted: 100 for a bond that is quoted in percent."""
     reference_price: Price = 0
-    """The previous close. 0 keeps the present one. Each close sets it to the last price."""
+    """The previous closing price. 0 keeps the current value. Each close sets it to the last price."""
     price_limit: Rate = NO_RATE
     """How far prices may be from the reference price, such as 10%. 0% sets no limit."""
     auction_rule: AuctionRule = AuctionRule.SHANGHAI
@@ -145,7 +149,7 @@ class SetBook(Operation):
     members_only: bool = False
     """Whether only parties that the venue has admitted may trade."""
     calendar: Annotated[str, within(0, 16)] = ""
-    """The calendar of the timetable. Without one it runs every day, in UTC."""
+    """The calendar that the timetable follows. Without one, the timetable runs every day, in UTC."""
     timetable: Annotated[tuple[PhaseChange, ...], within(0, 16), ASCENDING] = ()
     """The phases of a business day. Without a timetable a new book trades continuously."""
 
@@ -193,12 +197,12 @@ class HaltBook(Operation):
     on: bool
     """Whether the book is halted."""
     reason: Annotated[str, within(0, 64)] = ""
-    """Why it is halted, for everybody to read."""
+    """Why the book is halted. Everybody can read this text."""
 
 
 @dataclass(frozen=True, slots=True)
 class AdmitTrader(Operation):
-    """Admits a party to a venue's books for members, or ends its membership."""
+    """Admits a party to a venue's members-only books, or ends its membership."""
 
     code: ClassVar[int] = 164
     rules_version: ClassVar[int] = 5
@@ -211,7 +215,7 @@ class AdmitTrader(Operation):
     party: Account
     """The party, with all its accounts."""
     on: bool
-    """Whether it is a member."""
+    """Whether the party is a member."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -232,23 +236,27 @@ class EnterTradingOrder(Operation):
     book: Reference
     """The book."""
     side: Side
-    """Whether it buys or sells."""
+    """Whether the order buys or sells."""
     quantity: Annotated[int, fields.Quantity("quantity")]
-    """The quantity of the security. It includes what a replaced order has filled."""
+    """The quantity of the security. If the order replaces another, this includes the quantity already filled."""
     price: Price
-    """The limit, or the cap of a market order. 0 makes a market order that the book's price limit caps."""
+    """The limit price, or the worst price for a market order. With 0, a market order is bounded by the book's price
+    limit.
+    """
     time_in_force: TimeInForce = TimeInForce.DAY
-    """How long it stays in the book. A market order is ioc or fok."""
+    """How long the order stays in the book. A market order is ioc or fok."""
     expires_ms: Annotated[int, fields.TimeMs("expires_ms", zero="never")] = 0
-    """The last moment at which it can trade."""
+    """The last moment at which the order can trade."""
     self_trade: SelfTradePolicy = SelfTradePolicy.CANCEL_INCOMING
-    """Which order is cancelled if it meets an older one of the same party."""
+    """Which order is cancelled if this order would match an older one of the same party."""
     reference: Annotated[str, within(0, MAX_REFERENCE_BYTES)] = ""
     """The trader's own reference, such as a ClOrdID."""
     account: Annotated[Account, OPTIONAL] = b""
     """The account that trades, if the venue signs for it."""
     replaces: Annotated[Reference, OPTIONAL] = b""
-    """An open order that it replaces. It keeps that priority if the price stays and the quantity does not grow."""
+    """An open order that this one replaces. The time priority is kept if the price stays and the quantity does not
+    grow.
+    """
 
     @property
     def id(self) -> bytes:

@@ -26,46 +26,46 @@ from p2pledger.primitives.text.dates import day_of_text, day_text
 
 MAX_CONDITIONS: Final = 128
 MAX_TRANCHES: Final = 1_500
-"""Enough for daily vesting over four years."""
+"""The maximum number of tranches in vesting terms, which is enough for daily vesting over four years."""
 MAX_TERM: Final = 2**32 - 1
-"""The maximum numerator or denominator."""
+"""The maximum numerator or denominator of the portion that a condition vests."""
 LAST_DAY: Final = day_of_text("9999-12-31")
 
 ConditionName: TypeAlias = Annotated[str, f.Text("condition", 1, 64)]
 
 
 class Allocation(IntEnum):
-    """How tranches are rounded to whole shares, shown for 18 shares in four tranches."""
+    """How vesting tranches are rounded to whole shares."""
 
     CUMULATIVE_ROUND_DOWN = 0
-    """4, 5, 4, 5"""
+    """The cumulative total is rounded down: 18 shares in four tranches vest as 4, 5, 4, 5."""
     CUMULATIVE_ROUNDING = 1
-    """5, 4, 5, 4"""
+    """The cumulative total is rounded half up: 18 shares in four tranches vest as 5, 4, 5, 4."""
     FRONT_LOADED = 2
-    """5, 5, 4, 4"""
+    """The first tranches get one leftover share each: 18 shares in four tranches vest as 5, 5, 4, 4."""
     BACK_LOADED = 3
-    """4, 4, 5, 5"""
+    """The last tranches get one leftover share each: 18 shares in four tranches vest as 4, 4, 5, 5."""
     FRONT_LOADED_TO_SINGLE_TRANCHE = 4
-    """6, 4, 4, 4"""
+    """The first tranche gets all leftover shares: 18 shares in four tranches vest as 6, 4, 4, 4."""
     BACK_LOADED_TO_SINGLE_TRANCHE = 5
-    """4, 4, 4, 6"""
+    """The last tranche gets all leftover shares: 18 shares in four tranches vest as 4, 4, 4, 6."""
     FRACTIONAL = 6
-    """4.5 each, as far as the decimals of the class allow"""
+    """Fractions vest, as far as the class's decimals allow: 18 shares in four tranches vest as 4.5 each."""
 
 
 class Trigger(IntEnum):
     """When a vesting condition is met."""
 
     START = 0
-    """on the vesting start"""
+    """The condition is met on the vesting start date."""
     DATE = 1
-    """on a given day"""
+    """The condition is met on a given day."""
     MONTHS = 2
-    """a number of months after another condition"""
+    """The condition is met a number of months after another condition."""
     DAYS = 3
-    """a number of days after another condition"""
+    """The condition is met a number of days after another condition."""
     EVENT = 4
-    """when the company records it"""
+    """The condition is met when the company records the event."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,9 +73,9 @@ class VestingCondition:
     """One step of vesting terms. Each of its occurrences vests a portion of the grant, or a fixed quantity."""
 
     name: ConditionName
-    """Its name within the terms."""
+    """The condition's name within the vesting terms."""
     trigger: Trigger
-    """When it is met."""
+    """When the condition is met."""
     numerator: Annotated[int, within(0, MAX_TERM)] = 0
     """The numerator of the portion that vests."""
     denominator: Annotated[int, within(1, MAX_TERM)] = 1
@@ -85,7 +85,7 @@ class VestingCondition:
     quantity: Amount = 0
     """A fixed quantity that vests, instead of a portion."""
     day: Annotated[Day, zero_is("none")] = 0
-    """The day of the trigger `date`."""
+    """The day on which the condition is met, if its trigger is `date`."""
     after: Annotated[str, within(0, 64)] = ""
     """The condition from which months or days count."""
     length: Annotated[int, within(0, 36_600)] = 0
@@ -93,20 +93,24 @@ class VestingCondition:
     occurrences: Annotated[int, within(1, MAX_TRANCHES)] = 1
     """How often a period of months or days repeats."""
     day_of_month: Annotated[int, within(0, 31)] = 0
-    """The day of the month, or the last day of a shorter one; 0 for that of the vesting start."""
+    """The day of the month on which shares vest, or the last day of a shorter month. 0 uses the day of the vesting
+    start.
+    """
     next: Annotated[tuple[ConditionName, ...], within(0, 16)] = ()
     """The conditions that may follow, by priority."""
 
 
 class Instalment(NamedTuple):
-    """The smallest units that vest on a day."""
+    """The quantity, in smallest units, that vests on one day."""
 
     day: int
     quantity: int
 
 
 class Step(NamedTuple):
-    """A condition on a grant's path: the days of its occurrences, and the exact quantity of each."""
+    """A vesting condition that a grant meets: the days of its occurrences, and the unrounded quantity that each
+    vests.
+    """
 
     condition: VestingCondition
     days: Sequence[int]
@@ -200,7 +204,10 @@ def path_of(
 
 
 def months_later(day: int, months: int, day_of_month: int, start_day: int) -> int:
-    """Return a day of a later month, or the last one of a shorter month. With 0 it is that of ``start_day``."""
+    """Return the date ``months`` after ``day``, on ``day_of_month`` or the last day of a shorter month.
+
+    If ``day_of_month`` is 0, the day of the month of ``start_day`` is used.
+    """
     year, month, _ = map(int, day_text(day).split("-"))
     year, month = divmod(year * 12 + month - 1 + months, 12)
     if year > 9_999:
@@ -212,7 +219,10 @@ def months_later(day: int, months: int, day_of_month: int, start_day: int) -> in
 
 
 def instalments(path: Sequence[Step], quantity: int, allocation: Allocation, share: int = 1) -> list[Instalment]:
-    """Return the quantity that vests on each day of a path, in order. ``share``: the smallest units of one share."""
+    """Return the rounded quantity that vests on each day of a path, in order.
+
+    ``share`` is the number of smallest units in one share.
+    """
     tranches = list(_tranches(path))
     scale = lcm(*{each.denominator for _, each in tranches})
     exact = accumulate((each.numerator * (scale // each.denominator) for _, each in tranches), initial=0)
@@ -239,7 +249,7 @@ def _tranches(path: Sequence[Step]) -> Iterator[tuple[int, Fraction]]:
 
 
 def _periods_in_cliff(step: Step, following: Step) -> int:
-    """Return how many of the following periods a step gathers, if it is a cliff; else 1."""
+    """Return how many periods of the following step vest at once in ``step`` if it is a cliff; otherwise 1."""
     cliff, periodic = step.condition, following.condition
     if cliff.trigger is not periodic.trigger or cliff.occurrences > 1 or not periodic.length:
         return 1

@@ -56,7 +56,7 @@ _EXAMPLES: Final[Mapping[type[Field], str]] = {
 
 
 def is_of_times(field: Field) -> bool:
-    """Whether a record consists of days and times, which have no blanks and no commas."""
+    """Return whether a field is a record of only dates and times, whose texts contain no spaces or commas."""
     return isinstance(field, Record | Row) and all(type(part) in _EXAMPLES for part in field.form)
 
 
@@ -67,7 +67,7 @@ def _needed(field: Record | Row) -> Form:
 
 
 def defaults_of(kind: type[Any]) -> dict[str, Any]:
-    """The attributes of a dataclass that may be left out, with their values."""
+    """Return the default values of a dataclass's fields, by name."""
     return {field.name: field.default for field in dataclasses.fields(kind) if field.default is not dataclasses.MISSING}
 
 

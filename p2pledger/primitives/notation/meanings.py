@@ -46,7 +46,7 @@ _PLACEHOLDERS: Final[Mapping[type[f.Field], str]] = {
     f.Weekday: "WEEKDAY",
 }
 _UNLIMITED: Final = 2**32 - 1
-"""A maximum from here on comes from the encoding, and is not worth mentioning."""
+"""A field's maximum at or above this value is only a limit of the encoding, so help texts omit it."""
 
 
 def meaning(kind: type[Any], name: str) -> str:
@@ -78,7 +78,10 @@ def placeholder(field: f.Field) -> str:
 
 
 def default_text(kind: type[Any], field: f.Field) -> str:
-    """Return a field's default as a user would write it; an empty string if it has none, or stands for absence."""
+    """Return a field's default as a user would write it.
+
+    The result is empty if there is none, or it means "not set".
+    """
     value = defaults_of(kind).get(field.name)
     is_unset = isinstance(field, f.TimeMs | f.Day) and not value and not field.zero
     if value is None or is_unset or (isinstance(value, bytes) and not any(value)):

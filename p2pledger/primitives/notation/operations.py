@@ -133,7 +133,7 @@ def value_of(field: Field, plain: Plain, names: Names, *, asset: bytes = b"") ->
 
 
 def _built(kind: type[Any], form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes) -> Any:
-    """Build a dataclass from its fields. ``around`` is the asset of the enclosing record."""
+    """Build a dataclass from its fields as a user wrote them. ``around`` is the asset of the enclosing record."""
     values = _values(form, given, names, salt, around, defaults_of(kind))
     return kind(**values)
 
@@ -141,7 +141,10 @@ def _built(kind: type[Any], form: Form, given: Mapping[str, Plain], names: Names
 def _values(
     form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes, defaults: Mapping[str, Any]
 ) -> dict[str, Any]:
-    """The values of a schema by name. Assets come first and amounts last, since these are written in their decimals."""
+    """Parse the given fields of a schema, and return all values by name.
+
+    Assets are parsed first and amounts last, because an amount is written with its asset's decimals.
+    """
     for name in given:
         if name not in {field.name for field in form}:
             raise InvalidInput(
@@ -166,7 +169,11 @@ def _values(
 
 
 def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
-    """Return an amount's asset: the field that it names, else the last asset before it, else the first after it."""
+    """Return the asset that an amount field is counted in.
+
+    It comes from the field named by ``field.of``, else from the nearest asset field before the amount, else from the
+    first one after it.
+    """
     at = form.index(field)
     if isinstance(field, Amount) and field.of:
         match next(part for part in form if part.name == field.of):
@@ -198,7 +205,7 @@ def _absent(field: Field) -> Any:
 
 
 def _value_or_quoted(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
-    """Parse a field. If it makes no sense as written, try again with the known names in it quoted.
+    """Parse a field. If that fails, put known party names in quotes and try again.
 
     The order matters: nobody can change the meaning of a valid text by registering a name with separators.
     """
@@ -249,7 +256,10 @@ def list_items(field: ListOf, plain: Plain, names: Names) -> Sequence[Plain]:
 
 
 def joined_lists(field: ListOf, texts: Sequence[str]) -> Plain:
-    """Return one list with the items of several. It stays a text if it can, since names may contain the separator."""
+    """Merge several texts of a list field into one list.
+
+    The result stays an unsplit text where possible, because names may contain the separator.
+    """
     if len(texts) == 1:
         return texts[0]
     if is_of_times(field.item) or any(text.lstrip().startswith("[") for text in texts):
@@ -272,7 +282,10 @@ def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
 
 
 def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
-    """The parts of a record by name. One with ``min_parts`` may omit the parts after these, or leave them empty."""
+    """Split a record's text or list into its parts by name.
+
+    If its class has ``min_parts``, parts beyond that number may be missing or empty.
+    """
     name, form = field.name, field.form
     least = getattr(field.kind, "min_parts", len(form)) if isinstance(field, Record) else len(form)
     if isinstance(plain, str):

@@ -33,7 +33,7 @@ def split(text: str, separator: str) -> list[str]:
 
 
 def quote_names(text: str, names: Iterable[str]) -> str:
-    """Quote those of these names that need it, wherever one fills a whole field of the text."""
+    """Put quotes around each of ``names`` that needs them, wherever it is a whole field of ``text``."""
     found = {name.strip() for name in names if _NEEDS_QUOTES.search(name) and name.strip() in text}
     if not found:
         return text

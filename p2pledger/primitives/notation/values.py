@@ -79,7 +79,7 @@ _CORE_NAMES: Final = {operation_name(kind): kind for kind in CORE_OPERATIONS}
 
 
 class _OperationsByName(Mapping[str, type[Operation]]):
-    """Imports the market's operations only for a name that is not a core operation's."""
+    """The operation classes by name. The market's operations are imported only if a name is not a core operation's."""
 
     @cached_property
     def _all(self) -> dict[str, type[Operation]]:
@@ -130,23 +130,27 @@ class Names:
     accounts: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     decimals: Mapping[bytes, int] = dataclasses.field(default_factory=dict)
     say: Say = dataclasses.field(default=silent, repr=False, compare=False)
-    """Receives a note on how an ambiguous value was read."""
+    """A callback that receives a note on how an ambiguous value was read."""
     nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
-    """Names by node key. The last key of a name is its present one."""
+    """Node names by key. If a name has several keys, the last is its current one."""
     prefixes: Mapping[str, tuple[bytes, ...]] = dataclasses.field(default_factory=dict, kw_only=True)
-    """The accounts that begin with some digits, as far as these were looked up (``api/references.py``)."""
+    """The accounts that match each hexadecimal prefix that has been looked up (``api/references.py``)."""
     keys: Mapping[str, bytes] = dataclasses.field(default_factory=dict, kw_only=True)
     """The public keys of the local key files, by the names in the files."""
     imitated: Collection[bytes] = dataclasses.field(default=(), kw_only=True)
-    """The accounts whose hexadecimal digits are also the name of a party."""
+    """The accounts whose hexadecimal identifier some party has registered as its own name."""
     whole_units: bool = dataclasses.field(default=False, kw_only=True)
-    """Whether a plain integer means whole units in ``counted`` fields too. Released spellings count smallest units."""
+    """Whether a plain integer means whole units even in ``counted`` fields. Otherwise it means smallest units there, as
+    the commands of earlier releases require.
+    """
     order_books: Mapping[bytes, NamedBook] = dataclasses.field(default_factory=dict, kw_only=True)
-    """Order books by identifier, as far as these were looked up (``api/book_names.py``)."""
+    """The order books that have been looked up, by identifier (``api/book_names.py``)."""
     program_calls: Mapping[tuple[bytes, bytes], str] = dataclasses.field(default_factory=dict, kw_only=True)
-    """Calls in words, by program and data, as far as these were looked up (``api/program_files.py``)."""
+    """Readable descriptions of the program calls that have been looked up, by program and call data
+    (``api/program_files.py``).
+    """
     program_warnings: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
-    """The warnings for callers, by program, from the same look-up."""
+    """The warning to show to a program's callers, for each program that has been looked up."""
 
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party or of a node's account, as ``find_account`` reads it back."""
@@ -158,7 +162,11 @@ class Names:
         return next((name for name, held in self.accounts.items() if held == account), None)
 
     def find_account(self, text: str) -> bytes | None:
-        """Return the account of ``node NAME``, 64 hexadecimal digits, a party, a member's first name, or a node."""
+        """Return the account that a text names, or None.
+
+        The text may be ``node NAME``, 64 hexadecimal digits, a party's name, a member's name in the genesis, or a
+        node's name.
+        """
         name = text.strip()
         if begun := self.prefixes.get(name.lower()):
             # A party may have named itself after the digits of another's account.
@@ -174,7 +182,10 @@ class Names:
         return account_of_key(key) if (key := self.find_node(name)) else None
 
     def _reserved(self, name: str) -> bytes | None:
-        """Return the account that a text means even if a party has that name."""
+        """Return the account for ``node NAME`` or an existing account's hexadecimal digits; otherwise None.
+
+        These spellings take precedence over a party with the same name.
+        """
         if name.startswith("node ") and (key := self.find_node(name[5:])):
             return account_of_key(key)
         if _HEX_32.fullmatch(name) and self.has_account(account := bytes.fromhex(name)):
@@ -182,11 +193,14 @@ class Names:
         return None
 
     def has_account(self, account: bytes) -> bool:
-        """Return whether an account exists. It is only needed for one whose digits are a party's name."""
+        """Return whether an account exists.
+
+        It is asked only about accounts whose hexadecimal digits are a party's name.
+        """
         return account in self.imitated
 
     def find_key(self, text: str) -> bytes | None:
-        """Return the public key of 64 hexadecimal digits, or of a local key file's name."""
+        """Return the public key that a text gives as 64 hexadecimal digits or as a local key file's name; else None."""
         if _HEX_32.fullmatch(text):
             return bytes.fromhex(text)
         return None if (known := _spelled(text, self.keys)) is None else self.keys[known]
@@ -225,12 +239,15 @@ def _spelled(text: str, known: Mapping[str, bytes]) -> str | None:
 
 
 def is_core_operation(name: str) -> bool:
-    """Return whether a ledger has this operation without the market. A dash is as good as an underscore."""
+    """Return whether an operation of this name exists without the market. Dashes are read as underscores."""
     return name.replace("-", "_") in _CORE_NAMES
 
 
 def operation_kind(name: str) -> type[Operation]:
-    """The operation of this name; a dash is as good as an underscore. InvalidInput ``unknown_operation``."""
+    """Return the operation class of this name, reading dashes as underscores.
+
+    Raises InvalidInput ``unknown_operation``.
+    """
     found = NAMES.get(name.replace("-", "_"))
     if found is None:
         hint = meant(name.replace("-", "_"), NAMES) or "'p2pledger docs operations' lists them all"
@@ -447,7 +464,7 @@ def _policy(field: Field, plain: Plain, names: Names) -> Policy:
 
 
 def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> str:
-    """A value as people read it, and as ``field_value`` reads it back."""
+    """Format a single value for display, in a form that ``field_value`` reads back."""
     if isinstance(field, Amount | TimeMs | Day) and field.zero and not value:
         return field.zero
     match field:

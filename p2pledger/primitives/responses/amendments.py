@@ -1,4 +1,4 @@
-"""The response by which a client completes an amendment."""
+"""The response of the view ``present_terms``, from which a client fills in the terms that an amendment omits."""
 
 from __future__ import annotations
 
@@ -11,6 +11,6 @@ MAX_OPERATION_BYTES: Final = 65_536
 
 @dataclass(frozen=True, slots=True)
 class PresentTerms:
-    """The present terms, as an encoded ``operation`` whose optional fields keep them; empty if there are none."""
+    """The current terms that an amendment would replace, as an encoded operation; empty if there are none."""
 
     operation: bytes

@@ -1,4 +1,6 @@
-"""The responses of the views of holders' votes. Votes are whole numbers of 10^-``decimals`` votes, like shares."""
+"""The responses of the views of holders' votes. Like shares, votes are counted in smallest units of
+10^-``decimals``.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +17,7 @@ class ChoiceLine:
 
 @dataclass(frozen=True, slots=True)
 class ClassLine:
-    """The count of one share class. ``eligible`` and ``present`` are not multiplied by the seats of an election.
+    """The vote count of one share class. ``eligible`` and ``present`` are not multiplied by the seats of an election.
 
     ``result`` is empty unless the classes vote separately and the vote has closed.
     """
@@ -32,7 +34,7 @@ class ClassLine:
 
 @dataclass(frozen=True, slots=True)
 class HoldersVote:
-    """A vote with its terms and its count. ``status`` is called, recording, open, closed, withdrawn or void.
+    """A holders' vote with its terms and its count. ``status`` is called, recording, open, closed, withdrawn or void.
 
     ``result`` is empty until it has closed, and then passed, rejected, no_quorum, elected or seats_vacant. ``tied``
     are the candidates who tie for the last seats, which stay vacant. Without ``shows_count`` the classes show no
@@ -70,9 +72,11 @@ class Votes:
 
 @dataclass(frozen=True, slots=True)
 class BallotLine:
-    """The votes of one holder in one class, and its ballot. ``omnibus`` is empty unless the holder is a customer.
+    """The votes of one holder in one class, and its ballot. ``omnibus`` is empty unless the holder is a customer of an
+    omnibus account.
 
-    ``available`` is what a ballot may spend. ``cast_as`` is holder, proxy or custodian, and empty without a ballot.
+    ``available`` is the number of votes that a ballot may cast. ``cast_as`` is holder, proxy or custodian, and empty
+    without a ballot.
     """
 
     holder: bytes

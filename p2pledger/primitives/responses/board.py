@@ -7,10 +7,11 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class PostingLine:
-    """An open posting. ``kind`` is indication, request, quote or counter_offer, and ``side`` is that of ``by``.
+    """An open posting on the over-the-counter board. ``kind`` is indication, request, quote or counter_offer, and
+    ``side`` is the side of its author ``by``.
 
     ``quantity``, ``lot`` and ``price`` (of one unit) are exact decimal texts; the last two are empty where the posting
-    has none. ``quantity`` is what is left, but of an indication or request only its author learns that.
+    has none. ``quantity`` is the remaining quantity, but for an indication or request only the author sees it decrease.
     ``addressees`` are the accounts that may answer, as far as the reader may know them; none if everybody may.
     ``origin`` is the indication or request with which a quote's negotiation began.
     """

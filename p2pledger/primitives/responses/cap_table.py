@@ -67,8 +67,9 @@ class CapTable:
     """A company's totals, and a page of the stakes that the reader may see, by class and account.
 
     ``is_complete`` is false while an import runs, or while the holders of a new class get their first certificates.
-    The journal has ``entries``, of which the first are ``imported``, with this ``digest``. With
-    ``has_uncounted_rights``, fully diluted figures leave out warrants, convertibles or appreciation rights.
+    ``entries`` counts the entries of the company's journal. The first ``imported`` of them were imported, and
+    ``digest`` is their hash. With ``has_uncounted_rights``, fully diluted figures leave out warrants, convertibles or
+    appreciation rights.
     """
 
     company: bytes
@@ -90,7 +91,10 @@ class CapTable:
 
 @dataclass(frozen=True, slots=True)
 class CertificateLine:
-    """A certificate. ``issued_by`` and ``ended_by`` are occasions such as transfer; the latter is empty while live."""
+    """A share certificate. ``issued_by`` and ``ended_by`` name the cause, such as transfer.
+
+    ``ended_by`` is empty while the certificate is live.
+    """
 
     label: str
     asset: bytes
@@ -107,7 +111,10 @@ class CertificateLine:
 
 @dataclass(frozen=True, slots=True)
 class GrantLine:
-    """A grant on a day, after all splits. ``vested`` includes ``exercised``. ``expiry_day`` is 0 for never."""
+    """The state of an option grant on a given day, adjusted for splits.
+
+    ``vested`` includes ``exercised``. ``expiry_day`` is 0 for never.
+    """
 
     label: str
     asset: bytes
@@ -135,7 +142,8 @@ class InstalmentLine:
 
 @dataclass(frozen=True, slots=True)
 class Vesting:
-    """A grant with its past and future instalments, and the start or events that it ``awaits``.
+    """An option grant with its past and future instalments. ``awaits`` names the vesting start or events that have yet
+    to be recorded.
 
     ``accelerated`` options have vested in addition. They and the cancelled ones shorten the schedule from its end.
     """
@@ -158,7 +166,8 @@ class Grants:
 
 @dataclass(frozen=True, slots=True)
 class RecordLine:
-    """A record on a day, after all splits. ``kind`` is safe, note, convertible, warrant or stock_vesting.
+    """A SAFE, convertible, warrant or share vesting on a given day, adjusted for splits. ``kind`` is safe, note,
+    convertible, warrant or stock_vesting.
 
     ``asset``, ``quantity`` and ``vested`` are empty where it names no class or no shares. ``paid`` and
     ``exercise_price`` have an amount and a currency. ``last_vesting_day`` is that of the last dated instalment, or
@@ -184,7 +193,7 @@ class RecordLine:
 
 @dataclass(frozen=True, slots=True)
 class Records:
-    """A page of the open records that the reader may see, as of ``day``."""
+    """A page of the open SAFEs, convertibles, warrants and share vestings that the reader may see, as of ``day``."""
 
     day: int
     lines: tuple[RecordLine, ...]
@@ -203,9 +212,9 @@ class IssuedLine:
 class JournalLine:
     """An entry of a company's journal. ``event`` is its exact encoding, and the fields before it describe that.
 
-    ``kind`` is an occasion of certificates, or company, share_class, pool, class_split, grant, vesting,
-    option_exercise, option_cancellation, grant_split, leaver, record or record_end. ``subject`` names the class, pool,
-    grant or record.
+    ``kind`` is the cause of a change of certificates, such as transfer, or company, share_class, pool, class_split,
+    grant, vesting, option_exercise, option_cancellation, grant_split, leaver, record or record_end. ``subject`` names
+    the class, pool, grant or record.
     """
 
     number: int
@@ -223,7 +232,10 @@ class JournalLine:
 
 @dataclass(frozen=True, slots=True)
 class JournalPage:
-    """Consecutive entries. The next page begins after the last of them; the state that answered had ``entries``."""
+    """A page of a company's journal.
+
+    ``entries`` is the journal's total length. The next page begins after the last line.
+    """
 
     entries: int
     lines: tuple[JournalLine, ...]

@@ -8,7 +8,9 @@ from p2pledger.primitives.market.confidential import NewNote
 
 @dataclass(frozen=True, slots=True)
 class PoolKeys:
-    """One version of a pool's keys: two ElGamal keys, and the X25519 keys for boxes."""
+    """One version of a confidential pool's public keys: ElGamal keys for amounts, and X25519 keys for sealed note
+    data.
+    """
 
     version: int
     regulator_key: bytes
@@ -21,9 +23,10 @@ class PoolKeys:
 class PoolIncomeLine:
     """Money that a pool has ``received`` from a corporate action, of which ``left`` is not distributed yet.
 
-    It belongs to the owners of the notes that existed at ``record_ms``; of a redemption, to those of the redeemed
-    notes. From ``overdue_ms`` on, the regulator may distribute it too. Income that the keeper has collected, and is
-    distributing, has one line for each money, whose ``action`` is that money's identifier and 16 zeros.
+    It belongs to the owners of the notes that existed at ``record_ms``. Redemption money belongs to the owners of the
+    redeemed notes. From ``overdue_ms`` on, the regulator may distribute the income too. Income that the keeper has
+    collected, and is distributing, has one line for each money, whose ``action`` is that money's identifier and 16
+    zeros.
     """
 
     action: bytes
@@ -38,7 +41,7 @@ class PoolIncomeLine:
 
 @dataclass(frozen=True, slots=True)
 class PoolLine:
-    """A pool. ``status`` is open, closing, redeemed or closed.
+    """A confidential pool. ``status`` is open, closing, redeemed or closed.
 
     The commitments of its ``notes`` sum to ``units`` G + ``offset`` H - ``seized``. ``keeper`` signs its legs.
     ``has_keeper_key`` is false while a new keeper has not registered its key. Once a bond is redeemed, its notes are
@@ -76,7 +79,7 @@ class Pools:
 
 @dataclass(frozen=True, slots=True)
 class NoteLine:
-    """An unspent note, with the keys under which it was made. ``frozen_by`` lists the freezes in force."""
+    """An unspent confidential note, with the pool keys that encrypt it. ``frozen_by`` lists the freezes in force."""
 
     id: bytes
     note: NewNote
@@ -89,7 +92,10 @@ class NoteLine:
 
 @dataclass(frozen=True, slots=True)
 class Notes:
-    """Unspent notes of a pool by identifier, and the pool in the same state. ``next`` is empty at the list's end."""
+    """A page of a pool's unspent notes by identifier, and the pool at the same height.
+
+    ``next`` is empty on the last page.
+    """
 
     pool: PoolLine
     notes: tuple[NoteLine, ...]

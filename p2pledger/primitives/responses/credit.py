@@ -31,7 +31,7 @@ class CheckVerdict(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class ChecksAnswer(Reply):
-    """Pre-trade checks at a height, in the order in which they were asked."""
+    """The results of pre-trade checks at a height, in the order in which they were requested."""
 
     height: int
     verdicts: bytes
@@ -41,7 +41,7 @@ class ChecksAnswer(Reply):
 
     @property
     def available(self) -> tuple[int, ...]:
-        """For each check the greatest amount that would pass."""
+        """The largest amount that would pass, for each check."""
         return struct.unpack(f">{len(self.verdicts)}Q", self.amounts)
 
 
@@ -50,7 +50,7 @@ class LimitLine:
     """One limit or committed position. Amounts are in smallest units."""
 
     kind: str
-    """credit, venue, counterparty, trust or committed."""
+    """The kind of line: credit, venue, counterparty, trust or committed."""
     account: bytes
     grantor: bytes
     """The grantor of a limit, or the venue of a committed position."""
@@ -64,7 +64,7 @@ class LimitLine:
     available: int
     """The amount that is available for new trades."""
     peak: int
-    """The most that was ever used at once."""
+    """The highest amount that was ever in use at one time."""
     freed: int
     """The total that trades have used and since released."""
     reserved: int = 0
@@ -78,4 +78,4 @@ class Limits:
 
     lines: tuple[LimitLine, ...]
     next: bytes
-    """``after`` for the next page; empty on the last one."""
+    """The cursor to pass as ``after`` for the next page; empty on the last page."""

@@ -20,7 +20,7 @@ class AssetCapLine:
 
 @dataclass(frozen=True, slots=True)
 class LedgerLinkLine:
-    """A link. ``status`` is live, lapsed, frozen or closed.
+    """A link to another ledger. ``status`` is live, lapsed, frozen or closed.
 
     ``validators`` are those of ``epoch``, the newest that is proved. ``height`` and ``block`` are those of the highest
     accepted header. ``open`` counts the unfinished earmarks. ``checkpoint_ms`` is this ledger's checkpoint for the
@@ -56,7 +56,7 @@ class LedgerLinks:
 
 @dataclass(frozen=True, slots=True)
 class AwaitedVote:
-    """An open earmark, as far as ``refuse_trade`` needs it on another ledger."""
+    """A cross-ledger trade that is earmarked here, with the fields that ``refuse_trade`` needs on another ledger."""
 
     trade: bytes
     deadline_ms: int
@@ -92,7 +92,10 @@ class TradeLedgerLine:
 
 @dataclass(frozen=True, slots=True)
 class CrossLegLine:
-    """Units of leg number ``leg``. An open trade lists what is set aside now, and a finished one its agreed legs."""
+    """One leg of a cross-ledger trade, numbered ``leg``.
+
+    ``amount`` is the units set aside now while the trade is open, and the agreed amount once it has finished.
+    """
 
     leg: int
     deliverer: Account
@@ -106,8 +109,8 @@ class CrossLegLine:
 class CrossTrade:
     """A trade as one ledger knows it. ``status`` is earmarked, settling, returning, settled, returned or refused.
 
-    ``is_forced``: governance has stood in for a foreign vote. ``waits_for`` is a sentence, empty once it is finished.
-    ``legs`` are those that the reader may know.
+    ``is_forced`` means that governance has voted in place of another ledger. ``waits_for`` explains what the trade is
+    waiting for, and is empty once it has finished. ``legs`` are those that the reader may know.
     """
 
     trade: bytes

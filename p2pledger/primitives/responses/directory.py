@@ -45,4 +45,4 @@ class Readers:
     is_closed: bool
     keepers: tuple[KeeperLine, ...]
     all_because: str
-    """Why the reader may read everything; empty if it may not."""
+    """The reason why the reader may read the whole ledger; empty if it may not."""

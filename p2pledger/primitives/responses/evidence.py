@@ -11,7 +11,8 @@ __all__ = ["EvidenceLine", "EvidenceList"]
 class EvidenceLine:
     """One node key that signed twice. ``kind`` is votes or seals; for seals, ``view`` is the slot.
 
-    ``name`` is that of its seat in that epoch, if it had one. The block of ``reported_height`` holds both statements.
+    ``name`` is the key's validator name in that epoch, if it had one. The block of ``reported_height`` holds both
+    statements.
     """
 
     key: bytes

@@ -20,14 +20,14 @@ class ExecutionKind(IntEnum):
 
     ACCEPTED = 0
     REPLACED = 1
-    """The order replaced another one, whose end has no execution of its own."""
+    """The order replaced an earlier one. No separate execution reports the end of the earlier order."""
     FILL = 2
     CANCELLED = 3
     EXPIRED = 4
 
 
 class Liquidity(IntEnum):
-    """The part of a trading order in a fill."""
+    """The role of a trading order in a fill: resting in the book, incoming, or part of an auction."""
 
     NONE = 0
     RESTING = 1
@@ -77,7 +77,10 @@ class ExecutionEntry:
 
     @property
     def cancelled_by(self) -> str:
-        """``owner`` (or the venue that signed the order for it), ``venue`` or ``ledger``; empty for other kinds."""
+        """Who cancelled the order: ``owner``, ``venue`` or ``ledger``; empty if this event is no cancellation.
+
+        A venue that signed the order for its owner counts as ``owner``.
+        """
         if self.kind is not ExecutionKind.CANCELLED:
             return ""
         return "ledger" if self.reason else "venue" if self.rule else "owner"
@@ -85,7 +88,10 @@ class ExecutionEntry:
 
 @dataclass(frozen=True, slots=True)
 class BookLabel:
-    """The terms of a book that are needed to read its entries. In a response, these fields end each entry."""
+    """The terms of an order book that are needed to interpret its executions.
+
+    A response appends them to each execution.
+    """
 
     venue: Digest
     symbol: Annotated[str, within(1, MAX_SYMBOL_BYTES)]
@@ -136,7 +142,10 @@ class BookTrades:
 
 @dataclass(frozen=True, slots=True)
 class Bar:
-    """The trades of the interval that begins at ``time_ms``. Intervals count from 1970, in UTC."""
+    """A price bar (open, high, low, close, volume) for the interval that begins at ``time_ms``.
+
+    Intervals count from 1970, in UTC.
+    """
 
     time_ms: int
     open: str
@@ -152,7 +161,7 @@ class Bar:
 class BookBars:
     """A page of a book's bars, the newest first. An interval without trades has none.
 
-    ``is_cut``: the limit on a page's work has ended it, so the next page may have more of its last bar.
+    ``is_cut`` means that the page ended at the limit on a query's work, so the next page may continue its last bar.
     """
 
     book: bytes

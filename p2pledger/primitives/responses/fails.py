@@ -36,7 +36,10 @@ class PenaltyLine:
 
 @dataclass(frozen=True, slots=True)
 class Penalties:
-    """A page of the penalties that a party's ``accounts`` pay or get. ``next``: where the next page begins, if any."""
+    """A page of the penalties that a party's ``accounts`` pay or receive.
+
+    ``next`` is the next page's cursor, or empty.
+    """
 
     accounts: tuple[bytes, ...]
     lines: tuple[PenaltyLine, ...]
@@ -45,7 +48,7 @@ class Penalties:
 
 @dataclass(frozen=True, slots=True)
 class CategoryLine:
-    """A daily rate, and the securities that the market has named for it."""
+    """A penalty category: its daily rate, and the securities that the market has assigned to it."""
 
     category: str
     rate: str

@@ -7,7 +7,8 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class ParkedLine:
-    """One parked task. ``task`` is the argument of *retry_task* and *cancel_task*; ``reference`` names its object.
+    """A scheduled task that was parked (suspended) after a fault. ``task`` is the argument of *retry_task* and
+    *cancel_task*, and ``reference`` identifies the task's object.
 
     The block of ``parked_height`` had the fault. ``parties`` omits accounts that the reader may not read.
     """

@@ -19,7 +19,7 @@ class ProposalStatus(StrEnum):
     ENACTED = "enacted"
     REJECTED = "rejected"
     LAPSED = "lapsed"
-    """the deadline passed without a quorum"""
+    """The deadline passed without a quorum."""
     WITHDRAWN = "withdrawn"
     FAILED = "failed"
     """The proposal was accepted, but its changes were no longer possible."""
@@ -51,7 +51,10 @@ class ProposalLine:
 
 @dataclass(frozen=True, slots=True)
 class Proposals:
-    """A page, oldest first. ``next`` is the number after which the next one begins, or 0."""
+    """A page of proposals, oldest first.
+
+    The next page begins after proposal number ``next``, which is 0 on the last page.
+    """
 
     lines: tuple[ProposalLine, ...]
     next: int
@@ -72,8 +75,8 @@ class VoterLine:
 class ProposalStatement:
     """A proposal with its votes.
 
-    Options count from 1, and 0 is no change. ``preferences[a][b]`` seats prefer a to b. Each option of ``cycle``
-    beats the next, and the last beats the first.
+    Options count from 1, and 0 is no change. ``preferences[a][b]`` is the number of seats that prefer option a to b.
+    Each option of ``cycle`` beats the next, and the last beats the first.
     """
 
     proposal: ProposalLine

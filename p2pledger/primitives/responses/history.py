@@ -41,16 +41,18 @@ __all__ = [
 ]
 
 MOST_EVENTS: Final = 1_000
-"""Most entries in one answer."""
+"""The maximum number of entries in one answer."""
 MOST_OUTCOMES: Final = 4_096
 """The maximum number of transactions in one query."""
 MAX_CAUSE_CHARACTERS: Final = 100
-"""The length at which the index cuts the reference and the detail of a cause."""
+"""The number of characters to which the index truncates the reference and detail of a movement's business cause."""
 MAX_PART_ROWS: Final = 64
-"""Most rows in one part of the proof of a retired record."""
+"""The maximum number of rows in one part of the proof of a retired record."""
 VIEW_INDEX_TABLE: Final = 63
 VIEW_INDEX_KINDS: Final = range(80, 83)
-"""The table and kinds of the rows by which views find other rows. The index keeps them for recent heights only."""
+"""The kinds of row in ``VIEW_INDEX_TABLE`` that are secondary indexes for views. A node's history index keeps them for
+recent heights only.
+"""
 UNKNOWN_RECORDS: Final = frozenset(
     {
         "retired",
@@ -58,10 +60,12 @@ UNKNOWN_RECORDS: Final = frozenset(
         *(f"unknown_{kind}" for kind in ("certificate", "grant", "entry", "sale", "offering", "campaign")),
     }
 )
-"""The codes with which a view says that the state lacks a record of a kind that retires."""
+"""The error codes by which a view reports a missing record that retention may have removed from the state."""
 UNKNOWN_TRADING_ORDER: Final = "unknown_trading_order"
 INDEXED_RECORDS: Final = UNKNOWN_RECORDS | {UNKNOWN_TRADING_ORDER}
-"""The codes for which an index may have the record. Trading orders leave the state even without retention."""
+"""The "not found" error codes after which a node's history index may still have the record. They include trading
+orders, which leave the state even without retention.
+"""
 
 _MAX_HEADER_BYTES: Final = 1_024
 _Word: TypeAlias = Annotated[str, within(0, 64)]
@@ -114,7 +118,10 @@ class DealingEntry:
 
 @dataclass(frozen=True, slots=True)
 class CauseEntry:
-    """The business cause of a movement for one account. In an explained entry, these fields follow the movement's."""
+    """The business cause of a movement for one account.
+
+    An entry with causes has these fields after the movement's own.
+    """
 
     cause: _Word = ""
     own_reference: Annotated[str, within(0, 4 * MAX_CAUSE_CHARACTERS)] = ""
@@ -138,14 +145,14 @@ RowVersion: TypeAlias = tuple[int, bytes, bytes | None]
 class History:
     """The data that the index stores for one block.
 
-    ``ids`` has 32 bytes a transaction and ``codes`` 4, as in the outcome of a block; ``rules`` names the rule that
-    refused a transaction, by its number from 0 on. ``entries``: by account, in order; the all-zero account has those
-    that concern everybody.
+    For each transaction, ``ids`` has 32 bytes and ``codes`` has 4. ``rules`` maps a transaction's index, from 0, to the
+    rule that refused it. ``entries`` has each account's events in order; the all-zero account has the events that
+    concern everybody.
 
-    ``tables``: (table, root, number of rows) of each table that the block changed. ``marks``: (8 bytes to search by,
-    a number below 2^24), which the index finds again with the height. ``retirement``: the evidence for the records that
-    the block retired. ``certificate``: its finalisation, where the proof of a retirement needs it. ``subtrees``: the
-    changed groups of hashes of ``market/history/subtrees.py``, by their keys.
+    ``tables``: (table, root, number of rows) of each table that the block changed. ``marks``: search keys, as (8 bytes,
+    a number below 2^24), by which the index finds this block. ``retirement``: the evidence for the records that the
+    block retired. ``certificate``: its finalisation, where the proof of a retirement needs it. ``subtrees``: the
+    changed upper hashes of the tables' Merkle trees (``market/history/subtrees.py``), by key.
     """
 
     height: int
@@ -163,10 +170,13 @@ class History:
     certificate: bytes = b""
     subtrees: Sequence[tuple[bytes, bytes]] = ()
     causes: Mapping[bytes, Sequence[Value]] = field(default_factory=dict)
-    """By account, for each of its movements: the business cause alone, or the fields of a ``CauseEntry``. There, None
-    stands for the movement's reference as the subject, and for its other account as the counterparty."""
+    """The business cause of each movement, by account. An item is the cause alone, or the fields of a ``CauseEntry``.
+    In those fields, a subject of None means the movement's reference, and a counterparty of None its other account.
+    """
     executions: Mapping[bytes, Sequence[Value]] = field(default_factory=dict)
-    """By stream (``history/execution_streams.py``, ``program_streams.py``). An entry begins with its transaction."""
+    """Trading executions and program runs, by the key of their stream (``history/execution_streams.py``,
+    ``program_streams.py``). Each entry begins with its transaction's number.
+    """
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,8 +191,11 @@ class IndexStatus(Reply):
 
 @dataclass(frozen=True, slots=True)
 class Moment(Reply):
-    """The block that answers for a height, a time or a day. ``asked_ms`` is the time that was asked for, 0 for a
-    height; that of a day is its end by ``calendar``, or by UTC where this is empty."""
+    """The block whose state answers a query for a given height, time or day.
+
+    ``asked_ms`` is the requested time, or 0 if a height was requested. For a day it is the end of that day in
+    ``calendar``, or in UTC if that is empty.
+    """
 
     height: int
     block: Digest
@@ -199,7 +212,7 @@ WHOLE_BLOCK: Final = 2**32
 class Position:
     """A cursor after an account's first ``skip`` entries in a block.
 
-    A prefix of the block's identifier names the block. An empty one matches any block at this height.
+    ``block`` is a prefix of the block's identifier. An empty prefix matches any block at this height.
     """
 
     height: int = 0
@@ -222,7 +235,10 @@ class BlockEntries:
 
 
 def without_cause_details(block: BlockEntries) -> BlockEntries:
-    """Keep only the business cause of explained movements, for a reader who may see an asset but not the account."""
+    """Return the entries with only the business cause of each movement, and without its references and counterparty.
+
+    It is for a reader who may see the asset but not the account.
+    """
     entries = [(*entry[: 1 - CAUSE_FIELDS], "", "", b"", b"") if entry[2] == 0 else entry for entry in block.entries]
     return replace(block, entries=tuple(entries))
 
@@ -255,8 +271,11 @@ class OutcomesAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class Retirement:
-    """The retention period in business days (0: for ever), the last block that retired records (0: none), and the time
-    up to which records that finished may have retired."""
+    """The state of retention, which removes (retires) finished records from the state.
+
+    ``days`` is the retention period in business days, or 0 for ever. ``height`` is the last block that retired records,
+    or 0. Records that finished up to ``until_ms`` may have retired.
+    """
 
     days: int
     height: int

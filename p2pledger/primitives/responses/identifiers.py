@@ -7,9 +7,9 @@ from typing import Final
 from p2pledger.primitives.deferred import dataclass
 
 MIN_DIGITS: Final = 4
-"""The shortest prefix of an identifier."""
+"""The minimum number of hexadecimal digits in an abbreviated identifier."""
 MIN_ACCOUNT_DIGITS: Final = 12
-"""The shortest prefix of an account, so that a mistyped name or number never names one by chance."""
+"""The minimum number of hexadecimal digits in an abbreviated account, so that a typo never matches one by chance."""
 UNGUESSABLE_DIGITS: Final = 16
 """A prefix of this many digits cannot be guessed, so its sender must have been given the identifier."""
 MAX_MATCHES: Final = 10
@@ -33,6 +33,6 @@ class IdentifierLine:
 
 @dataclass(frozen=True, slots=True)
 class Identifiers:
-    """At most ``MAX_MATCHES`` records whose identifiers begin with the digits."""
+    """The records whose identifiers begin with the requested prefix, at most ``MAX_MATCHES``."""
 
     lines: tuple[IdentifierLine, ...]

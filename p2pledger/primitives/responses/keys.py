@@ -13,7 +13,7 @@ class DraftLine:
 
     id: bytes
     status: str
-    """open, executed, declined or expired."""
+    """The draft's status: open, executed, declined or expired."""
     by: bytes
     salt: str
     """The draft's salt, in hexadecimal."""
@@ -37,7 +37,7 @@ class DraftList:
     time_ms: int
     lines: tuple[DraftLine, ...]
     next: bytes
-    """``after`` for the next page; empty on the last one."""
+    """The cursor to pass as ``after`` for the next page; empty on the last page."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,7 +50,7 @@ class KeyLine:
 
 @dataclass(frozen=True, slots=True)
 class GuardiansLine:
-    """A recovery policy."""
+    """An account's recovery policy: the guardians who may replace its keys, and their threshold and time lock."""
 
     guardians: tuple[bytes, ...]
     threshold: int
@@ -62,11 +62,11 @@ class GuardiansLine:
 
 @dataclass(frozen=True, slots=True)
 class RecoveryLine:
-    """A recovery, with the keys that it gives to the account."""
+    """A key recovery, with the new keys that it gives to the account."""
 
     number: int
     status: str
-    """pending, completed, cancelled or lapsed."""
+    """The recovery's status: pending, completed, cancelled or lapsed."""
     by: tuple[bytes, ...]
     document: bytes
     """The hash of a regulatory order's legal document; empty if guardians started the recovery."""

@@ -20,7 +20,7 @@ __all__ = [
 
 @dataclass(frozen=True, slots=True)
 class CycleLine:
-    """One cycle. Times not yet reached are 0, except that an open cycle's ``closing_ms`` is its planned close.
+    """One netting cycle. Times not yet reached are 0, except that an open cycle's ``closing_ms`` is its planned close.
 
     ``settled`` and ``removed`` add up to ``entered`` once its result is fixed. A trade that was ``novated`` counts as
     the instructions that replaced it. The ``gridlocked`` ones are among the removed.
@@ -32,7 +32,7 @@ class CycleLine:
     closing_ms: int
     closed_ms: int
     blocks: int
-    """Over how many blocks its close was spread."""
+    """The number of blocks that it took to close the cycle."""
     entered: int
     settled: int
     removed: int
@@ -47,7 +47,9 @@ class MemberLine:
     cover: int
     """The value of the member's cover, at current prices less haircuts."""
     owes: int
-    """The member's net debit in the open cycle if only cash is netted; or the central counterparty's exposure to it."""
+    """The member's net debit in the open cycle if only cash is netted, or else the central counterparty's exposure to
+    it.
+    """
     is_in_default: bool
 
 
@@ -74,7 +76,10 @@ class NettingMarket:
 
 @dataclass(frozen=True, slots=True)
 class NetLine:
-    """One account in one asset. ``gives`` and ``takes`` are gross, without the instructions that were removed."""
+    """An account's totals in one asset in a netting cycle.
+
+    ``gives`` and ``takes`` are its gross deliveries and receipts, without the instructions that were removed.
+    """
 
     account: bytes
     asset: bytes
@@ -84,7 +89,7 @@ class NetLine:
     removed_gives: int
     removed_takes: int
     covered: int
-    """The part of the net that was not paid, and became a claim on cover."""
+    """The part of the net amount that was not paid, and became a claim on the debtor's collateral (cover)."""
 
     @property
     def net(self) -> int:
@@ -114,12 +119,12 @@ class NettedLeg:
     outcome: str
     """The outcome of the leg's instruction: pending, settled, removed or gridlocked."""
     is_short: bool
-    """Whether the instruction was removed for this leg."""
+    """Whether a shortfall on this leg caused the instruction's removal from the cycle."""
 
 
 @dataclass(frozen=True, slots=True)
 class CycleLegs:
-    """A page of legs, the oldest instruction first. ``next`` as in ``CycleNets``."""
+    """A page of a netting cycle's legs, oldest instruction first. ``next`` is the next page's cursor, or empty."""
 
     market: str
     cycle: CycleLine
@@ -155,7 +160,7 @@ class Losses:
     ended_ms: int
     closed_out: int
     unpriced: int
-    """Trades that gave no claim, because no price of an asset was ever published."""
+    """The number of closed-out trades that produced no claim, because no price of their asset was ever published."""
     lines: tuple[LossLine, ...]
 
 

@@ -87,9 +87,10 @@ class MilestoneLine:
 
 @dataclass(frozen=True, slots=True)
 class ReportLine:
-    """A report and its vote, which ends or ended at ``ends_ms``. ``status`` is voting, approved or rejected.
+    """A campaign's milestone report and the investors' vote on it, which ends at ``ends_ms``. ``status`` is voting,
+    approved or rejected.
 
-    The votes against include those to stop.
+    The votes against include the votes to stop the campaign.
     """
 
     milestone: int
@@ -139,9 +140,9 @@ class SubscriptionLine:
     """One party's subscription. ``number`` identifies it in a lottery.
 
     ``result`` is pending, allotted, unsuccessful, refunded, excluded (at the close) or forfeited (at delivery), and
-    ``reason`` explains the last two. ``funds`` was set aside, and ``paid`` of it was kept. In a campaign ``repaid`` is
-    the unreleased money that it has got back, ``withheld`` a repayment that waits for its securities, and ``verdict``
-    its present vote, or left.
+    ``reason`` explains the last two. ``funds`` is the money that was set aside, and ``paid`` the part of it that was
+    not refunded. In a campaign ``repaid`` is the unreleased money that the investor got back, ``withheld`` a repayment
+    that waits until it returns its securities, and ``verdict`` its current vote, or ``left`` if it has left.
     """
 
     offering: bytes

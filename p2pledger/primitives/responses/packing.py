@@ -27,7 +27,7 @@ def _packer(kind: Any) -> Callable[[object], bytes]:
 
 
 def unpack(kind: type[_T], data: bytes) -> _T:
-    """Decode a response of this kind. PeerFault for any other bytes."""
+    """Decode a response of this kind. Raises PeerFault if the bytes are invalid."""
     values = decode(data, limit_bytes=MAX_RESPONSE_BYTES, what=kind.__name__)
     if type(values) is not tuple or not values or values[0] != 1:
         raise PeerFault(f"{kind.__name__} is not an array of version 1", code="malformed")

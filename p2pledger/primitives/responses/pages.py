@@ -1,4 +1,6 @@
-"""Pages of the released responses that have no cursor. Each adds ``next``: the ``after`` of the next page, or empty."""
+"""Paged variants of the responses that were released without a cursor. Each adds ``next``, the cursor to pass as
+``after`` for the next page, which is empty on the last page.
+"""
 
 from __future__ import annotations
 
@@ -102,6 +104,6 @@ class LossesPage:
 
 
 def joined(kind: type[_T], pages: Sequence[Any]) -> _T:
-    """Return the released response with the lines of all pages, and the other fields of the last one."""
+    """Merge pages into one unpaged response of type ``kind``, with all lines and the last page's other fields."""
     values = {each.name: getattr(pages[-1], each.name) for each in form_of(kind)}
     return kind(**{**values, "lines": tuple([line for page in pages for line in page.lines])})

@@ -10,7 +10,7 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class WakeUpLine:
-    """A program's next wake-up, which it asked for at ``at_ms``.
+    """A program's next scheduled run (wake-up). ``at_ms`` is the time for which the program requested it.
 
     After ``failures`` failed attempts, ``failure`` describes the last one, and ``due_ms`` is the time of the next.
     """
@@ -95,7 +95,10 @@ class ProgramEvent:
 
 
 def events_hash(events: tuple[ProgramEvent, ...], output: bytes = b"") -> bytes:
-    """Return the SHA-256 of the array of [program, topics, data] and then the output; nothing if both are empty."""
+    """Return the SHA-256 of a run's encoded events ([program, topics, data] each) followed by its output.
+
+    The result is empty if there are neither events nor output.
+    """
     encoded = encode([(each.program, each.topics, each.data) for each in events])
     return sha256(encoded + output).digest() if events or output else b""
 
@@ -106,8 +109,8 @@ class ProgramRun:
 
     ``status`` is returned, reverted, another status of the machine such as out_of_gas, or over_limit. ``pc`` is the
     position at which the outermost frame ended, and ``failure`` the revert reason or another short explanation.
-    ``output`` is empty after a successful deployment. ``is_undone``: it returned, but a later operation of its
-    transaction failed. Only a run that stands has events.
+    ``output`` is empty after a successful deployment. ``is_undone`` means that the run returned, but a later operation
+    of its transaction failed. Only a successful run that was not undone has events.
     """
 
     kind: str
@@ -139,7 +142,8 @@ class RunLine:
 class ProgramRuns:
     """A page of runs. ``next`` starts the next page, and is empty after the last one.
 
-    ``last`` is the cursor of the last line so far. Read oldest first, it resumes the stream when there are new runs.
+    ``last`` is the cursor of the last line so far. A client that reads oldest first uses it to resume when there are
+    new runs.
     """
 
     lines: tuple[RunLine, ...]
@@ -149,9 +153,10 @@ class ProgramRuns:
 
 @dataclass(frozen=True, slots=True)
 class RunReceipt:
-    """A run in the state's record of its transaction. ``output`` has the first 256 of ``output_bytes``.
+    """The summary of a program's run, as its transaction's receipt stores it.
 
-    ``events_hash`` commits to its events, and from rules version 6 on to a longer output. It is empty without both.
+    ``output`` has the first 256 bytes of the output, whose full length is ``output_bytes``. ``events_hash`` commits to
+    the run's events and, from rules version 6 on, to a longer output. It is empty if there is neither.
     """
 
     status: str
@@ -175,7 +180,7 @@ class ProgramReceipt:
 
 @dataclass(frozen=True, slots=True)
 class ProgramMovement:
-    """Units that a run moves."""
+    """A movement of an asset that a program's run causes."""
 
     source: bytes
     target: bytes
@@ -186,7 +191,8 @@ class ProgramMovement:
 
 @dataclass(frozen=True, slots=True)
 class ProgramSimulation:
-    """The result of one operation in a block of time ``time_ms``. ``code`` and ``rule`` are those of its receipt.
+    """The simulated result of a program operation in a block with the time ``time_ms``. ``code`` and ``rule`` are those
+    of its receipt.
 
     ``run`` is empty if the operation is refused before the program's end.
     """
@@ -200,7 +206,10 @@ class ProgramSimulation:
 
 @dataclass(frozen=True, slots=True)
 class TraceStep:
-    """The machine before an instruction of the code at ``address``. ``stack`` has up to seven words, the top first."""
+    """The state of the virtual machine before one instruction of the code at ``address``.
+
+    ``stack`` has up to seven words, the top first.
+    """
 
     depth: int
     address: bytes

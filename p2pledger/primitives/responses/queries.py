@@ -48,9 +48,9 @@ __all__ = [
 ]
 
 MAX_SEVERAL: Final = 256
-"""The maximum number of queries in one query ``several``."""
+"""The maximum number of queries that one ``several`` query may bundle."""
 SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order")
-"""The views that the query ``several`` may include. Each reads a few rows by key."""
+"""The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 
 _Name: TypeAlias = Annotated[str, within(0, 64)]
 _Word: TypeAlias = Annotated[str, within(0, 32)]
@@ -72,7 +72,7 @@ class Reply(Formed):
         return {"values": function_of(cls, "lambda self: ({written})"), "read": staticmethod(reader_of(cls))}
 
     def values(self) -> tuple[Value, ...]:
-        """The array that is sent."""
+        """Return the answer as the array that is sent."""
         raise NotImplementedError
 
     def _repr_html_(self) -> str:
@@ -148,12 +148,15 @@ class ForkLine(Reply):
 
 @dataclass(frozen=True, slots=True)
 class ForksAnswer:
-    """The last reorganisations, newest last. It has its own encoding: the array consists of the lines themselves."""
+    """The node's latest chain reorganisations, newest last.
+
+    Unlike other answers, it is encoded as just the array of its lines.
+    """
 
     lines: tuple[ForkLine, ...]
 
     def values(self) -> tuple[Value, ...]:
-        """The array that is sent."""
+        """Return the answer as the array that is sent."""
         return tuple([line.values() for line in self.lines])
 
 
@@ -214,7 +217,11 @@ class PartyAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class BlockAnswer(Reply):
-    """An encoded block. ``finalisation`` is empty if only a later block has one. ``codes``: 4 bytes per transaction."""
+    """An encoded block with its receipts.
+
+    ``finalisation`` is its certificate, and is empty if only a later block has one. ``codes`` has 4 bytes per
+    transaction.
+    """
 
     block: bytes
     finalisation: bytes
@@ -254,7 +261,8 @@ class TransactionsAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class LogAnswer(Reply):
-    """A page of a proved log. The next one begins at ``next_height``, after ``next_skip`` entries of that block.
+    """A page of a log, such as a channel's, with the proof of the state row that commits to it. The next page begins in
+    block ``next_height``, after that block's first ``next_skip`` entries.
 
     ``proof`` shows the log's row under the first of the ``headers``, and ``finalisation`` certifies the last of them.
     The node has pruned its blocks below ``first_height``. If no certificate was asked for, ``proof`` is the row itself
@@ -288,7 +296,10 @@ class LookupAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class SimulationAnswer(Reply):
-    """The receipt that the transaction would get at ``height`` and ``time_ms`` on the state named."""
+    """The receipt that a transaction would get in a block of ``height`` and ``time_ms``.
+
+    It was simulated on the state of ``state_height`` and ``state_root``.
+    """
 
     code: int
     operation: int
@@ -297,13 +308,16 @@ class SimulationAnswer(Reply):
     state_height: int
     state_root: Digest
     rule: _Rule = ""
-    """The name of the market rule that would refuse it, if any."""
+    """The name of the market rule that would refuse the transaction, if any."""
 
 
 @dataclass(frozen=True, slots=True)
 class RowAnswer(Reply):
-    """A row and what proves it: ``proof`` under the state root that ``block`` certifies, which ``finalisation`` makes
-    final. Bytes as in docs/reference/protocol/README.md."""
+    """A row of the state with its proof.
+
+    ``proof`` leads to the state root in ``block``, and ``finalisation`` proves that block final. The encodings are in
+    docs/reference/protocol/README.md.
+    """
 
     height: int
     value: bytes | None
@@ -324,7 +338,7 @@ class ProofsAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class RowsAnswer(Reply):
-    """(key, row) of a table as stored, after the block of ``height``."""
+    """The stored (key, row) pairs of a state table, after the block of ``height``."""
 
     height: int
     lines: tuple[tuple[bytes, bytes], ...]
@@ -363,7 +377,10 @@ class ViewAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class SeveralAnswer(Reply):
-    """The encoded ``[code, result]`` of each query, all of one state. It ends early if the answers are large."""
+    """The answers to a bundle of queries, each an encoded ``[code, result]``, all from the same state.
+
+    The last answers are omitted if the response would be too large.
+    """
 
     height: int
     answers: tuple[bytes, ...]
@@ -371,6 +388,9 @@ class SeveralAnswer(Reply):
 
 @dataclass(frozen=True, slots=True)
 class IndexAnswer(Reply):
-    """Where the index of a node listens, on the node's own host. Its certificate proves the node's key."""
+    """The port on which a node's history index listens, on the node's own host.
+
+    The index's certificate proves the node's key.
+    """
 
     port: int

@@ -30,7 +30,9 @@ class NodeRelease:
 
     @classmethod
     def older(cls, wire_version: int) -> NodeRelease:
-        """Return the last release with this wire version that lacks the query."""
+        """Return the release to assume for a node that does not know the ``release`` query: the last such release with
+        this wire version.
+        """
         return cls("0.1.0", 4) if wire_version < 2 else cls("0.3.0", 5)
 
     def values(self) -> tuple[Value, ...]:

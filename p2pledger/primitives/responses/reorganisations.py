@@ -11,13 +11,15 @@ WAITS: Final = "; it waits for "
 
 
 def status_text(status: str, next_step: str) -> str:
-    """Return an action's status for people. The released values of ``status`` leave these two cases to ``next``."""
+    """Return a corporate action's status for display: ``lapsed`` or ``waiting`` if ``next_step`` says so, else
+    ``status``. The released values of ``status`` do not include these two.
+    """
     return "lapsed" if f"; {LAPSED}" in next_step else "waiting" if WAITS in next_step else status
 
 
 @dataclass(frozen=True, slots=True)
 class AssetAmount:
-    """An amount of an asset; negative if it is paid."""
+    """An amount of an asset that an account receives; negative if the account pays it."""
 
     asset: bytes
     amount: str
@@ -37,8 +39,9 @@ class OptionLine:
 class ReorganisationStatus:
     """A reorganisation. ``status`` is announced, converting, done, withdrawn or lapsed; ``next`` explains it.
 
-    ``effective_ms`` is also the deadline for elections. ``needs`` is what ``by`` must provide: until the positions
-    have been counted, an estimate with the fractions of the first 1,000. ``positions`` have been converted so far.
+    ``effective_ms`` is also the deadline for elections. ``needs`` lists the assets that ``by`` must provide. Until all
+    positions have been counted it is an estimate, which includes the fractions of the first 1,000 positions.
+    ``positions`` is the number converted so far.
     """
 
     action: bytes
@@ -57,7 +60,7 @@ class ReorganisationStatus:
 
 @dataclass(frozen=True, slots=True)
 class OutturnLine:
-    """What an account would receive for some units, if the reorganisation took effect now and in full.
+    """The assets that an account would receive for ``units``, if the reorganisation took effect now and in full.
 
     ``option`` is the one that it has elected, or 0 for its other units.
     """

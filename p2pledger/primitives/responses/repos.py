@@ -10,12 +10,14 @@ from p2pledger.primitives.deferred import dataclass
 __all__ = ["AgreementLine", "DebtLine", "MarginLine", "RepoLine", "Repos"]
 
 MORE_COLLATERAL = "; the collateral includes "
-"""In ``RepoLine.next``, the further assets of a reorganised repo follow these words."""
+"""The phrase in ``RepoLine.next`` that introduces the additional collateral which a reorganisation has given a repo."""
 
 
 @dataclass(frozen=True, slots=True)
 class RepoLine:
-    """A repo or a pledge. ``repurchase_price`` is that of its end, or of today while it has none."""
+    """A repo or a pledge. ``repurchase_price`` is the price on its repurchase date, or today's if it has no such
+    date.
+    """
 
     repo: bytes
     package: bytes

@@ -10,8 +10,8 @@ class Restrictions:
     """The terms of a restricted share, as in ``restrict_transfers``. An amendment names their ``version``.
 
     ``founders`` are those that the reader may know. ``drag_majority`` is a text such as ``75%``; it and ``floor_price``
-    are empty if the terms have none. ``delivered`` is the used part of ``issuable``. ``takeover`` is the corporate
-    action of an agreed drag-along that has not ended.
+    are empty if the terms have none. ``delivered`` is how many of the ``issuable`` shares the company has issued or
+    delivered. ``takeover`` is the corporate action of an agreed drag-along that has not ended.
     """
 
     asset: bytes

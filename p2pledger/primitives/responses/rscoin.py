@@ -16,11 +16,12 @@ class MintetteLine:
 
 @dataclass(frozen=True, slots=True)
 class RscoinScheme:
-    """The current period of a money's notes.
+    """The state of a money's RSCoin notes in the current period.
 
-    ``total`` is the sum of the notes at its start, which reflects the first ``included`` of the ledger's ``entries``.
-    ``reserve`` is the locked money now. ``named`` lists the current mintettes, then the latest expelled ones.
-    ``ends_ms`` is 0 unless the bank has given notice of the end. A scheme that has ended has no ``mintettes``.
+    ``entries`` counts the issues and redemptions on the ledger. ``total`` is the sum of the notes at the period's
+    start, and reflects the first ``included`` of those entries. ``reserve`` is the locked money now. ``named`` lists
+    the current mintettes, then the latest expelled ones. ``ends_ms`` is 0 unless the bank has given notice of the end.
+    A scheme that has ended has no ``mintettes``.
     """
 
     asset: bytes
@@ -64,14 +65,17 @@ class RscoinEntry:
 
 @dataclass(frozen=True, slots=True)
 class RscoinEntries:
-    """Consecutive entries. The page after the last one is empty."""
+    """A page of consecutive RSCoin issues and redemptions. The page after the last one is empty."""
 
     lines: tuple[RscoinEntry, ...]
 
 
 @dataclass(frozen=True, slots=True)
 class RscoinRedemption:
-    """The ``reason`` and ``rule`` by which an account cannot receive the money now. Both are empty if it can."""
+    """Why an account cannot receive the money of a redeemed note now: a reason and the refusing rule.
+
+    Both are empty if it can.
+    """
 
     reason: str
     rule: str

@@ -32,9 +32,9 @@ class Pruned(InvalidInput):
 
 @dataclass(frozen=True, slots=True)
 class StorageAnswer(Reply):
-    """The node has the blocks from ``first_height`` to ``final_height``; an archive has them from 1 on.
+    """The range of blocks that a node stores, which starts at 1 on an archive node, and its snapshots.
 
-    ``snapshots``: (height, bytes) of those that it offers, newest first.
+    ``snapshots`` has the height and the size in bytes of each snapshot that the node offers, newest first.
     """
 
     first_height: int

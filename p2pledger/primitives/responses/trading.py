@@ -14,7 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 MAX_LEVELS: Final = 1_000
 """The maximum number of price levels of each side in one response."""
 MAX_ACCOUNTS: Final = 256
-"""The maximum number of accounts in one query for a venue's standing."""
+"""The maximum number of accounts in one query for a ``VenueStanding``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,8 +55,8 @@ class TimetableLine:
 class BookLine:
     """A book with the terms of ``SetBook``, its phase and its ticker.
 
-    ``lowest`` and ``highest`` are the price limits. ``is_uncrossing``: an auction, a large order or the close is under
-    way, and new orders wait. ``next_phase_ms`` is the time of the timetable's next entry.
+    ``lowest`` and ``highest`` are the price limits. ``is_uncrossing`` means that an auction, a large order or the close
+    is under way, and new orders wait. ``next_phase_ms`` is the time of the timetable's next entry.
     """
 
     book: bytes
@@ -99,8 +99,8 @@ class IndicativeLine:
     """The result that an auction would have now. ``price`` is empty if nothing crosses.
 
     ``surplus`` is the quantity that ``surplus_side`` would have left at that price. ``basis`` is ``screened`` if the
-    orders that the auction would cancel are left out, and ``levels`` if all orders count: there are too many to screen,
-    or an obstacle stops the whole book.
+    orders that the auction would cancel are left out. It is ``levels`` if all orders count, because there are too many
+    to check or the whole book is blocked.
     """
 
     price: str
@@ -164,7 +164,7 @@ class TradingOrders:
 
 @dataclass(frozen=True, slots=True)
 class Traders:
-    """A page of the parties that a venue has admitted to its books for members."""
+    """A page of the parties that a venue has admitted to its members-only books."""
 
     venue: bytes
     lines: tuple[bytes, ...]

@@ -80,7 +80,9 @@ class BucketLine:
     bucket: str
     reference: bytes
     what: str
-    """The kind of the reference: controller, instruction, escrow, offer or payment; empty for the free part."""
+    """The kind of object that ``reference`` names: controller, instruction, escrow, offer or payment; empty for free
+    units.
+    """
     amount: int
 
 
@@ -138,7 +140,7 @@ class Investor:
     party: bytes
     name: str
     seen_as: str
-    """The entitlement under which the reader sees it."""
+    """The reason why the reader is entitled to see this investor's holdings."""
     lines: tuple[InvestorLine, ...]
 
 
@@ -195,7 +197,7 @@ class MomentLine:
 
 @dataclass(frozen=True, slots=True)
 class InstructionLine:
-    """An instruction in a list: its three statuses, and the ISO 20022 reason code that explains them.
+    """A summary of an instruction: its processing, matching and settlement status, and their ISO 20022 reason code.
 
     ``rule`` names the blocking rule, if any. ``due_ms`` is the time of the next attempt or of its expiry; 0 for never.
     """
@@ -258,7 +260,9 @@ class ShortLine:
 
 @dataclass(frozen=True, slots=True)
 class Shortages:
-    """The shortages of some operations; empty if there are none, or if the refusal has another cause."""
+    """The shortfalls of free units for which some operations are refused; empty if they are not refused for that
+    reason.
+    """
 
     lines: tuple[ShortLine, ...]
 
@@ -388,7 +392,9 @@ class VenueAsset:
 
 @dataclass(frozen=True, slots=True)
 class VenueReport:
-    """A venue's instructions and their outcomes: ``settled``, ``failing`` and the rest, with their codes."""
+    """A venue's instructions with their reason codes, and the numbers that are settled, failing, pending and
+    cancelled.
+    """
 
     venue: bytes
     name: str
@@ -406,7 +412,7 @@ class OrderLine:
 
     id: bytes
     rule: str
-    """The order's name in refusals."""
+    """The name by which refusals cite this regulatory order."""
     authority: bytes
     approver: bytes
     power: str
@@ -427,14 +433,17 @@ class OrderList:
 
 @dataclass(frozen=True, slots=True)
 class OrderRecord:
-    """An order, when it was issued and ended (0 while in force), and for a release the order that it lifted."""
+    """A regulatory order with the times of its issue and end (0 while in force).
+
+    For a release, ``lifts`` is the order that it lifted.
+    """
 
     line: OrderLine
     entered_ms: int
     ended_ms: int
     lifts: bytes
     lifted_by: bytes
-    """The release that lifted it; empty where none did."""
+    """The release order that lifted this order; empty if there is none."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -446,7 +455,7 @@ class OrderRecords:
 
 @dataclass(frozen=True, slots=True)
 class BreakLine:
-    """A mirror whose total differed from its external register's statement for ``day``.
+    """A reconciliation break: a mirror asset whose total differed from its external register's statement for ``day``.
 
     ``since_day`` is the first of the consecutive days that differed. ``is_open`` means that no later statement agreed.
     """
@@ -561,7 +570,10 @@ class Actions:
 
 @dataclass(frozen=True, slots=True)
 class IncomeLine:
-    """An account's income on ``units``. Until ``is_fixed``, these are today's, after earlier reorganisations."""
+    """An account's income from a corporate action on ``units``.
+
+    Until ``is_fixed``, ``units`` is a forecast: today's holding, adjusted for reorganisations that come earlier.
+    """
 
     account: bytes
     action: bytes
@@ -603,8 +615,8 @@ class ContractLine:
     """A contract: its agreed terms and its progress.
 
     ``terms``, ``state`` and ``progress`` are canonical bytes, for ``p2pledger.market.contracts``. ``owed`` is overdue.
-    ``next`` describes the next event. Its schedule is that of ``rules_version``, where 0 means version 4. Only the
-    views ``contracts_with_progress`` and ``contract_with_progress`` fill in ``rules_version`` and ``progress``.
+    ``next`` describes the next event. The contract's schedule follows ``rules_version``, where 0 means version 4. Only
+    the views ``contracts_with_progress`` and ``contract_with_progress`` fill in ``rules_version`` and ``progress``.
     """
 
     contract: bytes
@@ -625,7 +637,7 @@ class ContractLine:
 
 @dataclass(frozen=True, slots=True)
 class Contracts:
-    """The contracts of a party that have not ended, and its ``accounts``; or one contract, and no accounts."""
+    """A party's running contracts and its ``accounts``. If one contract was requested, ``accounts`` is empty."""
 
     accounts: tuple[bytes, ...]
     lines: tuple[ContractLine, ...]

@@ -55,7 +55,7 @@ __all__ = [
 
 U32_MAX: Final = 2**32 - 1
 ANY_SIZE: Final = U32_MAX
-"""The most bytes or items where nothing but the size of the whole message limits them."""
+"""The maximum length of a field that is limited only by the size of the whole message."""
 _MOST_DIGITS: Final = 128
 _ADDED_MEMBERS: Final[dict[type[Enum], dict[str, int]]] = {}
 _Enumeration = TypeVar("_Enumeration", bound=type[Enum])
@@ -70,8 +70,10 @@ most)` in bytes, `("policy",)`, `("record", shape, ...)`, `("list", least, most,
 
 @dataclass(frozen=True, slots=True)
 class Field:
-    """One field of a schema. ``name`` is the attribute that holds its value, ``since`` the rules version that added it
-    to an existing record. ``raised`` lists the former upper limits, each with the version that lifted it.
+    """One field of a schema.
+
+    ``name`` is the attribute that holds its value, and ``since`` the rules version that added the field to an existing
+    record. ``raised`` lists its former upper limits, each with the rules version that lifted it.
     """
 
     name: str
@@ -85,12 +87,15 @@ class Field:
 
     @property
     def first_shape(self) -> Shape:
-        """The shape with the limits that the field began with."""
+        """The field's shape with its original limits, before any rules version raised them."""
         return self.shape_in(1)
 
     @property
     def former_limits(self) -> tuple[tuple[int, int], ...]:
-        """(limit, rules version) pairs: a larger number, or more bytes or items, needs that version."""
+        """The field's earlier upper limits, as (limit, rules version).
+
+        A value or length above a limit needs that version.
+        """
         return self.raised
 
     def shape_in(self, rules_version: int) -> Shape:
@@ -108,7 +113,9 @@ class Field:
 
     @property
     def reading(self) -> tuple[str, Mapping[str, int]]:
-        """The method of ``Fields`` that reads a value of this shape, and the limits that it is given."""
+        """The name of the ``Fields`` method that reads this field, and the limits to pass to it as keyword
+        arguments.
+        """
         kind, *limits = self.shape
         method, names, without = _READINGS[kind]
         if kind == "bytes" and limits[0] == limits[1]:
@@ -134,7 +141,9 @@ _READINGS: Final[Mapping[str, tuple[str, tuple[str, ...], int]]] = MappingProxyT
         "switch": ("boolean", (), 0),
     }
 )
-"""By shape: the method of ``Fields`` that reads it, the names of its limits, and the value for no maximum."""
+"""For each kind of shape: the ``Fields`` method that reads it, the names of that method's limit arguments, and the
+value that means no maximum.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -193,7 +202,7 @@ class Reference(_Bytes):
 
 @dataclass(frozen=True, slots=True)
 class Digest(_Bytes):
-    """A SHA-256 hash of something outside, such as a document."""
+    """The SHA-256 hash of something outside the ledger, such as a document."""
 
     width: ClassVar[int] = 32
 
@@ -279,17 +288,26 @@ class Price(Number):
 
 @dataclass(frozen=True, slots=True)
 class Quantity(Number):
-    """Smallest units of an asset that only the state names. Clients look it up, so people write whole units."""
+    """An amount in smallest units, whose asset is not in the operation but follows from the ledger's state.
+
+    Clients look the asset up, so that users can write whole units.
+    """
 
 
 @dataclass(frozen=True, slots=True)
 class Amount(Field):
-    """Smallest units of an asset: of the one in field ``of``, else of the asset field before it, else after it."""
+    """An amount in an asset's smallest units.
+
+    The asset is given by the field named ``of``, else by the nearest asset field before this one, else by the first one
+    after it.
+    """
 
     of: str = ""
-    """The field that gives the asset: an asset, an instrument after its register, or legs (their money counts)."""
+    """The name of the field that gives the amount's asset. That field is an asset, an instrument that follows a
+    register field, or a list of legs, whose cash asset applies.
+    """
     counted: bool = False
-    """Whether a plain integer counts smallest units, as released. ``Names.whole_units`` overrides this."""
+    """Whether a plain integer means smallest units, as in earlier releases. ``Names.whole_units`` overrides this."""
     zero: str = ""
     """The word that users write for 0 if it has a special meaning, such as `all`."""
 
@@ -353,7 +371,7 @@ class Choice(Field):
 
     kind: type[IntEnum]
     last: int = -1
-    """The last member that this field allows; -1 allows all."""
+    """The number of the last enumeration member that this field allows; -1 allows all."""
 
     @property
     def members(self) -> tuple[IntEnum, ...]:
@@ -431,7 +449,7 @@ class Lei(Text):
 
 @dataclass(frozen=True, slots=True)
 class SigningPolicy(Field):
-    """Who may sign for an account: `[threshold, [[key (32), weight], ...], version]`."""
+    """A field with an account's signing policy: `[threshold, [[key (32), weight], ...], version]`."""
 
     @property
     def shape(self) -> Shape:

@@ -162,7 +162,7 @@ MOST_DEPTH: Final = 4
 
 @dataclass(frozen=True, slots=True)
 class Record(Field):
-    """The fields of ``kind``, a frozen dataclass, as an array."""
+    """A field that holds a frozen dataclass of type ``kind``, encoded as an array of its fields."""
 
     kind: type[Any]
 
@@ -311,7 +311,7 @@ def values_of(form: Form, record: Any) -> tuple[Value, ...]:
 
 
 def read_fields(form: Form, fields: Fields) -> list[Any]:
-    """The values of a schema, in its order."""
+    """Read the values of all fields of a schema, in order."""
     return [field.read(fields) for field in form]
 
 
@@ -342,7 +342,7 @@ def versions_within(form: Form) -> set[int]:
 
 @once
 def growth_of(kind: type[Any]) -> Growth:
-    """Return the schemas that a record has had. TypeError if it grew in a way that would change its bytes."""
+    """Return the successive schemas of a record type. Raises TypeError if an added field would change old encodings."""
     return Growth.of(kind, form_of(kind), kind.rules_version if issubclass(kind, Operation) else 1)
 
 
@@ -371,9 +371,9 @@ class _Mark:
 
 
 OPTIONAL: Final = _Mark((("optional", True),))
-"""The bytes may be absent."""
+"""Marks a bytes field that may be empty, which means absent."""
 ASCENDING: Final = _Mark((("ascending", True),))
-"""The items of the list ascend."""
+"""Marks a list whose items must be in strictly ascending order."""
 
 
 def within(least: int, most: int) -> _Mark:
@@ -382,12 +382,15 @@ def within(least: int, most: int) -> _Mark:
 
 
 def since(rules_version: int) -> _Mark:
-    """The field was added to its record by this rules version. It has a default, which is zero or empty."""
+    """Mark a field as added to its record by this rules version. The field needs a default that is zero or empty."""
     return _Mark((("since", rules_version),))
 
 
 def beyond(first_most: int, rules_version: int) -> _Mark:
-    """A number above ``first_most``, or more bytes or items, needs this rules version. A field may have several."""
+    """Mark a raised limit: a value or length above ``first_most`` needs this rules version.
+
+    A field may have several such marks.
+    """
     return _Mark((("raised", (first_most, rules_version)),))
 
 
@@ -397,7 +400,11 @@ def up_to(last: IntEnum) -> _Mark:
 
 
 def counted(*, of: str = "", zero: str = "") -> _Mark:
-    """An amount without an asset beside it: see ``fields.Amount``."""
+    """Mark an amount in which a plain integer means smallest units.
+
+    ``of`` names the field that gives its asset, and ``zero`` is the word that users write for 0 (see
+    ``fields.Amount``).
+    """
     return _Mark((("of", of), ("counted", True), ("zero", zero)))
 
 
@@ -441,7 +448,7 @@ def _item_name(hint: Any) -> str:
 
 
 def _plain_field(hint: Any, name: str) -> Field:
-    """The field of a type that says nothing about limits."""
+    """Return the schema field for a plain Python type, with no limits of its own."""
     origin, inside = get_origin(hint), get_args(hint)
     if origin is tuple and inside[-1] is Ellipsis:
         return ListOf(name, _field(inside[0], name, is_item=True), 0, ANY_SIZE)
@@ -628,7 +635,10 @@ class Formed:
 
     @classmethod
     def _made_names(cls) -> Iterable[str]:
-        """Return the names of ``methods``. A subclass that knows them overrides this to save work at import."""
+        """Return the names of the methods that ``methods`` generates.
+
+        A subclass may list them, to save work at import.
+        """
         return _methods_of(cls).keys()
 
     @classmethod
@@ -641,8 +651,8 @@ class Formed:
 class Operation(Formed):
     """Base of the operations. ``code`` is the first field of the encoded array, and ``form`` describes the others.
 
-    ``rules_version`` is the first version of the rules that has the operation, ``grown`` the one that gave it its
-    present schema. Each operation of the ledger states its own ``rules_version``, or ``OPERATIONS`` refuses it; the
+    ``rules_version`` is the first version of the rules that has the operation, and ``grown`` the version that last
+    changed its schema. Each operation of the ledger states its own ``rules_version``, or ``OPERATIONS`` refuses it; the
     inherited value only serves subclasses in users' code.
 
     An operation assigns its further properties in its class. Only ``article`` and ``command`` have no default. Its
@@ -657,32 +667,33 @@ class Operation(Formed):
     """The article of the rulebook that says who may send the operation."""
     command: ClassVar[Command]
     work: ClassVar[Work] = Work(5_000, per_byte=3)
-    """The operation's charge against a block's capacity.
+    """The work that the operation is charged against a block's capacity.
 
-    It must also cover rows that the operation's bytes do not show.
+    It must also cover reading state whose size does not follow from the operation's size.
     """
     revised_work: ClassVar[Mapping[Gate, Work]] = {}
-    """Charges that replace ``work`` from a gate on, oldest first."""
+    """Revised work charges, oldest first. Each replaces ``work`` from the rules version of its gate on."""
     runs_in_stop: ClassVar[bool] = False
     """Whether the operation is accepted during a market-wide stop (``features/orders/stop.py`` says which may be)."""
     winds_down: ClassVar[bool] = False
     """Whether the operation only serves or ends earlier business, so that an expelled member may still sign it."""
     is_urgent: ClassVar[bool] = False
-    """Whether nodes let the operation overtake queued trades (``engine/node/priority.py``). It is for governance."""
+    """Whether nodes let the operation overtake queued trades (``engine/node/priority.py``), as governance must."""
     refers_to: ClassVar[Mapping[str, str]] = {}
-    """The kind of record that a ``Reference`` field identifies, where that is not the field's name. Clients complete
-    prefixes by it. An empty kind must be given in full."""
+    """The kind of record that each ``Reference`` field identifies, where the field's name is not that kind. Clients use
+    it to complete abbreviated identifiers. If the kind is empty, the identifier must be given in full.
+    """
     retires_as: ClassVar[str] = ""
-    """The kind of record that the operation creates, if a prefix of its ``id`` should find the record after it has
-    retired.
+    """The kind of record that the operation creates. It is set if a prefix of ``id`` should still find the record after
+    retention has removed it from the state.
     """
 
     def is_open_in_stop(self) -> bool:
-        """Return ``runs_in_stop``, unless the fields decide."""
+        """Return whether this operation is accepted during a market-wide stop. The default is ``runs_in_stop``."""
         return self.runs_in_stop
 
     def winds_down_for(self, signer: bytes) -> bool:
-        """Return ``winds_down``, unless the fields or the signer decide."""
+        """Return whether ``signer`` may sign this operation although it is expelled. The default is ``winds_down``."""
         return self.winds_down
 
     def given_by(self) -> bytes | None:
@@ -709,7 +720,7 @@ class Operation(Formed):
         return {**said, "grown": max(cls.rules_version, *versions_within(cls.form))}
 
     def values(self) -> tuple[Value, ...]:
-        """The array that is encoded."""
+        """Return the operation as the array that is encoded: its code, then its fields."""
         return (self.code, *values_of(self.form, self))
 
     @staticmethod
@@ -723,7 +734,7 @@ class Operation(Formed):
         return cls.rules_version <= rules_version
 
     def needed_rules(self) -> int:
-        """The rules version that a block needs to hold this operation."""
+        """Return the lowest rules version under which a block may contain this operation with these values."""
         if self.grown == self.rules_version:
             return self.rules_version
         return max(self.rules_version, needed_rules_of(self))
@@ -741,8 +752,11 @@ def first_form_of(kind: type[Operation]) -> tuple[Shape, ...]:
 
 @dataclass(frozen=True, slots=True)
 class Schema:
-    """One way to encode an operation, valid from ``rules_version`` on. Its last ``added`` fields came with one later
-    version, and may not all be zero or empty."""
+    """One valid encoding of an operation, from ``rules_version`` on.
+
+    Its last ``added`` fields were added together by a later rules version. At least one of them must be nonzero or
+    nonempty.
+    """
 
     rules_version: int
     shapes: tuple[Shape, ...]
@@ -750,7 +764,10 @@ class Schema:
 
 
 def schemas_of(kind: type[Operation]) -> tuple[Schema, ...]:
-    """Return the table by which both cores scan an operation: the first schema that fits gives its rules version."""
+    """Return all valid encodings of an operation, for the batch scanners.
+
+    The first schema that fits an encoded operation gives the rules version that it needs.
+    """
     form, counts = form_of(kind), growth_of(kind).counts
     found: dict[tuple[Shape, ...], Schema] = {}
     for version in sorted({max(version, kind.rules_version) for version in versions_within(form)}):
@@ -762,5 +779,5 @@ def schemas_of(kind: type[Operation]) -> tuple[Schema, ...]:
 
 
 def operation_name(kind: type[Operation]) -> str:
-    """The name of an operation in texts, such as ``set_hold``."""
+    """Return an operation's name in snake case, such as ``set_hold``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()

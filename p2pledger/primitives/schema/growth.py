@@ -25,7 +25,7 @@ from p2pledger.primitives.schema.fields import Field
 
 @dataclass(frozen=True, slots=True)
 class Growth:
-    """The schemas that a record has had.
+    """The successive schemas of a record type that may have gained fields in later rules versions.
 
     ``counts``: the number of fields in each schema of a record, ascending. ``defaults``: the encoded defaults of all
     fields after the first schema, so it is empty for a record that has not grown.
@@ -36,7 +36,11 @@ class Growth:
 
     @classmethod
     def of(cls, kind: type[Any], form: Sequence[Field], first_version: int) -> Growth:
-        """Return the growth of a dataclass. TypeError if its added fields break the rules above."""
+        """Return the successive schemas of a dataclass.
+
+        Raises TypeError unless its added fields come last, in the order of their versions, and default to zero or
+        empty.
+        """
         versions = [max(field.since, first_version) for field in form]
         if versions != sorted(versions):
             raise TypeError(f"{kind.__name__}: added fields must come at the end, in the order of their versions")
@@ -59,7 +63,8 @@ class Growth:
     def completed(self, values: tuple[Value, ...], what: str, skip: int = 0) -> tuple[Value, ...]:
         """Append the omitted defaults to an array whose fields follow ``skip`` other items.
 
-        PeerFault ``malformed`` if an earlier schema holds it. An array of no schema's length is left to its reader.
+        Raises PeerFault ``malformed`` if a shorter schema could hold the same values. An array whose length fits no
+        schema is returned unchanged, for the reader to refuse.
         """
         count = len(values) - skip
         if count not in self.counts:

@@ -60,7 +60,10 @@ class Command(NamedTuple):
 
 
 class Work(NamedTuple):
-    """The charge of an operation, in the units of ``chain/work.py``. Lists and terms need a charge for each byte."""
+    """An operation's execution cost, in the units of ``chain/work.py``: a fixed part, and a part per encoded byte.
+
+    Operations with lists or contract terms need ``per_byte``.
+    """
 
     fixed: int
     per_byte: int = 0

@@ -26,14 +26,14 @@ __all__ = [
 ]
 
 IN_SMALLEST_UNITS: Final = "counted in smallest units"
-"""Part of every note about a plain integer that was not read as whole units."""
+"""The phrase in every note that tells a user that a plain integer was read as smallest units."""
 
 _MOST_UNITS: Final = 2**64 - 1
 _UNITS: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
 
 
 def units_of(text: str, decimals: int, asset: str) -> int:
-    """A decimal number as a count of smallest units. InvalidInput if it has more decimals than the asset."""
+    """Parse a decimal number into smallest units. Raises InvalidInput if it has more decimals than the asset."""
     if found := _UNITS.fullmatch(narrow(text)):
         return smallest_units(found[1])
     whole, _, fraction = _number(text).partition(".")
@@ -81,7 +81,8 @@ def units_or_amount(given: str | int, decimals: int, asset: str, say: Say = sile
 def units_without_asset(given: str | int, say: Say = silent, *, refuse_plain: bool = False) -> int:
     """Parse an amount whose asset is unknown, so that it can only be a count of smallest units.
 
-    ``150 units`` says so. A plain integer other than 0 is reported to ``say``; ``refuse_plain`` raises InvalidInput.
+    ``150 units`` is explicit. A plain nonzero integer is reported to ``say``, or raises InvalidInput if
+    ``refuse_plain`` is set.
     """
     if isinstance(given, str) and (found := _UNITS.fullmatch(narrow(given))):
         return smallest_units(found[1])
@@ -129,12 +130,12 @@ def decimal_text(units: int, decimals: int) -> str:
 
 
 def amount_of(units: int, decimals: int) -> Decimal:
-    """Return smallest units as units of the asset, exactly."""
+    """Convert a count of smallest units to an exact decimal number of whole units."""
     return Decimal(f"{units}E-{decimals}")
 
 
 def amount_text(units: int, decimals: int) -> str:
-    """A count of smallest units as people write it."""
+    """Format a count of smallest units as a decimal number with thousands separators, such as ``1,050.25``."""
     if not decimals:
         return f"{units:,}"
     whole, fraction = divmod(units, 10**decimals)

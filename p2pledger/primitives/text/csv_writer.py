@@ -15,7 +15,10 @@ from typing import Any, Final
 _NO_TEXT: Final = re.compile(
     r"[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\d.][\d.,:/%\- ]*(?:e[+-]?\d+)?\Z|(?:true|false)\Z)", re.I
 )
-"""Text that a spreadsheet would compute or convert. The apostrophe is included so that escaping is reversible."""
+"""Matches text that a spreadsheet would compute or convert.
+
+A leading apostrophe matches too, so that escaping is reversible.
+"""
 _DATE: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
 _INTEGER: Final = re.compile(r"0|[1-9][0-9]{0,14}")
 """The integers that need no escaping: a spreadsheet converts them, but saves the same digits."""
@@ -25,9 +28,10 @@ _WORDS: Final = re.compile(r"\w[\w.@ /:-]*")
 def csv_lines(
     titles: Sequence[str], rows: Iterable[Sequence[Any]], cells: Sequence[Callable[[Any], str]] = ()
 ) -> Iterator[str]:
-    """Yield the lines of a file, with the byte order mark by which spreadsheets know UTF-8. None is an empty cell.
+    """Yield the lines of a CSV file, with the byte order mark by which spreadsheets recognise UTF-8.
 
-    Without ``titles`` the lines continue a file. ``cells`` formats each column, where a schema gives their types.
+    None becomes an empty cell. Without ``titles`` there is no header or mark, so the lines can continue a file.
+    ``cells`` has a formatter for each column, if their types are known.
     """
     if titles:
         yield "\ufeff" + ",".join([each if each.isidentifier() else text_cell(each) for each in titles]) + "\r\n"
@@ -37,13 +41,18 @@ def csv_lines(
 
 
 def compact_csv(titles: Sequence[str], rows: Iterable[Sequence[object]]) -> str:
-    """Return a file for ``diff`` and scripts: lines end in LF, and quotes and the mark come only where needed."""
+    """Return CSV for ``diff`` and scripts, with LF line ends, and with quotes and a byte order mark only where
+    needed.
+    """
     text = "".join([",".join(map(_compact_cell, row)) + "\n" for row in (titles, *rows)])
     return text if text.isascii() else f"\ufeff{text}"
 
 
 def text_cell(value: Any) -> str:
-    """Quote every text: some spreadsheets also split at semicolons and tabs, and a formula could follow one."""
+    """Return a value as a quoted CSV cell that a spreadsheet treats as text.
+
+    It is always quoted, because some spreadsheets also split at semicolons and tabs, and a formula could follow one.
+    """
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
     return ("\"'" if _NO_TEXT.match(text) else '"') + text.replace('"', '""') + '"'
 

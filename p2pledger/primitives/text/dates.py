@@ -41,7 +41,7 @@ def _days_in_month(year: int, month: int) -> int:
 
 
 def day_of_text(text: str) -> int:
-    """The number of a day such as ``2026-03-02``. ValueError for anything else, and before 1970."""
+    """Parse a date such as ``2026-03-02`` into days since 1970-01-01. Raises ValueError if it is invalid or earlier."""
     found = _DAY.fullmatch(text)
     if found is None:
         raise ValueError(f"{text!r} is not a day")
@@ -54,7 +54,7 @@ def day_of_text(text: str) -> int:
 
 
 def day_text(day: int) -> str:
-    """A day such as ``2026-03-02``; the number itself beyond the year 9999."""
+    """Format days since 1970-01-01 as a date such as ``2026-03-02``, or as a plain number beyond the year 9999."""
     if day > _LAST_DAY:
         return str(day)
     era, left = divmod(day + 719_468, 146_097)
@@ -67,9 +67,9 @@ def day_text(day: int) -> str:
 
 
 def time_of_text(text: str) -> int:
-    """Milliseconds of a moment such as ``2026-03-02T10:00:00+08:00`` or ``2026-03-02T02:00Z``.
+    """Parse a time such as ``2026-03-02T10:00:00+08:00`` or ``2026-03-02T02:00Z`` into Unix milliseconds.
 
-    ValueError for anything else: without the offset from UTC nobody knows which moment is meant.
+    Raises ValueError for any other text. The offset from UTC is required, because a time is ambiguous without it.
     """
     found = _TIME.fullmatch(text)
     if found is None:
@@ -87,7 +87,7 @@ def time_of_text(text: str) -> int:
 
 
 def time_text(time_ms: int) -> str:
-    """A moment such as ``2026-03-02T02:00:00Z``, with milliseconds where there are some.
+    """Format Unix milliseconds as a time such as ``2026-03-02T02:00:00Z``, with a fraction if there is one.
 
     A time beyond the year 9999 is shown as a number. So is 0, which means no time rather than 1970.
     """
@@ -100,11 +100,11 @@ def time_text(time_ms: int) -> str:
 
 
 def time_of_day_text(minute: int) -> str:
-    """Minutes since midnight as ``09:00``; the end of the day is ``24:00``."""
+    """Format minutes since midnight as ``09:00``. The end of the day is ``24:00``."""
     return f"{minute // 60:02}:{minute % 60:02}"
 
 
 def offset_text(offset: int) -> str:
-    """An offset from UTC, in minutes plus 1440, as ``+08:00``."""
+    """Format an encoded UTC offset (minutes plus 1440) as ``+08:00``."""
     minutes = offset - NO_OFFSET
     return f"{'-' if minutes < 0 else '+'}{time_of_day_text(abs(minutes))}"

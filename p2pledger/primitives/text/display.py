@@ -19,7 +19,7 @@ __all__ = ["html_of", "html_table", "plain_of", "visible"]
 _DECIMALS: Final = "decimals"
 """The suffix of fields that give the decimals of the amounts after them. These fields are not shown."""
 _COUNTS: Final = frozenset({"holders"})
-"""Integer fields that are not amounts, in records that have amounts."""
+"""The names of integer fields that are counts, and so are not formatted with the decimals of their record's amounts."""
 
 
 def plain_of(item: Any) -> Any:
@@ -47,14 +47,17 @@ def html_of(item: Any) -> str:
 
 
 def html_table(rows: Iterable[Sequence[str]]) -> str:
-    """Rows of texts, each with a title first."""
+    """Return an HTML table of rows of texts. The first text of each row is its heading."""
     return _table(
         [f"<th>{_text(title)}</th>{''.join(f'<td>{_text(cell)}</td>' for cell in cells)}" for title, *cells in rows]
     )
 
 
 def _html(plain: Any, name: str, decimals: int | None) -> str:
-    """Format one value. The field's ``name`` determines a number's meaning; ``decimals`` are the enclosing record's."""
+    """Format one value as HTML. The field's ``name`` says whether a number is a time, a date, a count or an amount.
+
+    ``decimals`` applies to amounts.
+    """
     if isinstance(plain, Mapping):
         return _table([f"<th>{_text(field)}</th><td>{cell}</td>" for field, cell in _cells(plain, decimals)])
     if isinstance(plain, list) and plain and isinstance(plain[0], Mapping):

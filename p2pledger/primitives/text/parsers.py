@@ -33,7 +33,10 @@ _TOML_TOKEN: Final = re.compile(
 
 
 def unique_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
-    """Return a JSON object, refusing a repeated name: parsers differ in which of the two they take."""
+    """Build a JSON object from its pairs.
+
+    Raises ValueError for a repeated name, since parsers differ in which value they take.
+    """
     values = dict(pairs)
     if len(values) != len(pairs):
         [(twice, _)] = Counter(name for name, _ in pairs).most_common(1)
@@ -108,7 +111,10 @@ def _check_toml_value(value: object, depth: int) -> None:
 
 
 class CsvRows:
-    """The rows of CSV lines. ``line_count`` is the number of lines read so far: a quoted cell may span several."""
+    """An iterator over the rows of CSV lines, which limits a row's length.
+
+    ``line_count`` is the number of lines read so far; a quoted cell may span several.
+    """
 
     def __init__(self, lines: Iterable[str], *, max_row_length: int = MAX_ROW_LENGTH, **dialect: Any) -> None:
         self.line_count = self._row_length = 0
@@ -136,7 +142,7 @@ class CsvRows:
 
 
 def _without_escapes(text: str) -> str:
-    """Return a text of the same length in which every double quote begins or ends a string."""
+    """Mask escaped quotes and backslashes, keeping the length, so that every double quote begins or ends a string."""
     return text.replace("\\\\", "__").replace('\\"', "__")
 
 

@@ -13,7 +13,7 @@ _PRICE: Final = re.compile(r"(\d{1,12}|[1-9]\d{0,2}(?:,\d{3}){1,3}(?=\.))(?:\.(\
 
 
 def read_price(given: str | int, say: Say = silent) -> int:
-    """Return a price as it is encoded. An integer counts whole currency units. Raises ValueError."""
+    """Parse a price into 10^-8 of a currency unit. An integer means whole currency units. Raises ValueError."""
     found = _PRICE.fullmatch(narrow(str(given)))
     if found is None:
         raise ValueError("a price must have at most 12 digits before the point and at most 8 after it")

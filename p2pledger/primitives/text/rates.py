@@ -15,7 +15,7 @@ __all__ = ["BILLION", "NO_RATE", "rate_text", "read_rate"]
 
 BILLION: Final = 1_000_000_000
 NO_RATE: Final = 10 * BILLION
-"""How a rate of 0% is encoded."""
+"""The encoded value of a rate of 0%. Every rate is encoded with this offset, so that none is negative."""
 _PERCENT: Final = BILLION // 100
 _RATE: Final = re.compile(r"([+-]?)(\d{1,4})(?:\.(\d{1,7})0*)? ?%", re.ASCII)
 
@@ -35,7 +35,7 @@ def read_rate(given: str | int, say: Say = silent) -> int:
 
 
 def rate_text(encoded: int) -> str:
-    """A rate such as ``-0.2%``."""
+    """Format an encoded rate as a percentage, such as ``-0.2%``."""
     whole, fraction = divmod(abs(encoded - NO_RATE), _PERCENT)
     decimals = f".{fraction:07}".rstrip("0").rstrip(".")
     return f"{'-' if encoded < NO_RATE else ''}{whole}{decimals}%"

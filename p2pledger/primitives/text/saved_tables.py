@@ -45,7 +45,7 @@ _POINT_OR_COMMA: Final = "Save it with a point before the decimals, as in 11.885
 
 @dataclass(frozen=True, slots=True)
 class Line:
-    """One row. ``number`` counts the lines of the file from 1; ``cells`` are by the names that were asked for."""
+    """One row of a table. ``number`` is its line in the file, from 1. ``cells`` maps the requested columns to texts."""
 
     number: int
     cells: Mapping[str, str]
@@ -53,11 +53,14 @@ class Line:
 
 @dataclass(frozen=True, slots=True)
 class Table:
-    """A table parsed from ``text``, of the file ``where``. It raises InvalidInput with ``wrong`` and the line.
+    """A table that is parsed from ``text``, the content of the file ``where``.
 
-    ``columns``: all that are needed; ``decimals`` and ``wholes`` are those among them that hold numbers, whose
-    cells may be empty with ``allows_empty``, or one of ``words``. In ``doubtful`` columns 1.500 alone is ambiguous
-    too where semicolons separate the cells, as they do in countries that write 1,5.
+    A fault raises InvalidInput with the message ``wrong`` and the line number. ``columns`` lists the required columns.
+    Of these, ``decimals`` hold decimal numbers and ``wholes`` integers. A numeric cell may also be one of ``words``, or
+    empty if ``allows_empty`` is set.
+
+    In ``doubtful`` columns, 1.500 alone is refused as ambiguous if semicolons separate the cells, because such files
+    come from countries that write a decimal comma.
     """
 
     text: str
@@ -92,7 +95,7 @@ class Table:
         return [cell.strip() for cell in _cells(next(islice(_lines(self.text), number - 1, None)), separator)]
 
     def fault(self, number: int, why: str, hint: str = "") -> InvalidInput:
-        """The error about a line."""
+        """Return the error for line ``number`` of the file."""
         return InvalidInput(self.wrong, where=f"{self.where}, line {number}", why=why, hint=hint, code=self.code)
 
     def _layout(self) -> tuple[int, str, dict[str, int], int]:
@@ -187,7 +190,11 @@ def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tu
 
 
 def number_in(cell: str, point: str, *, is_whole: bool = False) -> str:
-    """Return a cell's number with a point and no needless zeros. A ValueError's text follows the column's name."""
+    """Return a cell's number with a decimal point and no needless zeros.
+
+    ``point`` is the file's decimal separator. Raises ValueError with a message that is meant to follow the column's
+    name.
+    """
     if len(cell) > _MAX_NUMBER_LENGTH:
         raise ValueError(f"has more than {_MAX_NUMBER_LENGTH} characters, too many for a number")
     if scientific := _SCIENTIFIC.fullmatch(cell):

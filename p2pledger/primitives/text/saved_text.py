@@ -165,7 +165,7 @@ def toml_of(
 
 
 def _short(text: str) -> str:
-    """Cut the middle out of a long text: a parser names the line at the end."""
+    """Shorten a long error message by cutting out its middle. The end is kept, because parsers name the line there."""
     return text if len(text) <= 200 else f"{text[:120]}...{text[-60:]}"
 
 

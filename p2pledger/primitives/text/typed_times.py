@@ -37,11 +37,13 @@ _OFFSET: Final = re.compile(r"([+-])(?:(\d{1,2})(?::(\d{2}))?|(\d{2})(\d{2}))", 
 _TIME_OF_DAY: Final = re.compile(r"(\d{1,2}):(\d{2})(?::00(?:\.0+)?)?", re.ASCII)
 _DAY_NAMES: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
 _FURTHEST_WEST: Final = NO_OFFSET - 720
-"""UTC-12:00: no place is further behind."""
+"""The encoded form (minutes plus 1440) of UTC-12:00, the lowest offset of any time zone."""
 _FURTHEST_EAST: Final = 840
-"""Minutes of UTC+14:00: no place is further ahead."""
+"""The highest offset of any time zone, UTC+14:00, in minutes."""
 _YEAR_2001_MS: Final = 10**12
-"""The first millisecond time with 13 digits. Until the year 2286, milliseconds have 13 digits and seconds 10."""
+"""The first Unix time in milliseconds that has 13 digits. A smaller number may have been meant as seconds, which have
+10 digits until the year 2286.
+"""
 
 
 def _read(given: str | int) -> tuple[str, int | None]:
@@ -125,8 +127,8 @@ def read_weekday(given: str | int, say: Say = silent) -> int:
 def read_utc_offset(given: str | int, say: Say = silent) -> int:
     """Parse a UTC offset into minutes plus 1440.
 
-    A number is what the ledger stores, 1920 for +08:00. One below 720 would be more than twelve hours behind UTC, where
-    no market is; whoever gives 480 means minutes from UTC.
+    A plain number is taken as already encoded: 1920 is +08:00. A number below 720 would be more than twelve hours
+    behind UTC, so it is taken as minutes from UTC instead: 480 is +08:00 too.
     """
     text, number = _read(given)
     if number is None:
