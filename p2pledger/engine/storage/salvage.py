@@ -70,6 +70,9 @@ def open_salvaging(
     if (directory / _FINISHED).exists():
         with _held(directory, name):
             _exchange(directory)
+    if (directory / _UNFINISHED).exists():  # The copy of a killed rebuild takes the room that the next one needs.
+        with _held(directory, name):
+            shutil.rmtree(directory / _UNFINISHED, ignore_errors=True)
     while True:
         try:
             store = Store.open(

@@ -77,6 +77,15 @@ def test_a_write_ahead_log_whose_first_sector_is_zeroed_is_not_taken_for_empty(t
     assert (crashed / "damaged-1" / file).read_bytes() == damaged
 
 
+def test_the_copy_of_a_killed_rebuild_does_not_use_up_the_room_for_the_next(tmp_path, monkeypatch):
+    filled(tmp_path)
+    want_rebuild(tmp_path, "a page is damaged")
+    (leftover := tmp_path / "rebuilding").mkdir()
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0 if leftover.exists() else 2**30))
+    with salvaged(tmp_path) as store:
+        assert store.is_rebuilt
+
+
 def test_a_rebuild_without_room_waits_and_the_old_file_stays_in_use(tmp_path, monkeypatch):
     filled(tmp_path)
     want_rebuild(tmp_path, "a page is damaged")
