@@ -376,6 +376,22 @@ def test_a_leader_that_was_silent_in_its_last_view_gets_little_time_until_it_is_
     assert desk.wait_until(began_ms + CAP_MS)[0][0] == began_ms + wait_ms * streak
 
 
+def test_the_sender_of_a_nullification_has_answered_the_roll_call() -> None:
+    desk = Desk(signer=1)
+    desk.work()
+    desk.tell(CertificateArrived(KEYPAIRS[2].public_key, make_certificate(KEYPAIRS, (0, 2, 3), NULLIFY, 1)))
+    assert desk.wait_until(CAP_MS)[0] == (2 * TIMEOUT_MS, NULLIFY, 2)
+
+
+def test_a_distant_leader_gets_longer_to_answer_as_the_timeout_grows() -> None:
+    desk = Desk()
+    desk.work()
+    for view in range(1, 5):
+        desk.tell(CertificateWanted(KEYPAIRS[1].public_key, 0, 0))
+        bring(desk, make_certificate(KEYPAIRS, (0, 2, 3), NULLIFY, view))
+    assert desk.wait_until(2 * TIMEOUT_MS - 1) == []  # The last view's timeout was eight times the base.
+
+
 def bring(desk: Desk, certificate: Certificate) -> None:
     desk.tell(CertificateArrived(KEYPAIRS[0].public_key, certificate))
 

@@ -1,4 +1,4 @@
-"""Validators that hang cost the others two timeouts in all, however many they are."""
+"""Validators that hang cost the others two timeouts in all, and slow ones get the time that they need."""
 
 from itertools import pairwise
 
@@ -56,4 +56,20 @@ def test_a_leader_that_is_heard_only_through_relays_gets_its_time_again():
     network.run(3_000)
     for _ in range(7):
         latency_ms(network, alive)
-    assert [peer.node.simplex._pace.silent for peer in network.peers] == [set()] * 7
+    # A proposal now takes longer than the timeout for a dead leader, and still arrives in time.
+    network.delay_ms = TIMEOUT_MS // 10
+    before = [(peer.node.view, peer.final_height) for peer in network.peers]
+    for _ in range(7):
+        latency_ms(network, alive)
+    network.run(5 * TIMEOUT_MS)
+    for peer, (view, height) in zip(network.peers, before, strict=True):
+        assert peer.node.view - view == peer.final_height - height >= 7
+
+
+@pytest.mark.parametrize(("wire_version", "delay_ms"), [(1, 1_200), (3, 1_200), (3, 2_500)])
+def test_views_that_are_notarised_just_after_their_timeout_lengthen_it(wire_version, delay_ms):
+    """No validator may finalise such a view, and it ends without a nullification."""
+    network = SmallNetwork(wire_versions=dict.fromkeys(range(4), wire_version))
+    network.found()
+    network.delay_ms = delay_ms
+    assert latency_ms(network, 0) < 20 * delay_ms

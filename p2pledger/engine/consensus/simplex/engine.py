@@ -700,9 +700,12 @@ class Simplex(Engine):
                 self._unlinked[view] = certificate
                 self._to_finalise.append(view)
                 self._rounds.top_notarised = max(self._rounds.top_notarised, view)
+                if view == self._view and VoteKind.NULLIFY in held.own:
+                    # [D] Otherwise a slow network notarises every view just too late, and finalises none.
+                    self._pace.lengthen()
             elif view == self._view:
                 leader = self._validators.leader(view)
-                peers = (signer for signer in range(len(self._validators)) if signer != self._seat)
+                peers = set(range(len(self._validators))) - {self._seat, self._validators.signer_of(sender)}
                 self._pace.nullified(leader, own=leader == self._seat, peers=peers, now_ms=self._now_ms)
         if view >= self._view:
             self._enter(view + 1)

@@ -1,13 +1,14 @@
 """The adaptive view timeout, and the intervals between resends.
 
 normal                  base                                  the paper's 3 Delta
-nullified in a row      doubled for each view, up to the cap  back to base with the next finalisation
+timed out in a row      doubled for each view, up to the cap  back to base with the next finalisation
 slow overlapping views  five times their length               four times the base at most
 nothing to wait for     a tenth, at least 50 ms               the leader is dead, or its proposal invalid
 
 A leader counts as dead from its nullified view until it is heard again. Every live validator broadcasts a
 nullification, so that is also a roll call: whoever is not heard within the base timeout counts as dead too. Otherwise
-each of several dead leaders in a row would take twice as long as the one before.
+each of several dead leaders in a row would take twice as long as the one before. The roll call lasts at least a quarter
+of the view's timeout, so that doubling also helps a distant leader.
 """
 
 from __future__ import annotations
@@ -28,9 +29,9 @@ class Pace:
         "_base_ms",
         "_cap_ms",
         "_last_view_ms",
-        "_nullified_streak",
         "_roll_call_ends_ms",
         "_stretched_ms",
+        "_timeouts_in_a_row",
         "_unheard",
         "interval_ms",
         "share_ms",
@@ -41,10 +42,9 @@ class Pace:
     def __init__(self, base_ms: int, cap_ms: int) -> None:
         self._base_ms = self._stretched_ms = base_ms
         self._cap_ms = cap_ms
-        self._nullified_streak = self._last_view_ms = 0
+        self._timeouts_in_a_row = self._last_view_ms = 0
         self.timeout_ms = self._doubled_ms()
-        """The view timeout: [P2] 3 Delta in the Simplex paper, [D] doubled for each view nullified in a row, to a cap.
-        """
+        """The view timeout: [P2] 3 Delta in the Simplex paper, [D] doubled for each view that timed out, to a cap."""
         self.interval_ms = max(1, base_ms // 2)
         """The minimum time between two catch-up replies to one peer, and before the first resend."""
         self.share_ms = max(1, base_ms // 20)
@@ -82,15 +82,19 @@ class Pace:
         self.share_ms = max(1, self._stretched_ms // 8)
 
     def finalised(self) -> None:
-        self._nullified_streak = 0
+        self._timeouts_in_a_row = 0
+        self.timeout_ms = self._doubled_ms()
+
+    def lengthen(self) -> None:
+        """[D] Double the timeout, until the next finalisation."""
+        self._timeouts_in_a_row += 1
         self.timeout_ms = self._doubled_ms()
 
     def nullified(self, leader: int, *, own: bool, peers: Iterable[int] = (), now_ms: int = 0) -> None:
         """[D] Lengthen the next views and begin a roll call of ``peers``, unless a dead leader cut this view short."""
         if leader not in self.silent:
-            self._nullified_streak += 1
-            self.timeout_ms = self._doubled_ms()
-            self._unheard, self._roll_call_ends_ms = set(peers), now_ms + self._base_ms
+            self._unheard, self._roll_call_ends_ms = set(peers), now_ms + max(self._base_ms, self.grace_ms)
+            self.lengthen()
         if not own:
             self.silent.add(leader)
 
@@ -105,4 +109,4 @@ class Pace:
             self._unheard.clear()
 
     def _doubled_ms(self) -> int:
-        return min(max(self._base_ms << min(self._nullified_streak, 32), self._stretched_ms), self._cap_ms)
+        return min(max(self._base_ms << min(self._timeouts_in_a_row, 32), self._stretched_ms), self._cap_ms)
