@@ -39,7 +39,7 @@ def undeclared(found: dict[str, list[str]], extras: Iterable[str]) -> dict[str, 
 
 
 def test_the_package_and_its_examples_import_only_declared_packages():
-    assert undeclared(importers("p2pledger", "examples"), EXTRAS.keys() - {"test", "dev", "docs"}) == {
+    assert undeclared(importers("p2pledger", "examples"), EXTRAS.keys() - {"test", "dev"}) == {
         "pytest": ["p2pledger/pytest_plugin.py"],  # Only pytest loads it.
         "pymerkle": ["p2pledger/lab/bench/core.py"],  # A benchmark compares with it if it is installed.
     }
@@ -47,7 +47,8 @@ def test_the_package_and_its_examples_import_only_declared_packages():
 
 def test_the_tests_import_only_declared_packages():
     found = importers("tests")
-    own = {"tests", "benchmarks", *(path.stem for path in (REPOSITORY / "tests/released/recorder").glob("*.py"))}
+    scripts = [path for folder in ("benchmarks", "tests/released/recorder") for path in (REPOSITORY / folder).iterdir()]
+    own = {"tests", "benchmarks", *(path.stem for path in scripts)}
     assert undeclared({module: found[module] for module in found.keys() - own}, EXTRAS) == {}
 
 

@@ -1,7 +1,7 @@
 """Starts the explorer of a cluster or demo on demand: the socket listens at once, and a visit starts the process.
 
 An unused explorer therefore costs nothing. If the process ends, the next visit starts it again. This module does not
-need the extra ``api``.
+import starlette.
 """
 
 from __future__ import annotations
@@ -34,9 +34,9 @@ def is_installed() -> bool:
 
 
 def require_installed() -> None:
-    """Raise InvalidInput ``missing_extra`` unless the extra ``api`` is installed."""
+    """Raise InvalidInput ``missing_extra`` if the package was installed without starlette."""
     if not is_installed():
-        hint = "Install it in a clone with: pip install '.[api]'"
+        hint = "Run pip install starlette"
         raise InvalidInput("the explorer needs starlette", hint=hint, code="missing_extra")
 
 
