@@ -15,6 +15,7 @@ Every step can be repeated, and the log is removed last. A node that starts obse
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
@@ -71,6 +72,9 @@ def recover_log(directory: Path, chain: Connection, votes: Connection) -> list[s
     """Store what the log holds, and remove it. Return sentences about what was found."""
     tail = inspect_log(directory, votes)
     notes = [tail.note]
+    if tail.entries:  # A kill may have left the last entry unsynced. Its certificates must not outlive its votes.
+        with translated(LOG_FILE), (directory / LOG_FILE).open("rb") as file:
+            os.fsync(file.fileno())
     if Cursor.stored_in(chain).sequence >= Cursor.stored_in(votes).sequence:
         notes.append(replay_chain(chain, untransferred(directory, chain)))
     if votes.format_version() == LOGGING_FORMAT:

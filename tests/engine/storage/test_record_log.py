@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.engine.server.archive import StoreArchive
-from p2pledger.engine.storage import record_log
+from p2pledger.engine.storage import log_recovery, record_log
 from p2pledger.engine.storage.copies import checked_height, copy_database
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.final_blocks import Finals
@@ -273,6 +273,17 @@ def test_damage_to_a_synced_entry_is_refused(crashed: Path, offset: int) -> None
     with pytest.raises(DamagedStore, match="entry 6 cannot be read, and entry 7 was written after it"):
         open_store(crashed)
     assert [finding.file for finding in verify_directory(crashed, name="verify")] == [LOG_FILE]
+
+
+def test_the_log_is_synced_before_it_is_replayed(crashed: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A kill leaves an entry unsynced. A power cut during its replay would keep a certificate and lose the vote."""
+    steps, sync, replay = [], os.fsync, log_recovery.replay_chain
+    monkeypatch.setattr(
+        os, "fsync", lambda handle: (steps.append(os.readlink(f"/proc/self/fd/{handle}")), sync(handle))
+    )
+    monkeypatch.setattr(log_recovery, "replay_chain", lambda *given: steps.append("replay") or replay(*given))
+    open_store(crashed).close()
+    assert steps.index(str(crashed / LOG_FILE)) < steps.index("replay")
 
 
 def test_a_log_that_was_cut_short_is_refused(crashed: Path) -> None:
