@@ -9,7 +9,7 @@ Rows are values, and stay as they are in the journal: however often an operation
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
 from types import MappingProxyType
@@ -102,15 +102,15 @@ class Mark(dict[Table, dict[bytes, Noted]]):
     told_count = 0
 
 
-def _stored(state: Readable, table: Table, prefix: bytes, after: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    """Yield the state's rows page by page. The first page is small, since most callers need few rows."""
+def _with_later_pages(
+    page: Sequence[tuple[bytes, bytes]], state: Readable, table: Table, prefix: bytes
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield the rows of a first page, and then of the following pages. The first is small: most callers need few."""
+    yield from page
     limit = _FIRST_PAGE
-    while True:
-        page = state.scan(table, prefix, after, limit)
+    while len(page) == limit:
+        page, limit = state.scan(table, prefix, page[-1][0], _PAGE), _PAGE
         yield from page
-        if len(page) < limit:
-            return
-        after, limit = page[-1][0], _PAGE
 
 
 def validators_in_force(state: Readable, epoch: int) -> Validators:
@@ -253,12 +253,13 @@ class Books:
         """
         if not prefix and issubclass(kind, PartRow):
             prefix = kind.prefix()  # Other kinds stand in the same table.
-        if not self._journal.get(kind.table) and not self._state.scan(kind.table, prefix, after, 1):
-            return  # Most searches find nothing.
         journal = self._journal.setdefault(kind.table, {})
+        page = self._state.scan(kind.table, prefix, after, _FIRST_PAGE)
+        if not page and not journal:
+            return  # Most searches find nothing.
         ahead = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
         written = sorted(ahead, reverse=True)
-        for key, stored in _stored(self._state, kind.table, prefix, after):
+        for key, stored in _with_later_pages(page, self._state, kind.table, prefix):
             while written and written[-1] <= key:
                 earlier = written.pop()
                 if earlier != key and (row := _row_of(kind, journal[earlier])) is not None:
@@ -273,7 +274,7 @@ class Books:
         """Return (key, bytes) of all rows of a small table, in key order. ``limit`` is its usual bound."""
         stored = self._state.scan(table, b"", None, limit + 1)
         if len(stored) > limit:
-            stored = list(_stored(self._state, table, b"", None))
+            stored = list(_with_later_pages(self._state.scan(table, b"", None, _FIRST_PAGE), self._state, table, b""))
         if journal := self._journal.get(table):
             merged: dict[bytes, Noted] = {**dict(stored), **journal}
             stored = sorted((key, _bytes_of(row)) for key, row in merged.items() if row is not None)
