@@ -278,7 +278,7 @@ def refuse_submissions_to_observer(client: Client, directory: Path, node: str) -
 
 
 def _institution_in(directory: Path) -> Institution | None:
-    """Return the institution of a directory, or None for a cluster, whose clients do not load its modules."""
+    """Load the institution in a directory. Return None for a cluster, without importing the institution module."""
     if not is_institution(directory):
         return None
     from p2pledger.client.access.institution import Institution

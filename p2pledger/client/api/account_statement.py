@@ -48,7 +48,10 @@ _CAUSES: Final = {
     "arrival": "arrival from another register",
     "departure": "departure to another register",
 }
-"""Maps a movement's cause to its ``Line.what``, where no operation of the owner caused it. The words are released."""
+"""Maps a movement's cause to its ``Line.what``, unless an operation of the owner caused the movement.
+
+Applications rely on these values, so they must not change.
+"""
 _KEEPERS: Final = {
     "settling": "instruction",
     "escrowed": "escrow",

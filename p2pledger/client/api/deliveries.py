@@ -121,7 +121,10 @@ class Deliveries(Submissions):
         self._claimed: dict[str, trio.Event] = {}
         """The idempotency keys of the running calls. Another call with such a key waits for the event."""
         self._sent_once: set[bytes] = set()
-        """The ids of newly signed transactions that are in their first submission, so cannot have settled earlier."""
+        """The ids of newly signed transactions that have been submitted at most once.
+
+        No earlier copy of such a transaction can have settled.
+        """
         self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
         self._admissions = SendWindow()
         """The send window for transactions that the node has not yet accepted or refused."""

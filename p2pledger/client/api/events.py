@@ -59,9 +59,9 @@ __all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
 _WAIT_MS: Final = 3_000
 """How long the index holds a query for future events."""
 _LOOK_MS: Final = 100
-"""How long the index holds a query if the stream has an end height.
+"""How long the index may wait for new events before it answers, if the stream has an end height.
 
-It is short, since no event signals that the height was reached.
+The wait is short, because the stream must poll to notice that the end height was reached.
 """
 _PAUSE_S: Final = 0.1
 """The pause before reconnecting to a lost node."""

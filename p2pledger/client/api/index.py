@@ -65,7 +65,7 @@ class Index(Questions):
             self._source[1].hang_up()
 
     async def needed_height(self) -> tuple[int, Staleness | None]:
-        """Return the height that the index needs to be current, and a ``Staleness`` if its node is not current."""
+        """Return the height that the index must reach to be current, and a ``Staleness`` if its node is not current."""
         if self._source is None:
             return 0, None
         client, node = self._source

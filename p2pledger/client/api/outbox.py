@@ -40,7 +40,7 @@ _KEPT: Final = 1
 _KNOWN: Final = 2
 _BACK: Final = 3
 _COUNTS: Final = {4: 4, 3: 3}
-"""The valid lengths of a file entry that is not an outcome, each mapped to itself. An outcome has 8 fields."""
+"""Maps the length of a file entry to its expected number of fields. Any other entry must be an outcome, with 8."""
 _HEADER_BYTES: Final = 4
 _ENTRY_LIMIT_BYTES: Final = 1_048_576
 _outcome_fields: Final = attrgetter("id", "height", "time_ms", "code", "operation", "rule", "open_until")
@@ -222,10 +222,10 @@ class Outbox:
                         self._end = 0
 
     async def go_back(self, height: int, valid_until: int) -> None:
-        """Forget everything after this height, to which the network was restored.
+        """Forget everything after ``height``, because the network was restored to that height.
 
-        Earlier transactions with an idempotency key stay, since they may have settled. ``valid_until`` is that of a
-        transaction signed at this height.
+        Transactions with an idempotency key that were signed earlier stay, since they may have settled. To recognise
+        them, ``valid_until`` gives the last valid height of a transaction signed at ``height``.
         """
         self._go_back(height, valid_until)
         await self._write([(_BACK, height, valid_until)], durable=True)

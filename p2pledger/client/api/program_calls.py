@@ -186,10 +186,10 @@ async def prepare_call(
     may_be_finished: bool = False,
     arrange: Callable[[Entry, Any], Arguments] = lambda _, given: given,
 ) -> Prepared:
-    """Prepare a call or, without a ``function``, the retry of a failed wake-up. Only a read may omit ``who``.
+    """Prepare a call of a program or, if ``function`` is None, the retry of a failed wake-up.
 
-    ``may_be_finished`` is for repeating a call that may have finished the program. ``arrange`` fits a command
-    line's arguments to the function.
+    ``who`` may be empty only for a read. ``may_be_finished`` accepts a finished program, so that a call which may have
+    finished it can be repeated. ``arrange`` maps command-line arguments to the function's parameters.
     """
     caller = account_of(names, who) if who else b""
     line = await program_named(client, names, program)

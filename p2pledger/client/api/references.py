@@ -89,7 +89,10 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
 
 
 async def _contracts_named(client: Questions, reference: str, *, is_needed: bool) -> tuple[IdentifierLine, ...]:
-    """Return the contracts that a text names. If the search exceeds the row budget, earlier prefix matches count."""
+    """Return the contracts whose ``contractID`` is ``reference``.
+
+    If there are too many contracts to search, raise InvalidInput if ``is_needed``, and otherwise return none.
+    """
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.responses.identifiers import MAX_REFERENCE_BYTES, Identifiers
 
@@ -233,7 +236,10 @@ async def _with_share(client: Questions, operation: str, fields: dict[str, Any])
 async def _encumbrances_named(
     client: Questions, names: Names, order: Mapping[str, Any], items: Sequence[Any]
 ) -> list[Any]:
-    """Return the references for a seizure's ``only``. Each is a controller's name, or a prefix in the positions."""
+    """Resolve the items of a seizure's field ``only`` to the full identifiers of locks and encumbrances.
+
+    An item is a controller's name, or a prefix of an identifier in the holder's positions.
+    """
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.notation.values import field_value
     from p2pledger.primitives.schema.fields import Account, AssetName
@@ -414,9 +420,10 @@ def _is_open(line: InstructionLine) -> bool:
 
 
 async def instruction_meant(client: Questions, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:
-    """Return the instruction that an operation names, among those of the acting account.
+    """Return the id of the instruction that an operation names, among the instructions of the acting account.
 
-    If both sides use one reference, it names the account's own instruction, except that it affirms the other's.
+    If both sides of a trade use the same reference, the account's own instruction is chosen. For ``affirm``, the
+    counterparty's is chosen.
     """
     from p2pledger.primitives.notation.values import field_value
     from p2pledger.primitives.schema.fields import Account

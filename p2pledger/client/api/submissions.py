@@ -48,9 +48,9 @@ _SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
 """The maximum bytes of transactions in one submission. The rest of the message is for framing."""
 _WAKE_TOGETHER: Final = 64
 _MAX_TURN: Final = 3
-"""The highest group number when waiting calls are woken in groups, so there are up to four groups.
+"""The most scheduler turns by which a woken call is delayed, so that waiting calls resume in up to four groups.
 
-Otherwise busy tasks would all submit together, and all idle during a block.
+If all resumed at once, they would all submit together and then all be idle while the block is made.
 """
 _BACKLOG: Final = 4_096
 """The maximum number of unread messages that a stream buffers."""

@@ -122,10 +122,13 @@ class OpeningFile:
     genesis: bytes
     turns: tuple[Turn, ...]
     settlements: tuple[Settlement, ...]
-    """The opened transaction, then transactions that set earlier policies."""
+    """The settlement proofs: first of the opened transaction, then of transactions that set former signing policies."""
     states: tuple[StateRows, ...]
     origins: tuple[bytes, ...]
-    """The bodies of transactions that made inputs. A note's identifier commits to its transaction."""
+    """The bodies of the earlier transactions that created the input notes.
+
+    They need no proof of their own, because a note's identifier commits to the transaction that created it.
+    """
     disclosures: tuple[Disclosure, ...]
 
     def encode(self) -> bytes:

@@ -83,8 +83,8 @@ def seizures(
 ) -> list[SeizeNote]:
     """Return the regulatory orders that seize ``units`` from these notes, the largest notes first.
 
-    The rest of the last note goes to its owner in public. Raises InvalidInput ``insufficient_notes``, or
-    ``frozen_rest`` if that would free frozen units.
+    If only part of the last note is needed, the remainder is returned to its owner as public units. Raises InvalidInput
+    ``insufficient_notes``, or ``frozen_rest`` if that note is frozen.
     """
     orders, left = [], units
     for entry in sorted(entries, key=lambda entry: -entry.amount):

@@ -81,9 +81,10 @@ def signing_keys(policy: Policy, keypairs: Iterable[Keypair], account: bytes) ->
 
 
 def select_notes(amounts: dict[bytes, int], amount: int, required: Sequence[bytes] = ()) -> list[bytes]:
-    """Return the notes to spend. They fall short of the amount only if notes must be merged first.
+    """Return the notes to spend for an amount. If their sum is less than the amount, notes must be merged first.
 
-    The smallest note that suffices is preferred. Empty notes take the remaining places, so that they leave the state.
+    The smallest note that suffices is preferred. Unused input slots are filled with notes of value zero, to remove
+    those from the state.
     """
     chosen = [note for note in required if note in amounts]
     rest = sorted((note for note in amounts if note not in chosen), key=lambda note: (amounts[note], note))

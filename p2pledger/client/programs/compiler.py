@@ -90,7 +90,7 @@ def known_templates() -> Iterator[Compiled]:
 
 
 def known_faults(source: bytes) -> tuple[str, ...]:
-    """Return a warning for each faulty template from which a source stems, changed or not."""
+    """Return a warning if the source is a copy, modified or not, of a template with a known fault."""
     if b"def _follow_price(" in source and b"final_price(" not in source:
         warning = (
             "it stems from the first template autocallable. A merger or spin-off ends such a note at the price of the "

@@ -57,7 +57,7 @@ _MEMORY_BYTES: Final = 4 * 1_048_576
 """The size up to which the backlog stays in memory. A larger backlog goes to a temporary file."""
 _REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
 _WENT_BACK: Final = ("wrong_validators", "node_behind", "finality_violated")
-"""The errors of a light client that has verified blocks which a restore has undone."""
+"""The error codes that a light client raises if the network was restored to before blocks that it has verified."""
 
 
 async def verified(light: LightClient, check: Callable[[LightClient], Awaitable[_T]]) -> _T:

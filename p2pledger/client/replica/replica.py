@@ -121,7 +121,9 @@ class Replica(Generic[MachineT]):
         self._height = 0
         """The height up to which the state reflects all entries."""
         self._is_confirmed = False
-        """Whether the ledger has confirmed the cursor, so that a state from ``start_from`` may replace the saved one.
+        """Whether the feed has verified the replica's cursor against the ledger.
+
+        No snapshot is saved until then, so that a wrong ``start_from`` cannot overwrite the saved state.
         """
         self._advanced = anyio.Event()
         self._waiters: dict[bytes, list[_Waiter]] = {}
@@ -223,9 +225,10 @@ class Replica(Generic[MachineT]):
         self._require_running()
 
     async def _append(self, header: bytes, data: bytes, transfers: Sequence[Transfer]) -> Result | None:
-        """Append an entry, and wait until the verified feed confirms it. The node is trusted only about a refusal.
+        """Append an entry, and return its result once the verified feed has delivered it.
 
-        Return None if an earlier entry has paid under the same idempotency key, and the replica has no result for it.
+        A refusal is taken on the node's word, but a success is not. Return None if an earlier entry already made a
+        payment under the same idempotency key, and the replica has no result for that entry.
         """
         self._require_running()
         waiters = self._waiters.setdefault(header, [])

@@ -136,7 +136,7 @@ class Outbound:
         return bytes(chunk)
 
     def discard_unsent(self) -> None:
-        """Delete the session messages that an ending connection has not carried."""
+        """Delete the unsent session messages and transient messages when a connection ends."""
         self._log.discard(self._next, self._log.numbers.next_out, self._gap_filled)
 
     def _take_resend(self) -> bytes:

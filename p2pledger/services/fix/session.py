@@ -126,9 +126,10 @@ class Application:
         """
 
     def on_reset(self, session: Session) -> bool:
-        """Return the sequence numbers have restarted. Return whether to send the unconfirmed business messages again.
+        """Handle a reset of the sequence numbers. Return whether to send the unconfirmed business messages again.
 
-        By default an acceptor does, so that no report is lost, and an initiator does not: its orders may be stale.
+        By default an acceptor resends them, so that no report is lost. An initiator does not, since its orders may be
+        stale.
         """
         return not session.is_initiator
 

@@ -34,7 +34,8 @@ FILE: Final = "fix.sqlite"
 _FORMAT: Final = 3
 """The version of the store's file format.
 
-The tables are those of format 2, but a gateway that writes format 2 would overlook the rows in the journal.
+Format 3 has the same tables as format 2. The higher number keeps older gateways from opening the store, since they
+would overlook the rows in the journal.
 """
 _LOG_BYTES: Final = 4_300_000
 """The size to which the write-ahead log is preallocated: slightly more than the size at which SQLite restarts it."""

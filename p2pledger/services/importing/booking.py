@@ -23,7 +23,7 @@ MAX_VERSION: Final = 64
 REPLACE: Final = "replace"
 """The action that cancels a trade because a row with another reference replaces it.
 
-The cancellation has the terms of that row.
+Such a cancellation carries the terms of the replacing row, not those of the cancelled trade.
 """
 _MAX_SHOWN_DIGITS: Final = 11
 """The maximum digits that a spreadsheet shows without an exponent."""
@@ -80,7 +80,10 @@ class Trade(NamedTuple):
         return self[2:11]
 
     def spellings(self) -> list[str]:
-        """Return the references under which the trade may be on the ledger. Release 0.3.0 took ``="007"`` literally."""
+        """Return the spellings of the reference under which the trade may be on the ledger.
+
+        Release 0.3.0 stored spreadsheet escapes such as ``="007"`` as part of the reference.
+        """
         plain = plain_reference(self.reference)
         is_protected = plain.isdecimal() and (plain[0] == "0" or len(plain) > _MAX_SHOWN_DIGITS)
         spellings = (plain, self.reference, self.written, *(f'="{plain}"', f"'{plain}") * is_protected)

@@ -59,9 +59,9 @@ _WEEKDAY: Final = re.compile(
     r"^(?:(?:mon|tue|wed|thu|fri|sat|sun|die|mit|don|fre|sam|son)[a-z]*|mo|di|mi|do|fr|sa|so)\.?,? | ?星期.$", re.I
 )
 _LAST_SAFE_HOUR: Final = {"trade_date": 20, "settlement_date": 11}
-"""By date column, the last UTC hour at which a timestamp's date is unambiguous.
+"""For each date column, the last UTC hour in which a timestamp's date is accepted without a time zone option.
 
-A later time may fall on the sender's next day, because a market is open there or it is local midnight.
+A later time may already be the next day for the sender: it could be in the local trading hours, or local midnight.
 """
 _SPREADSHEET_ERROR: Final = re.compile(r"#(N/A|NV|REF!|BEZUG!|VALUE!|WERT!|DIV/0!|NAME\?|NUM!|NULL!|SPILL!|CALC!|#+)")
 _ROUNDED: Final = re.compile(r"\d([.,]\d+)?E\+\d+")

@@ -151,5 +151,8 @@ def _is_outdated(trade: Trade, salt: bytes, operation: Operation) -> bool:
 
 
 def _likeness(trade: Trade) -> tuple[object, object]:
-    """Return a trade's instrument and its pair of parties. A rebooking keeps at least one of the two."""
+    """Return the two keys by which a rebooked trade is recognised: its instrument, and its pair of parties.
+
+    A new trade that shares either key with a cancelled trade may be its rebooking.
+    """
     return trade.asset, frozenset((trade.seller, trade.buyer))

@@ -45,9 +45,10 @@ _LOOKUPS_A_PAGE: Final = 10
 
 
 class Options(NamedTuple):
-    """The options of an import that affect the search.
+    """The options of an import that affect the search for its trades on the ledger.
 
-    ``references`` is that of a ``Format``. ``correct`` and ``reverse`` are those of ``import_market``.
+    ``references`` is the setting ``Format.references``. ``correct`` and ``reverse`` are the arguments of
+    ``import_market``.
     """
 
     references: str = ""
@@ -95,14 +96,14 @@ class Search:
         """The holdings that the corrected trades change."""
         self._own = set(market.own)
         self.blind_day = -1
-        """The last settlement day whose trades may be impossible to find by reference.
+        """The last day whose trades may be impossible to find by reference, or -1.
 
-        They may have retired, and no index has them.
+        It is set if trades have retired from the ledger's state and no index is available to look them up.
         """
         self._retired_day = -1
-        """The last UTC day on which a retired trade can have ended.
+        """The last UTC day on which a retired trade can have ended, or -1 if none has retired.
 
-        In other time zones it may have been the next day.
+        In a market's own time zone, that date may be one day later.
         """
 
     async def all(self) -> None:
@@ -396,9 +397,9 @@ def _version(trade: Trade, found: InstructionStatement) -> int | None:
 
 
 class _Pieces(NamedTuple):
-    """The parts and successors of an instruction.
+    """The instructions that derive from an instruction: its parts, allocations and novated sides.
 
-    ``missing``: the accounts whose sides with a central counterparty have retired, and that no index has.
+    ``missing`` lists the accounts whose novated side (against the central counterparty) has retired and is in no index.
     """
 
     found: Sequence[InstructionStatement] = ()
@@ -439,9 +440,10 @@ def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int,
 
 
 async def _outcome(asked: Questions, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
-    """Return the overall status of an instruction and its parts and successors, and the holding changes that settled.
+    """Return the overall status of an instruction and its ``pieces``, and the holding changes that have settled.
 
-    A missing side counts like a ``RETIRED`` trade: if it did not settle, the reconciliation shows a break.
+    A side in ``pieces.missing`` is assumed to have settled, like a ``RETIRED`` trade. If it did not, the reconciliation
+    shows a break.
     """
     status, changes = _status(found.line.processing, found.line.settlement), Changes()
     statuses = set() if found.line.rule in (NOVATED, ALLOCATED) else {status}

@@ -32,7 +32,10 @@ _SUFFIXED: Final = (
     re.compile(r"(.+)[ _](.+)", re.DOTALL),
     re.compile(r"([^ -~]+) ?([ -~]+)"),
 )
-"""A header, and then a unit, a note on its dates, or the same header in another language."""
+"""Patterns that split a header into a name and a suffix, as in ``Amount (EUR)``.
+
+The suffix is a unit, a note on the column's dates, or the same name in another language.
+"""
 _MAX_SPLIT_LENGTH: Final = 100
 _ORDERS: Final = (("dmy", "(dd|tt)m+[yj]+"), ("mdy", "m+dd[yj]+"), ("ymd", "[yj]+mm(dd|tt)"))
 

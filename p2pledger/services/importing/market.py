@@ -134,7 +134,10 @@ class Market:
         raise BadCell(column, f"there is no party {name!r}. {self._suggest(name, self._accounts)}".strip())
 
     def asset(self, column: str, code: str) -> AssetLine:
-        """Return the asset of ``ISIN@REGISTER``, or of an ISIN or currency that the files or the ledger have once."""
+        """Return the asset that a code names: ``ISIN@REGISTER``, or an ISIN or currency alone. Raises ``BadCell``.
+
+        If the code matches assets in several registers, the files must list exactly one of them.
+        """
         if code in self.bad_names:
             raise BadCell(column, "")
         found = self._by_code.get(code, [])

@@ -77,9 +77,9 @@ class Extract:
         return {topic: "" if parent == lei else parent for topic, parent in found.items()}
 
     def knows_top(self, lei: str) -> bool:
-        """Return whether the files name a parent above the direct one.
+        """Return whether the files state a company's ultimate parent, or any parent of its direct parent.
 
-        A delta file may repeat only the direct parent.
+        A delta file may contain only the direct parent, which is not enough to determine the ultimate one.
         """
         direct, ultimate = self.parents[DIRECT_PARENT], self.parents[ULTIMATE_PARENT]
         return lei in ultimate or direct.get(lei) in direct or direct.get(lei) in ultimate
@@ -107,7 +107,10 @@ def extract(files: Sequence[str | Path], leis: Collection[str]) -> Extract:
 
 
 def _is_current(record: Entity | Relationship) -> bool:
-    """Return whether a record is current. While an LEI changes issuer, a concatenated file has the old one too."""
+    """Return whether a record is current, rather than left over from an LEI's transfer to another LEI issuer.
+
+    During a transfer, GLEIF's concatenated file has both the old record and the new one.
+    """
     return record.registration_status not in ("PENDING_ARCHIVAL", "TRANSFERRED")
 
 

@@ -47,9 +47,10 @@ _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
 def read_rows(
     files: Files, format: Format | None = None, *, on_sheet: Callable[[Sheet], None] = lambda sheet: None
 ) -> Iterator[tuple[str, dict[str, str]] | Problem]:
-    """Yield each readable row as its table and its cells, and then each problem. No ledger is asked.
+    """Yield each readable row as a pair of table name and cells, and then each problem. It needs no ledger.
 
-    A trade has ``action`` and ``replaces`` only if it is a correction. ``on_sheet`` first gets what was read.
+    A trade has ``action`` and ``replaces`` only if it is a correction. Before the first row is yielded, ``on_sheet`` is
+    called with the ``Sheet`` summary of each sheet or file.
     """
     with Staging() as staging:
         stage(staging, files, format or Format(), lambda *_: None)

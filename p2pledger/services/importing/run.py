@@ -166,9 +166,9 @@ class _Run:
     async def _reconcile(self, opening: Mapping[Position, int]) -> Report:
         """Compare each holding with its opening units plus the settled trades.
 
-        A row of the files states the opening units. Without such a row they are 0, if the party has other rows and the
-        files list it or the asset. Otherwise they come from ``opening``: the ledger's earlier holding, less the trades
-        that had settled.
+        The opening units come from the files' row for that holding. Without such a row they are 0, if the files state
+        other holdings of the party and list the party or the asset. Otherwise they come from ``opening``, which has the
+        ledger's earlier holdings less the trades that had settled.
         """
         market = self._market
         self._progress("reconciling", 0, 0)

@@ -96,9 +96,10 @@ class Sender:
         done: Callable[[Job, Outcome], object],
         after_page: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
     ) -> None:
-        """Send pages of jobs in order, and call ``done`` for each that was sent. Mark the rows of the others.
+        """Send pages of jobs in order, and call ``done`` with each sent job and its outcome.
 
-        A thread signs the next page while the ledger executes this one.
+        If a job cannot be sent, its row's state records why. A thread signs the next page while the ledger executes the
+        current one.
         """
         signed: list[tuple[Job, bytes]] = []
         with ThreadPoolExecutor(1) as thread:

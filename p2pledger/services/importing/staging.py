@@ -37,7 +37,7 @@ CREATE TABLE plans (id INTEGER PRIMARY KEY, plan);
 
 
 class BadCell(Exception):
-    """The error of a row that cannot be entered. It has no ``cause`` if it follows from another row's problem."""
+    """The error of a row that cannot be entered. ``cause`` is empty if the error only results from another bad row."""
 
     def __init__(self, column: str, cause: str) -> None:
         self.column, self.cause = column, cause

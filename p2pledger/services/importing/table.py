@@ -146,7 +146,10 @@ class TableReader:
             self._problem(line, "", f"{text[:60]!r} suggests that rows are cancelled. {how}")
 
     def _may_scale(self, name: str, remark: str) -> bool:
-        """Return whether a remark on units may apply to a column. One on money never applies to a share count."""
+        """Return whether a remark such as "in thousands" may apply to the column ``name``.
+
+        A remark about money does not apply to a trade's quantity, unless that is a nominal amount.
+        """
         is_count = name == "quantity" and self._table == "trades"
         return not is_count or not MONEY.search(remark) or bool(NOMINAL.search(self._header(name)))
 
@@ -447,7 +450,10 @@ class TableReader:
                 raise BadCell(name, f"it is {values[name]}, but {seller} sells to {buyer}")
 
     def _check_signs(self, side: str, quantity: str, amount: str) -> None:
-        """Refuse a negative number, which may mark a reversal, except a sale's units or a purchase's cash."""
+        """Refuse a negative quantity or amount, since it may mark a reversal.
+
+        The exceptions are the quantity of a sale and the amount of a purchase.
+        """
         if side == "sell" and quantity[0] == "-" and (self._format.signed or (amount[0] != "-" and amount != "0")):
             return
         if side == "buy" and quantity[0] != "-":

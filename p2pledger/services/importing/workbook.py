@@ -134,7 +134,8 @@ def _book(reader: Any, *, reads_struck: bool) -> _Book:
 def _label(code: str) -> str:
     """Return the text that a number format shows beside a positive number, such as ``€``, ``万`` or ``%``.
 
-    A format that scales the number itself, as ``0.0,,"m"`` does, has none: its text names only that scale.
+    Return "" for a format that scales the number for display, such as ``0.0,,"m"``, since its text is not the unit of
+    the stored value.
     """
     shown = digits = ""
     for part in _FORMAT_PART.finditer(code):
@@ -149,7 +150,10 @@ def _label(code: str) -> str:
 
 
 class _SharedStrings:
-    """A workbook's table of texts, in a temporary SQLite file. Spreadsheets put each trade's reference there."""
+    """A workbook's shared strings, kept in a temporary SQLite file.
+
+    The table can be large, because it has the reference of every trade.
+    """
 
     def __init__(self) -> None:
         self._sql = sqlite3.connect("", check_same_thread=False)

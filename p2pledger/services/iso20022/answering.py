@@ -137,9 +137,9 @@ class Answers:
         return found, Recipient(account, self.names, self.settings, request, request.tx_id)
 
     async def principal(self, told: InstructionStatement) -> InstructionStatement:
-        """Return the instruction of a matched pair whose legs settled.
+        """Return the instruction whose legs actually moved: ``told``, or the instruction that it was matched with.
 
-        It matters because their amounts may differ within the tolerance.
+        The amounts of two matched instructions may differ within the tolerance, and only one instruction's legs settle.
         """
         if not told.pair or told.line.settlement != "settled":
             return told

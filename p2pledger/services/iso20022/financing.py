@@ -15,7 +15,8 @@ from p2pledger.services.iso20022.incoming import entered_request
 def financing_test(directory: Path, network_id: bytes) -> Iterator[Callable[[Sequence[bytes]], bool]]:
     """Yield a function that says whether the instructions of a trade are a loan, a repo or a move of collateral.
 
-    At least one must have come as a message, and all that did must say so: one side cannot unreport the other's trade.
+    That is so if at least one instruction came as a message, and all these messages have a financing transaction type.
+    Financing is left out of transaction reports, so one side's message must not override the other's.
     """
     if not inbox_path(directory, network_id).exists():
         yield lambda instructions: False

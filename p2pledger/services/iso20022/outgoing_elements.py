@@ -26,7 +26,10 @@ from p2pledger.services.iso20022.grammar import (
 
 
 def _at(path: str, *content: Part | Value) -> Part:
-    """Return the element at a path of open groups, with a value or with these elements."""
+    """Define the nested elements of a path such as ``A/B/C``. ``content`` is the last one's value type or children.
+
+    The elements may also have children that are not listed.
+    """
     name, _, rest = path.partition("/")
     if rest:
         return honoured(name, sequence(_at(rest, *content), is_open=True))

@@ -133,8 +133,8 @@ def _terms(leg: LegLine) -> tuple[str, str, str, Decimal]:
 class _Wholes:
     """Finds the instruction from which a part or an allocation was split.
 
-    A piece keeps the original's entry block, and its identifier derives from the original's identifier and its own
-    number.
+    A part or allocation has the same entry block as the original, and its id derives from the original's id and a
+    number. So the instructions entered in that block are tried.
     """
 
     past: Earlier

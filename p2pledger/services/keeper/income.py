@@ -88,9 +88,10 @@ class _Collection:
         return f"income {(self.id + account).hex()}"
 
     def is_public(self, claimant: _Claimant) -> bool:
-        """Return whether a claimant must be paid in public.
+        """Return whether a claimant must be paid by a public transfer instead of a confidential note.
 
-        The keeper lodges no tickets, a pool receives no notes, and an opened note is public already.
+        That applies to the collecting keeper, which lodges no tickets; to a pool's account, which cannot receive such a
+        note; and to the owner of a note that was already opened in public.
         """
         return bool(claimant.note or claimant.account == self.collector or pooled_asset(claimant.account))
 
@@ -308,9 +309,9 @@ class Distributor:
         return self._db.execute("SELECT 1 FROM own_salts WHERE salt = ?", [salt]).fetchone() is not None
 
     def _is_paid(self, collection: _Collection, claimant: _Claimant, amount: int) -> bool:
-        """Return whether the blocks show a claimant's payment.
+        """Return whether the blocks show that a claimant has been paid.
 
-        A claimant without an account stands for the total's entry into the money's pool.
+        If the claimant's account is empty, return whether the collection's total has entered the money's pool.
         """
         account, query = claimant.account, "SELECT 1 FROM money_tickets WHERE digest = ?"
         if self._has_sent(collection.salt(b"".join(claimant))) or self._has_sent(paid_by_hand(collection.id, account)):

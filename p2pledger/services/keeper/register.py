@@ -80,9 +80,10 @@ COMMIT;
 """
 IN_NOTES: Final = b"p2pl.inn"
 IN_PUBLIC: Final = b"p2pl.inp"
-"""The salt prefixes of a transaction that collects income; they say how it is passed on.
+"""The salt prefixes of a transaction that collects income. They say whether holders are paid in notes or in public.
 
-Two bytes follow with the number of entitled notes that the keeper cannot read, and six with the record time.
+The rest of the salt is the number of entitled notes that the keeper cannot read (2 bytes), and the record time (6
+bytes).
 """
 PASSED_ON: Final = b"p2pl:"
 """The salt prefix of the service's payments from a pool's collected income. A payment without it was made by hand."""
@@ -138,7 +139,7 @@ class Register:
         self._listed_ms: dict[bytes, int] = {}
         """When each pool's notes were last listed. A pool that is missing here is listed next."""
         self._pause_ms: dict[bytes, int] = {}
-        """For each pool whose freezes may have changed, the age of its listing at which its notes are listed again."""
+        """For each pool whose freezes may have changed, the minimum time between its last listing and the next."""
 
     def viewing_key(self, asset: bytes, public: bytes) -> ViewingKey | None:
         """Return the keeper's viewing key for one of a pool's present or former public keys, or None if it lacks it."""

@@ -199,9 +199,9 @@ class _Run:
         return await trio.to_thread.run_sync(translate, package, identities, today, rules_version, ignored)
 
     async def check(self, path: Path, rules_version: int) -> None:
-        """Raise all errors of the package, its parties and its assets together.
+        """Validate the package, its parties and its assets, and raise all errors together.
 
-        A trial with made-up accounts tells which stakeholders need a party.
+        The package is first translated with placeholder accounts, to learn which stakeholders need a party.
         """
         market, package = self._market, self._package
         if not ImportHistory.exists_in(market.rules_version):
@@ -383,7 +383,8 @@ class _Run:
     def _entered(self, plan: Plan, table: CapTable | None) -> int:
         """Return how many of the plan's entries need not be sent, after checking them against the ledger's digest.
 
-        For a live company that is all of them, since the ledger then expires its options itself.
+        If the company's import is complete (it is live), no entry is sent. Any remaining entries only expire options,
+        which the ledger then does itself.
         """
         if table is None:
             return 0

@@ -72,7 +72,7 @@ class Options:
         self._expiries: list[tuple[int, str]] = []
         self._expired: set[str] = set()
         self._forfeited = Counter[str]()
-        """For each grant of a leaver, its unvested options, until a cancellation in the package states them."""
+        """For each grant whose holder has left, the forfeited options that no cancellation has covered yet."""
         self._without_window: dict[str, Item] = {}
         """The grants whose holder left for a reason that their terms do not cover, each with the leaving event."""
 
@@ -110,7 +110,11 @@ class Options:
         return tuple(ExerciseWindow(*each) for each in sorted(windows))
 
     def grant(self, item: Item, former_expiry: int | None) -> list[str]:
-        """Translate a grant. ``former_expiry`` is its original expiry, if the issuance states a leaver's instead."""
+        """Translate an option grant.
+
+        An export may have replaced the issuance's expiry by the last exercise day of a holder who left.
+        ``former_expiry`` is then the original expiry.
+        """
         recorder, security = self._recorder, item.text("security_id")
         decimals, kind = recorder.decimals[self._class(item)], item.choice("compensation_type", GrantKind.__members__)
         stated = _OPTION_TYPES.get(item.text("option_grant_type", ""), kind)
@@ -187,7 +191,7 @@ class Options:
         return self._package.warnings.add("a repriced grant continues as", label)
 
     def held_by(self, holder: str) -> list[str]:
-        """Return a stakeholder's open grants that no leaver event has affected."""
+        """Return a stakeholder's open grants, except those for which the holder's leaving is already recorded."""
         own = (each for each in self.labels if self._recorder.issuances[each].text("stakeholder_id") == holder)
         return [each for each in own if each not in self._forfeited and self._row(each).outstanding]
 

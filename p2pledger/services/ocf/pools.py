@@ -104,9 +104,9 @@ class Pools:
             self._origins[issuance.text("security_id")] = plan
 
     def take(self, issuance: Item) -> str:
-        """Charge a new security to its plan, and return "".
+        """Charge a new security to its stock plan.
 
-        If the ledger charges the pool itself, only return the pool's name.
+        If the ledger will charge the pool itself, charge nothing and return the pool's name. Otherwise return "".
         """
         self.follow(issuance)
         if (plan := self._origins.get(security := issuance.text("security_id"))) is None:

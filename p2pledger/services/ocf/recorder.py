@@ -86,7 +86,7 @@ class Recorder:
         self._own_labels: dict[str, str] = {}
         self._mechanisms: dict[bytes, Item] = {}
         self._limits: dict[str, tuple[Item, str]] = {}
-        """The source object and field of each asset's newest conversion, and of each class's newest limit."""
+        """For each share class, the object and the field that last set its authorised shares."""
         self.holders: dict[str, None] = {}
         """The stakeholders that have had a security."""
 

@@ -180,7 +180,10 @@ class Records:
             self._add(issuance, AddRecord(self._company, held.label, *terms, **schedule))
 
     def release(self, group: Sequence[Item], *, is_stated: bool = False) -> None:
-        """End the vesting of certificates that end. Their successors have their own terms, or are vested."""
+        """Close the vesting records of the certificates that these transactions cancel or replace.
+
+        Vesting does not pass to the successor certificates: each has its own terms, or is fully vested.
+        """
         for item in group:
             issuance = self._recorder.issuances[security := item.text("security_id")]
             if security in self._open and (is_stated or not remarked(issuance, Remark.OUTLIVES)):

@@ -70,7 +70,7 @@ class Stock:
         return self.live[security]
 
     def issue(self, item: Item) -> list[str]:
-        """Translate a stock issuance. Like the methods below, it returns the securities that have become live."""
+        """Translate a stock issuance, and return the id of the new security in a list."""
         certificate = self._certificate(item, security := item.text("security_id"))
         self._recorder.record(item, Certificates(Occasion.ISSUE, (), (certificate,), _note(item)))
         if security in self.delivered_later:  # The pool was charged for the options.

@@ -72,9 +72,10 @@ Other types have rank 0, or 2 if they must follow a holder's leaving on that day
 
 @dataclass(frozen=True, slots=True)
 class Plan:
-    """The planned entries of a journal.
+    """The journal entries that an import will send.
 
-    Those after the first ``stated`` only expire options. ``holders`` are stakeholder ids.
+    The first ``stated`` entries come from the package's history, and the rest only expire options. ``holders`` are
+    stakeholder ids.
     """
 
     entries: tuple[PastEntry, ...]
@@ -111,7 +112,7 @@ class _Translation:
         self._days = defaultdict[int, list[Item]](list)
         self._splits: set[str] = set()
         self._named = Counter[str]()
-        """How often each security is named as a successor that takes effect with its transaction."""
+        """For each security, the number of transactions that name it as their result or balance."""
         self._replaced_on: dict[str, int] = {}
         """For each successor of a grant, the day of its transaction. A balance often keeps the original grant date."""
         self._set_aside: set[str] = set()

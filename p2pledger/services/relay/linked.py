@@ -340,8 +340,8 @@ class LinkedLedgers:
     async def _status_on(self, on: str, trade: bytes, deadline_ms: int | None) -> tuple[PartStatus, CrossTrade | None]:
         """Return a trade's status and record on one ledger.
 
-        Before the deadline, the record is not read unless the ledger has voted: only later can a record outlast its
-        vote or retire.
+        Before the deadline, the record is read only if the ledger has voted. After it, the record is always read,
+        because the vote may have been removed or the record retired.
         """
         client, record, has_retired = self[on].client, None, False
         is_recent = deadline_ms is not None and await self._now_ms() <= deadline_ms

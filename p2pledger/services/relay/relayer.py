@@ -189,7 +189,10 @@ class _Direction:
         self._expiry_due_s, self._expiry_pause_s = -inf, 0.0
         self._prompt_due_s = -inf
         self._unchecked: dict[int, bytes] = {}
-        """Headers that the target has accepted, by height, until the source's chain has reached them."""
+        """The source's block ids that the target has accepted, by height, which await the check for a fork.
+
+        Each is checked once the source's final height has reached it.
+        """
         self._checked = b""
         self._refusals: list[Outcome] = []
         self._gist = self.obstacle = ""
@@ -225,7 +228,7 @@ class _Direction:
             pause_s = min(max(2 * pause_s, _MIN_PAUSE_S), max_pause_s)
 
     async def _round(self) -> dict[Client, int]:
-        """Run one round. Return the heights above which there may be new work."""
+        """Run one round of relaying. Return, by client, the height after which a new block calls for another round."""
         source, target = self._source.client, self._target.client
         if trio.current_time() >= self._link_due_s:
             await self._maintain_link()
@@ -315,9 +318,10 @@ class _Direction:
             await self._refuse(expired)
 
     async def _confirmed(self, expired: Sequence[AwaitedVote]) -> list[AwaitedVote]:
-        """Return the trades that have expired by the source's own time, which an idle ledger shows with a new block.
+        """Return the trades that have expired by the source ledger's clock. If it is idle, prompt it to make a block.
 
-        The payer may be a party, whose refusal counts before the deadline too. So this machine's clock must not decide.
+        This machine's clock must not decide. The relayer's fee payer may be a party to the trade, and the ledger would
+        accept a party's refusal even before the deadline.
         """
         source = self._source
         if not expired:

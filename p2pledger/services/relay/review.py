@@ -47,7 +47,8 @@ async def obstacles(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> list[st
 async def require_links(terms: CrossTerms, ledgers: Mapping[str, Ledger], on: str, checks: LinkChecks) -> None:
     """Raise InvalidInput ``bad_trade`` if a connected ledger would not accept another's proof.
 
-    An earmark that ``on`` refuses by itself, for a link that is not live or as a repetition, is left to that ledger.
+    Nothing is raised if the ledger ``on`` will itself refuse the earmark, because a link is not live or it has already
+    voted on the trade.
     """
     parts, client = [part.ledger for part in terms.parts], ledgers[on].client
     for label, ledger in ledgers.items():

@@ -29,7 +29,10 @@ from p2pledger.services.rscoin.protocol import (
 )
 
 _KEPT_RECEIPTS: Final = 256
-"""The receipts kept from earlier periods. Older payments with a reference stay, so ``once`` never pays twice."""
+"""The number of most recent payments that keep their receipts when a new period begins.
+
+Older payments are dropped, except those with an idempotency key (``once``), which must never be paid twice.
+"""
 _WHERE_NOTES_ARE: Final = "A payment counts once its receipt is received, and an issue from the next period on"
 
 
@@ -83,9 +86,10 @@ class Purse:
         return [each for each in self.sent if each.status is Status.PENDING]
 
     def in_period(self, number: int, opening: Iterable[ProvenNote], spent: Container[bytes] = ()) -> Purse:
-        """Return the purse at the start of a later period, given all its notes then.
+        """Return the purse for the later period ``number``, given the owner's notes at the start of that period.
 
-        Some are ``spent`` already if this purse replaces a lost one.
+        ``spent`` lists those of the notes that have been spent since, which can happen if this purse replaces a lost
+        one.
         """
         proven = {each.note: each for each in opening}
         notes = tuple([note for note in sorted(proven) if note_of(note).is_spendable and note not in spent])

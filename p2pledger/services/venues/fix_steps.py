@@ -50,8 +50,9 @@ _FindBook: TypeAlias = Callable[[str], Awaitable[tuple[BookLine, int]]]
 class FixOptions:
     """The options of the FIX steps.
 
-    ``config``: the gateway's own file, if it has one. ``host``, ``port`` and ``authority`` replace what the
-    configuration implies. ``certificate``: the client's, with its key, in one PEM file. ``book``: for a real order.
+    ``config`` is the gateway's own configuration file, if it has one. ``host``, ``port`` and ``authority`` override the
+    configuration. ``certificate`` is a PEM file with the client's certificate and key. ``book`` names an order book in
+    which to enter a real order.
     """
 
     config: Path | None = None

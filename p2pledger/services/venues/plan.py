@@ -79,7 +79,10 @@ class Plan:
         self._leis = {line.lei: line.name for line in market.parties.values()}
 
     async def make(self, venues: Iterable[VenueEntry]) -> Plan:
-        """Plan these venues. If they are not all of the file, plan only the calendars of their books."""
+        """Plan the steps for these venues.
+
+        If they are only some of the file's venues, calendars that their books do not use are left out.
+        """
         venues = list(venues)
         self._names = replace(await all_names(self._client), whole_units=True)
         _, self._tables = await table_rows(self._client, _TABLES)

@@ -32,7 +32,10 @@ def calendar_of(name: str, fields: Mapping[str, Any], names: Names, now_ms: int)
 
 
 def calendar_change(wanted: SetCalendar, row: CalendarRow, names: Names, now_ms: int) -> str:
-    """Describe how a calendar differs from now on. Offsets that only reach further ahead are no difference."""
+    """Describe how the wanted calendar differs from the ledger's, considering only the time from ``now_ms`` on.
+
+    If the ledger's list of UTC offset changes is full, wanted changes beyond its end do not count as a difference.
+    """
     present = SetCalendar(wanted.by, *(getattr(row, field.name) for field in SetCalendar.form[1:]))
     present, wanted = _from(present, now_ms), _from(wanted, now_ms)
     if len(row.offset_changes) == MOST_OFFSET_CHANGES and present.offset_changes:

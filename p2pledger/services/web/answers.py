@@ -103,7 +103,10 @@ class Answers:
         return Response(written, 200, headers, "application/json")
 
     async def _admit(self, reader: _Reader, token: Token | None) -> None:
-        """Raise InvalidInput ``no_member`` unless the key is admitted. Only a new key waits for the index."""
+        """Raise InvalidInput ``no_member`` unless the token's key is admitted.
+
+        If the index does not know the key, wait for the index to catch up and check again.
+        """
         if token in self._checks:  # Concurrent requests share a check that succeeds.
             await self._checks[token].wait()
         if (now_s := trio.current_time()) < self._admitted_until_s.get(token, now_s):

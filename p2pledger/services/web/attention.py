@@ -55,15 +55,18 @@ from p2pledger.services.web.resources import Limit, Resource, read
 MAX_ROWS: Final = 10_000
 """The maximum number of rows that are read for one kind of item."""
 MAX_INSTRUCTION_ROWS: Final = 250_000
-"""The row budget for the two kinds of instruction, which decode few of the rows. They are searched last."""
+"""The maximum number of rows read for each of the two kinds of instruction item, which are searched last.
+
+It can be higher than ``MAX_ROWS`` because few of these rows are decoded.
+"""
 _HINDRANCES: Final = re.compile(
     "|".join(reason for reason in IsoReason if reason not in IN_TIME).encode()
     + rb"|(?:FUTU|CYCL)(?!\xa0([\x00-\x7f])\1)"
 )
-"""Matches the encoded row of an instruction that may be blocked, so that others need not be decoded.
+"""Matches the encoded row of an instruction that may be blocked, so that other rows need not be decoded.
 
-That is a row with a blocking reason, or with a waiting reason unless its rule is empty and ``participants`` equals
-``affirmed``.
+A row matches if it has a blocking reason code. A row that waits for its settlement time (FUTU or CYCL) matches too,
+unless its rule is empty and ``participants`` equals ``affirmed``.
 """
 _RECENT_MS: Final = 30 * DAY_MS
 """How long a default is listed after its close-out. Its losses are listed until they are paid."""
@@ -178,11 +181,11 @@ def _penalties(look: Look, own: _Own) -> _Items:
 
 
 def _troubled_instructions(look: Look, own: _Own, *, is_failing: bool) -> _Items:
-    """Yield the failing instructions, or the unmatched and blocked ones.
+    """Yield the failing instructions if ``is_failing``, and otherwise the unmatched and blocked ones.
 
-    The kind of its scheduled task shows whether an instruction is unmatched or has failed, so these are read first.
-    The many that await their first attempt follow, because one may be on hold. Their bytes are searched for a reason
-    before they are decoded.
+    Unmatched and failed instructions are recognised by the kind of their scheduled task, and are read first. The many
+    instructions that await their first settlement attempt come next, because some may be on hold. These are decoded
+    only if their bytes match ``_HINDRANCES``.
     """
     read = look.read
     tasks: Iterable[tuple[int, bytes]] = ((key[8], key[9:]) for key in read.task_keys())

@@ -86,8 +86,9 @@ class Reach:
     def is_own_origin(self, origin: str, headers: Headers, peer: str) -> bool:
         """Return whether the ``Origin`` header is this server's own origin.
 
-        A proxy may replace ``Host``, or drop its port. The origin must then have one of our names, and the port must be
-        confirmed: by a trusted proxy's ``X-Forwarded-Host``, by a name behind such a proxy, or by the browser.
+        Its host must name this server. It must also equal ``Host``, but a proxy may replace that header or drop its
+        port. So behind a trusted proxy it may equal ``X-Forwarded-Host`` or a configured name instead. The browser's
+        ``Sec-Fetch-Site: same-origin`` also replaces that comparison.
         """
         scheme, _, host = origin.lower().partition("://")
         own, usual_port = headers.getlist("host"), ":443" if scheme == "https" else ":80"

@@ -74,8 +74,11 @@ def instructions(
 
 
 def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iterator[tuple[bytes, InstructionReasons]]:
-    """Yield each readable open trade once, with the key of its scheduled task. With ``accounts``, only theirs, as their
-    side instructed them. Settled instructions have no task, so they cost nothing."""
+    """Yield each open trade that the reader may see, once, with the key of its scheduled task.
+
+    With ``accounts``, yield only their trades, and of a matched pair their own instruction. The search goes through the
+    scheduled tasks, so settled instructions do not slow it down.
+    """
     books = look.read.books
     keys: Iterable[bytes] = look.read.task_keys(after)
     if accounts and look.read.has_indexes:

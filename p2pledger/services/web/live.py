@@ -117,7 +117,7 @@ class Live:
         return seen if self._watch is None else await self._watch.reach(height, seen)
 
     async def _pause(self) -> None:
-        """Sleep until the next poll. Without streams there is none."""
+        """Sleep until the next poll. If no stream is open, first wait until one opens."""
         if not self._streams:
             self._mark = None
             await self._opened.park()

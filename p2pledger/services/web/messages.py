@@ -1,4 +1,4 @@
-"""The rejected ISO 20022 messages, which complete the exceptions queue (docs/integrating/iso-20022.md)."""
+"""The rejected ISO 20022 messages, which are part of the exceptions queue (docs/integrating/iso-20022.md)."""
 
 from __future__ import annotations
 

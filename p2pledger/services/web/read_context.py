@@ -117,10 +117,10 @@ class Look:
         return other
 
     def own_accounts(self) -> tuple[set[bytes] | None, bool]:
-        """Return the accounts of the token's party and those in its custody, and whether these are all.
+        """Return the accounts of the token's party and those in its custody, and whether that set is complete.
 
-        A reader of everything gets None. No index lists accounts by custodian, so only the first ``MAX_OWNERS``
-        registered accounts are searched.
+        The set is None if the reader may read everything. No index lists accounts by custodian, so only the first
+        ``MAX_OWNERS`` registered accounts are searched.
         """
         if self.scope.reads_all:
             return None, True
@@ -227,7 +227,10 @@ class Look:
         return None
 
     def view_at(self, name: str, *arguments: Value) -> tuple[int, Any]:
-        """Like ``view``, with the height that answered. For a retired record that is the last one that had it."""
+        """Like ``view``, but also return the height of the state that was read.
+
+        For a retired record, that is the last height at which the record was in the state.
+        """
 
         def respond(read: Reading) -> Any:
             return response_of(read, name, arguments)

@@ -109,7 +109,10 @@ def _bare(hint: Any) -> Any:
 
 
 def _named(kind: type[Any], scoped: bool) -> str:
-    """Return the schema's name. A record that inherits decimals from its parent has a second schema."""
+    """Return the name of a dataclass's JSON schema.
+
+    The name ends in ``InUnits`` if the record's integers are amounts that use the decimals of an enclosing record.
+    """
     needs = scoped and any(_bare(hint) is int for hint in get_type_hints(kind).values()) and not _has_decimals(kind)
     return f"{kind.__name__}InUnits" if needs else kind.__name__
 

@@ -99,7 +99,10 @@ class Resource:
         return f"{{{parameter.name}}}" in self.path
 
     def values(self, look: Look | None, given: Mapping[str, str]) -> dict[str, Any]:
-        """Parse the request's parameters. InvalidInput names the invalid one. ``look`` is for ``needs_names``."""
+        """Parse the request's parameters. Raises InvalidInput, naming the invalid parameter.
+
+        ``look`` resolves names. It may be None unless ``needs_names`` is true.
+        """
         known = [one.name for one in self.form]
         for name in given:
             if name not in known:

@@ -130,9 +130,9 @@ async def _outcomes(
 async def _write(
     errand: Errand, lines: tuple[OutcomeAnswer, ...], response: Callable[[tuple[OutcomeAnswer, ...]], object]
 ) -> None:
-    """Write the response without the index, unless it names accounts or has to say whether the node is current.
+    """Write the response to a submission. Read the index only for shortfalls, or to say whether the node is current.
 
-    The transactions are submitted by now, so a failed read must not look like a refusal of the request.
+    An error of that read is suppressed. The transactions are already submitted, so the request must not seem refused.
     """
     height = max(line.height for line in lines)
     if not height or any(line.short or line.state == "pending" for line in lines):

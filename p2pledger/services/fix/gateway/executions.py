@@ -111,7 +111,7 @@ async def _ask_node(client: Client, account: bytes, position: Position) -> Event
 
 
 async def begin_window(client: Client, account: bytes) -> None:
-    """Send a first query for executions, which makes the node keep those of all later blocks."""
+    """Make the node keep the executions of all later blocks. It starts to do so at the first query for them."""
     with suppress(RequestFailed):  # No window has this position, so the node does not wait.
         await _ask_node(client, account, Position())
 
@@ -120,8 +120,8 @@ class LiveExecutions(Stream[Any]):
     """A stream of an account's executions.
 
     ``page`` returns the next ``Execution`` objects after a cursor. It waits and fails over like ``Executions``.
-
-    ``save`` gets a newer cursor now and then, even without executions, because an index may prune old blocks.
+    ``save`` is called with the current cursor periodically, even if there are no executions. Otherwise the saved cursor
+    of an idle account could point to a block that the index has pruned.
     """
 
     def __init__(

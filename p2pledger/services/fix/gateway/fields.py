@@ -190,7 +190,10 @@ def account_of(fields: Fields) -> str:
 
 
 def refusal_of(error: Refusal | Reject) -> Refusal:
-    """Convert a ``Reject``, which a field's reader raises if the dictionary left its format unchecked, to a Refusal."""
+    """Return an error as a ``Refusal``.
+
+    A ``Reject`` occurs here when a malformed field is read whose format the dictionary did not check.
+    """
     return error if isinstance(error, Refusal) else Refusal(Cause.OTHER, error.text)
 
 

@@ -111,7 +111,10 @@ class Fills:
             return await self._market.calendar(asset_id(book.security), lines[0].calendar if lines else "")
 
     def describe(self, execution: Execution, repeated: bytes) -> Iterable[tuple[int, str | EncodedGroup]]:
-        """Return the fields of a fill. It settles as it trades, so both dates are the book's local day."""
+        """Return the FIX fields of a fill.
+
+        A fill settles immediately, so its trade date and its settlement date are both the book's local date.
+        """
         book, block, id_of = execution.book, execution.block, self._market.id_of
         if self._last[0] is not book or self._last[1] != block.time_ms:
             day = format_timestamp(self._calendars[book].day_of(block.time_ms) * DAY_MS)[:8]

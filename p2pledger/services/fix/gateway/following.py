@@ -238,9 +238,9 @@ class Follower:
         return True
 
     def _foreign(self, execution: Execution) -> Order:
-        """Build the ``Order`` for an order that did not come by FIX.
+        """Build the ``Order`` for an order that was not entered through FIX.
 
-        Its OrderID also stays the same over replacements.
+        Its OrderID is the ledger id of its first version, so that it stays the same when the order is replaced.
         """
         records = self._records
         first = records.first_of(execution.replaces or execution.order)

@@ -26,9 +26,9 @@ from p2pledger.services.fix.tags import Tag
 MAX_FIRMS: Final = 256
 """The maximum number of firms behind one session."""
 _RECOVERED_DAYS: Final = 8
-"""How many days back dated keys are tried when an order is recovered.
+"""The number of past days whose dated keys are tried when an order that the store has lost is recovered.
 
-It exceeds ``max_order_age_s``, which is at most a week.
+An order can reach the ledger up to ``max_order_age_s`` after it was sent. That setting is at most a week.
 """
 _TABLES: Final = """
 gateway_firms (session TEXT, firm TEXT, PRIMARY KEY (session, firm)) WITHOUT ROWID
@@ -37,7 +37,8 @@ _SET_NEWEST: Final = """INSERT INTO gateway_newest VALUES (?, ?, ?, ?, ?) ON CON
 DO UPDATE SET day = excluded.day, number = excluded.number WHERE excluded.day > day"""
 """The SQL that records a ClOrdID's newest request.
 
-A restored store may recover an older order after the ClOrdID was reused.
+It never replaces a request of a later day, because a restored store may recover an old order after its ClOrdID was
+reused.
 """
 
 
@@ -90,7 +91,10 @@ class Identifiers:
         return found, key
 
     def is_finished(self, earlier: Request, message: Message, sent_ms: int) -> bool:
-        """Return whether a request and its order ended on a day before this message, so that its ClOrdID is free."""
+        """Return whether the ClOrdID of ``earlier`` may be reused by this message.
+
+        The session must allow reuse, and the earlier request and its order must have ended before the message's day.
+        """
         config = self._config
         if not config.reuses_order_ids or earlier.kind != Tag.ClOrdID or earlier.state != State.ANSWERED:
             return False

@@ -123,7 +123,10 @@ class Market:
         return self._names
 
     async def names_of_assets(self, fresh: bool) -> Names:
-        """Return the asset names for a stream. Accounts are left out, so the stream shows them in hexadecimal."""
+        """Return the asset names for a stream of executions.
+
+        Account names are left out, so the stream shows accounts in hexadecimal.
+        """
         return Names({}, await all_decimals(self.client) if fresh else self._names.decimals)
 
     def name_of(self, account: bytes) -> str:
@@ -209,7 +212,10 @@ class Market:
         return found[0]
 
     async def search(self, message: Fields) -> list[BookLine]:
-        """Return all present books that fit a message. Without a venue in it, a broker gets those of every venue."""
+        """Return all current order books that match a message.
+
+        If the tenant is a broker and the message names no venue, the books of all venues are searched.
+        """
         symbol, isin = symbol_of(message), isin_of(message)
         venue = await self._venue_of(message) if self.is_venue or any(map(message.__contains__, _OF_VENUES)) else b""
         found: list[BookLine] = []

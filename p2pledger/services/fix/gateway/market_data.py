@@ -277,7 +277,7 @@ def _send(session: Session, messages: Sequence[Message]) -> None:
 
 _Views: TypeAlias = dict[bytes, Viewed[BookDepth] | Refusal]
 _Tapes: TypeAlias = dict[tuple[bytes, int], list[TapeLine] | Refusal]
-"""Trades by book and by the height that a subscription has reached.
+"""The trades that subscriptions have yet to send, keyed by book and by the height that a subscription has reached.
 
 Each height has its own list, so that a slow client delays no other.
 """

@@ -51,7 +51,10 @@ _SAME_AS: Final[dict[int, int]] = {
     Tag.SettlCurrAmt: Tag.NetMoney,
     Tag.TotalAccruedInterestAmt: Tag.AccruedInterestAmt,
 }
-"""Maps a field to its equivalent, since a trade has one currency and each side has the whole quantity."""
+"""Maps a tag to another tag that must have the same value, such as SideLastQty to LastQty.
+
+They are equivalent because a trade has one currency, and each side has the whole quantity.
+"""
 
 
 def is_cancellation(report: Message) -> bool:
@@ -108,7 +111,11 @@ def _currency(message: Message) -> str:
 
 
 def _cash(message: Message, exact: Fraction, decimals: int) -> int:
-    """Return the payment in smallest units. ``exact`` is quantity times price, which only the sender may round."""
+    """Return a trade's payment in smallest units, including accrued interest.
+
+    ``exact`` is quantity times price. The gateway never rounds it: if it has too many decimals, the message must state
+    the rounded amount.
+    """
     given = _agreed(message, Tag.GrossTradeAmt, Tag.AccruedInterestAmt, Tag.NetMoney)
     exact *= 10**decimals
     interest = 0

@@ -132,9 +132,9 @@ class Records:
             return list(islice(requests, limit))
 
         def is_free(request: Request) -> bool:
-            """Return whether no held request blocks this one.
+            """Return whether a request can proceed: no request about its order or trade is in the state ``HELD``.
 
-            A cancellation is blocked only if the order itself is held.
+            A cancellation (F) waits only if the request that entered the order is held.
             """
             others = () if request.type == "F" or not request.chain else self._rows.of_chain(request.chain)
             return request.chain not in held and held.isdisjoint(others)

@@ -220,7 +220,10 @@ class Rounds:
         return refused
 
     async def _wait_for_streams(self) -> None:
-        """Let the streams catch up before a refusal: they may bring the order, if a restored store has missed it."""
+        """Wait briefly until the execution streams have caught up, before a request is refused.
+
+        A restored store may lack the order that the request names, and a stream may still recover that order.
+        """
         market, names = self._market, self._config.accounts.values()
         with trio.move_on_after(_CATCH_UP_S), suppress(P2PLedgerError):
             height = await market.client.final_height()

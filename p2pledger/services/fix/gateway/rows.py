@@ -28,12 +28,16 @@ INDEX IF NOT EXISTS gateway_unanswered ON gateway_requests (chain, number) WHERE
 INDEX IF NOT EXISTS gateway_made ON gateway_requests (record) WHERE length(record)
 INDEX IF NOT EXISTS gateway_open ON gateway_orders (tenant, current) WHERE length(current)"""
 _ROWS_PER_UNANSWERED: Final = 4
-"""The journal rows kept per unanswered request: its own two, and two of a request that is answered meanwhile.
+"""The number of rows that stay in the journal for each unanswered request.
 
-With fewer, a request would be moved to the tables before its last change.
+Two are the request's own, and two allow for another request that is answered meanwhile. With fewer, a request would be
+moved to the tables before its last change.
 """
 _MOVED_AT_ONCE: Final = 2_048
-"""The rows moved to the tables in one step. They share index pages, and take about 25 ms."""
+"""The number of journal rows that are moved to the tables in one batch, which takes about 25 ms.
+
+Batching is faster because the rows share index pages.
+"""
 _MAX_JOURNAL_BYTES: Final = 64 * 2**20
 _CACHE_KIB: Final = 65_536
 _ADAPTERS: Final[dict[str, Callable[[Any], object]]] = {"bytes": bytearray, "int": int, "bool": int}
@@ -69,19 +73,22 @@ class State(IntEnum):
 
 @dataclass(slots=True)
 class Request:
-    """A message of type D, F, G, q, AE or J. ``reference`` is its key (``identifiers.py``) in ``session`` and ``kind``.
+    """A stored request: a message of type D, F, G, q, AE or J.
 
-    ``chain`` is the number of the request that began its order or trade. ``record`` is the trading order or the
-    instruction that it makes, and ``target`` the one that it cancels, replaces or allocates. ``is_pipelined``: an
-    earlier request of the same round makes that target. ``cause`` and ``text`` explain a refusal, which with
-    ``awaits_end`` is sent after the order's last report, and of a held request when its transaction has expired.
-    ``answer`` is kept for a resent request. ``digest`` is empty if ``message`` is the one that was received.
-    ``received_ms`` of a message that arrives as a resend is when the client first sent it.
+    ``reference`` is its key (``identifiers.py``), which is unique within ``session`` and ``kind``. ``chain`` is the
+    number of the request that began its order or trade. ``record`` is the trading order or instruction that it creates,
+    and ``target`` the one that it cancels, replaces or allocates. ``is_pipelined`` means that an earlier request of the
+    same round creates the target.
 
-    Unless ``is_routed``, the header names no firm or desk. ``is_reduced_to_fills``: a G leaves nothing open, so it is
-    signed as a cancellation. ``affected`` counts the orders of a q.
+    ``cause`` and ``text`` explain a refusal. With ``awaits_end``, the refusal is sent after the order's last report. A
+    held request's refusal is sent when its transaction has expired. ``answer`` is kept in case the request is resent.
+    ``digest`` is empty if ``message`` is the one that was received. For a resent message, ``received_ms`` is when the
+    client first sent it.
 
-    New fields go last and have a default, which the rows of earlier releases get.
+    ``is_routed`` is false if the header names no firm or desk. ``is_reduced_to_fills`` marks a replacement (G) that
+    leaves no open quantity, and so is signed as a cancellation. ``affected`` counts the orders of a mass cancel (q).
+
+    New fields go last and need a default, which is used for rows that earlier releases stored.
     """
 
     number: int
@@ -121,11 +128,11 @@ class Request:
 
 @dataclass(slots=True)
 class Order:
-    """An order, as last reported to its session. ``number`` is that of its NewOrderSingle.
+    """An order, as last reported to its session. ``number`` is the request number of its NewOrderSingle.
 
-    ``terms`` are the fields of its last accepted request that reports repeat. ``current`` is its trading order on the
-    ledger while that is open. ``status`` is an OrdStatus, and ``text`` says why it ended. ``parties`` are those
-    that its fills repeat.
+    ``terms`` are the fields that every report copies from the order's last accepted request, and ``parties`` the
+    parties that every fill copies. ``current`` is the id of its trading order on the ledger while that is open.
+    ``status`` is an OrdStatus, and ``text`` says why the order ended.
     """
 
     number: int
@@ -196,7 +203,7 @@ class _Table:
         self.rows: dict[int, Row] = {}
         self.entries: dict[int, int] = {}
         self.changed: dict[int, None] = {}
-        """The rows that the running transaction has saved, perhaps in a part that was rolled back."""
+        """The numbers of the rows that the running transaction has saved, even if a nested one was rolled back."""
 
     def bound(self, numbers: Iterable[int]) -> Iterator[Row]:
         """Return these rows converted to the types that sqlite3 binds directly, which is faster than an adapter."""

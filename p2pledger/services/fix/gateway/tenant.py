@@ -67,7 +67,8 @@ class Tenant:
     def abandon(self, session: str, recovered: int = 0) -> None:
         """Start cancel on disconnect for a session whose connection has ended.
 
-        With ``recovered``, only add that order, which the stream has brought from an earlier connection.
+        ``recovered`` is the number of an order of an earlier connection that was just rebuilt from the ledger. If it is
+        given, only that order is added to the orders to cancel.
         """
         if session not in self.abandoned_before:
             return
@@ -91,7 +92,10 @@ class Tenant:
         return [number for number in numbers if number < self.abandoned_before[session] or number in recovered]
 
     def status_of(self, order: Order) -> str:
-        """Return an order's OrdStatus. A change that was reported as pending takes precedence, a cancellation first."""
+        """Return an order's OrdStatus.
+
+        It is Pending Cancel while a cancellation is held, and otherwise Pending Replace while a replacement is held.
+        """
         if order.has_ended or not self.records.in_state(order.session, State.HELD):
             return order.status
         held = {each.type for each in self.records.unanswered(order.number) if each.state == State.HELD}
