@@ -164,10 +164,10 @@ class Application(Protocol[AccessT]):
         """Return the admission check of a network that is not public. ``serves_parties`` is the node's setting."""
 
     def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
-        """Return a hash of the rows that the gatekeeper reads, and one of the rows that ``access`` reads. Either is
-        empty if it cannot change.
+        """Return two hashes: of the rows that the gatekeeper reads, and of the rows that ``access`` reads.
 
-        A node checks its open sessions again when a block changes one.
+        A hash is empty if its rows cannot change. When a block changes either hash, a node checks its open sessions
+        again.
         """
 
     def is_closed(self, state: Readable) -> bool:

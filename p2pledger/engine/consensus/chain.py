@@ -547,9 +547,9 @@ class ChainEngine(Engine):
     def _prune_side_branches(self, newest: TreeBlock) -> None:
         """Evict the weakest leaf while there are too many side blocks. It can be fetched again if it ever wins.
 
-        A leaf that would win, or with children among the orphans, may be the tip of a long branch that is coming in, so
-        it is spared. But a child is easy to fake. So beyond twice the bound the shortest branch is evicted, the oldest
-        on a tie, unless it is the only one.
+        A leaf is spared if it outranks the head or has children among the orphans, since it may belong to a long branch
+        that is still arriving. But children are easy to fake. So if all leaves are spared and the side blocks exceed
+        twice their limit, the shortest branch is evicted (the oldest on a tie), unless it is the only one.
         """
         excess = len(self._tree) - (self._head.ref.height - self._root.ref.height + 1) - _SIDE_BLOCKS
         if excess <= 0 or newest.ref.id not in self._tree:
@@ -812,8 +812,8 @@ class ChainEngine(Engine):
     def _judge_rivals(self) -> None:
         """Check whether an orphan chain that forks below the last final block should have won.
 
-        A chain that was found weaker is weighed again only when it grows. Rivals take turns, so
-        that made-up ones cannot keep a real one waiting; of new ones the largest come first.
+        A chain that was found weaker is weighed again only when it grows. Rival chains wait in a queue, so that
+        fabricated ones cannot starve a real one. New rivals join the queue in order of size, the largest first.
         """
         if not self._look_for_rivals or self._contradicted:
             return

@@ -24,8 +24,10 @@ _MAX_BYTES: Final = 256
 
 @dataclass(frozen=True, slots=True)
 class Promise:
-    """A producer's promise. ``slot`` and ``block`` are its last seal (slot -1: none), and ``lock`` a justified
-    block.
+    """A producer's record of the blocks that it has signed, which keeps it from signing conflicting ones.
+
+    ``slot`` and ``block`` identify the last block that it sealed; ``slot`` is -1 if there is none. ``lock`` is the id
+    of the justified block on which it is locked.
     """
 
     slot: int = -1

@@ -249,8 +249,9 @@ class Tally:
         return self._weights.get((kind, block), 0)
 
     def checked_weight(self, kind: VoteKind, block: bytes, enough: int) -> tuple[int, list[Effect]]:
-        """Return the weight of the valid votes for this kind and block. Below ``enough`` it checks none and returns
-        0.
+        """Return the weight of the valid votes for this kind and block, and any offences found in verifying them.
+
+        If all those votes together weigh less than ``enough``, it verifies none and returns a weight of 0.
         """
         if self.weight(kind, block) < enough:
             return 0, []

@@ -119,10 +119,10 @@ class Contact:
 
 @dataclass(slots=True)
 class Contacts:
-    """The contacts of one node, by key.
+    """The validator addresses that one node knows, by node key.
 
-    ``height`` is the network's height when they were saved. Below it, the node's own state may not know today's
-    validators, so it talks to its contacts whatever that state says. It still checks every block.
+    ``height`` is the network's height when they were saved. Until the node reaches that height, its state may lack the
+    current validators, so it accepts sessions with these contacts regardless. It still checks every block.
     """
 
     by_key: dict[bytes, Contact] = field(default_factory=dict)

@@ -137,7 +137,10 @@ class Driver:
         return self.mesh.take_effects(now_ms)
 
     def _ask(self, name: str, callback: Callable[[_T], object], argument: _T) -> bool:
-        """Call one of the application's callbacks. A failure counts as False: any peer might be able to cause it."""
+        """Call one of the application's callbacks, and return its boolean result.
+
+        An exception is logged and counts as False, since a peer's message must not be able to crash the node.
+        """
         try:
             verdict = callback(argument)
             if not isinstance(verdict, bool):

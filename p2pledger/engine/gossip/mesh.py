@@ -82,7 +82,7 @@ class Counters:
 
 @dataclass(slots=True)
 class Target:
-    """An address with which the node keeps a session. ``failure`` is the code of the last call, if that failed."""
+    """An address to which the node stays connected. ``failure`` is the error code if the last dial attempt failed."""
 
     key: bytes = b""
     failure: str = ""
@@ -92,9 +92,10 @@ class Target:
 
 
 class Mesh:
-    """One node. ``now_ms`` is a monotonic clock, and ``wall_ms`` Unix time.
+    """The gossip protocol state of one node. ``now_ms`` is monotonic time, and ``wall_ms`` Unix time.
 
-    ``warn`` gets a name, by which it may limit repetitions, and a sentence. Rare warnings have no name.
+    The callback ``warn`` gets a warning's name and its message. It may use the name to suppress repeats. Rare warnings
+    have no name.
     """
 
     def __init__(
@@ -189,12 +190,12 @@ class Mesh:
         self._relay.heartbeat(now_ms)
 
     def leave(self, address: tuple[str, int]) -> None:
-        """Stop calling an address, and end the session with its node."""
+        """Stop dialling an address, and end the session with its node."""
         if (target := self.targets.pop(address, None)) is not None:
             self.links.disconnect(target.key, "stopped", "this node has dropped the connection to the peer")
 
     def take_effects(self, now_ms: int) -> list[Effect]:
-        """Return the frames to send, the sessions to end, and the addresses that are due to be called."""
+        """Return the frames to send, the sessions to end, and the addresses that are due to be dialled."""
         effects = self.links.take_effects()
         for address, target in self.targets.items():
             if target.key not in self.links.sessions and not target.is_dialling and target.due_ms <= now_ms:

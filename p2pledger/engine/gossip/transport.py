@@ -188,10 +188,10 @@ class Transport:
         return receivers
 
     def _push(self, number: int, payload: bytes) -> bool:
-        """Queue a frame of a payload, or return False.
+        """Queue a frame of a payload on a session. Return False if the session has ended or its queue is full.
 
-        A full queue takes no more until it is half empty. Otherwise the small heads of large payloads would still fit,
-        and the receiver would keep its room free for pieces that never come.
+        A full queue takes no more until it is half empty. Otherwise the small first frame of a large payload would
+        still fit, and the receiver would reserve space for pieces that never come.
         """
         session = self._sessions.get(number)
         if session is None or session.ending is not None:

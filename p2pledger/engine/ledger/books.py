@@ -195,12 +195,16 @@ class Books:
         self.told: list[object] = []
         """The entries that rules add for the block report (``report.py``). They are not part of the state."""
         self.is_deferred = False
-        """Whether the transaction has to wait for a later block, even if its rule has caught that refusal."""
+        """Whether the transaction is deferred to a later block. It stays set even if a rule catches the refusal."""
         self.is_closing_cycle = False
-        """Whether a task has advanced the close of a netting cycle, which a waiting register does not postpone."""
+        """Whether the running task has done part of closing a netting cycle.
+
+        Such a task is not postponed for an asset whose register is closed and still awaits its reorganisation.
+        """
         self.is_reorganising = False
-        """Whether these books belong to the running reorganisation, which may still write to its asset's closed
-        register.
+        """Whether these books are used to carry out a reorganisation of an asset.
+
+        If so, they may write to that asset's register although it is closed.
         """
         self.signed: SignedTransaction | None = None
         """The transaction that these books serve; None for scheduled tasks and views."""

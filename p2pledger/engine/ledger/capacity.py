@@ -33,9 +33,10 @@ if not TYPE_CHECKING:
 
 @dataclass(frozen=True, slots=True)
 class BlockLimits:
-    """The limits of one block.
+    """The limits of one block. A work limit of 0 means no limit.
 
-    ``work`` bounds a block of several batches, and ``batch_work`` an executed batch; 0 means no limit.
+    ``work`` limits the total work of a block that has more than one batch. A batch whose work exceeds ``batch_work`` is
+    not executed.
     """
 
     batches: int

@@ -36,10 +36,11 @@ Observer = Callable[[core.evm.Step], None]
 
 @dataclass(slots=True)
 class GasBudget:
-    """The gas accounting of one block. ``makers`` is the number of its batches' makers, and ``maker`` the current one.
+    """The gas accounting of one block.
 
-    ``observer`` sees each step of a run that a view traces. ``is_trial`` marks runs for a query, which must not keep
-    the GIL from consensus.
+    ``makers`` is the number of nodes that made the block's batches, and ``maker`` the one whose batch is executing.
+    ``observer`` is given each step of a program that a query traces. ``is_trial`` marks runs for a query, which must
+    not block consensus by holding the GIL.
     """
 
     limit: int = MIN_BLOCK_GAS

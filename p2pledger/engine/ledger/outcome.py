@@ -39,8 +39,10 @@ class Fault:
 
 @dataclass(frozen=True, slots=True)
 class Swept:
-    """The result of a block's sweep of retired rows: its cost, their sorted leaves, and the number of rows that Python
-    read.
+    """The result of a block's sweep, which removes retired rows from the state.
+
+    ``retired`` has the sorted Merkle leaves of those rows. ``in_python`` is the number of rows that were read in Python
+    rather than in the compiled core.
     """
 
     cost: int = 0

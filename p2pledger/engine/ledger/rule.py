@@ -42,9 +42,9 @@ MATCHES_PER_BLOCK: Final = 2_048
 
 @dataclass(slots=True)
 class MatchBudget:
-    """The matches that a block's trading orders may still make beyond those that their work charge covers.
+    """The number of order matches that a block may still make, beyond those covered by each order's work charge.
 
-    It is not in the state, because a transaction that fails has done the work too.
+    The budget is kept outside the state, so that a failed transaction's matches still count against it.
     """
 
     left: int = MATCHES_PER_BLOCK
@@ -77,8 +77,9 @@ class Effort:
 
     @property
     def is_watching(self) -> bool:
-        """Whether the transaction is simple and not yet found unusual, so that rules should still look for an unusual
-        case.
+        """Whether rules still need to check for cases that set ``is_unusual``.
+
+        It is true for a simple transaction until such a case is found.
         """
         return self.is_simple and not self.is_unusual
 
@@ -104,7 +105,7 @@ class BlockContext:
     is_rerun: bool = False
     """Whether this is a second run, after the transaction crashed under a rules version without fault containment.
 
-    It then has no result to preserve, so a rule may apply the fix of a later version.
+    The crashed run left no result that must stay the same, so a rule may apply the fix of a later version.
     """
     cut_off_ms: int = 0
     """The cut-off time that this settlement task has missed because of a backlog; 0 if it has missed none."""

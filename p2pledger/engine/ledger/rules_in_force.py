@@ -90,8 +90,10 @@ def rules_after(
 
 
 def may_follow(header: Header, parent: Header, state: Readable, spec: Chainspec) -> bool:
-    """Return whether the chain permits a block's rules version. The file that ends version 1 is not known here, so that
-    version may end at any epoch.
+    """Return whether a block's rules version is valid after its parent.
+
+    Version 1 is ended by a signed file that this function cannot see. So after a parent of version 1, any version is
+    accepted in the first block of an epoch.
     """
     if header.protocol_version == rules_after(parent, state, spec):
         return True

@@ -169,7 +169,7 @@ class AccountFlag(IntFlag):
     INDEBTED = 16
     """The account is the debtor of an open obligation."""
     MERGING = 32
-    """The account was just given an owner, and some of its holdings do not count as the owner's yet."""
+    """The account was just assigned to an owner, and some holdings are not yet added to that owner's totals."""
     PROGRAM = 64
     """The account belongs to a program."""
     POOL = 128

@@ -33,7 +33,7 @@ class _Download:
     blocks: list[Block] = field(default_factory=list)
     size_bytes: int = 0
     then: bytes | None = None
-    """The newest branch requested from the same peer during this download."""
+    """The id of the block whose branch is to be downloaded from this peer next. Only the latest request is kept."""
 
 
 class Branches:

@@ -80,7 +80,10 @@ class Known:
 
 
 class Discovery:
-    """Chooses the peers that one node dials. ``bans``: ban misbehaving peers; off where all members are known."""
+    """Chooses the peers that one node dials.
+
+    With ``bans`` it bans misbehaving peers. That is turned off in networks whose members are all known.
+    """
 
     def __init__(
         self, book: AddressBook, *, seeds: Iterable[Address] = (), degree: int, port: int = 0, bans: bool = True

@@ -391,10 +391,11 @@ class Dispersal:
     # --- time and sessions ------------------------------------------------------------------------------------------
 
     def fetch_due_ms(self, digest: bytes, hints: tuple[bytes, ...]) -> int:
-        """Return when to fetch a batch that a block names. ``hints`` are the peers that would be asked first.
+        """Return when to fetch a batch that a block names; 0 means now. ``hints`` are the peers to ask first.
 
-        A batch that is arriving in pieces is fetched late, because the leader gets it only a little before the others,
-        unless it is the maker. If all nodes fetched at once, the leader's uplink would carry every copy.
+        If the batch is already arriving in pieces, the fetch waits a quarter of a view timeout, since the other nodes
+        get it only a little after the leader. It waits three quarters if the first hint is the batch's maker. If all
+        nodes fetched at once, the leader's uplink would carry every copy.
         """
         makers = [maker for maker, queue in self._queues.items() if digest in queue.batches]
         if not makers:

@@ -52,7 +52,7 @@ _STATUS_REQUESTS: Final = 2**62
 """The offset added to a probe's time to form the request number of the ``status`` query that replaces the probe."""
 
 _Claim = tuple[int, dict[bytes, int]]
-"""A height, and by witness key a time at which that witness knew of no greater height."""
+"""A peer's report: a height, and for each witness key a time at which that witness knew of no greater height."""
 
 
 class Freshness:
@@ -65,9 +65,9 @@ class Freshness:
         self.confirmed_ms: float = -inf
         """The latest time as of which a quorum has confirmed that this node's final height is up to date."""
         self.unopposed_ms: float = -inf
-        """The newest time as of which the witnesses that have not confirmed this node are too few for a quorum.
+        """The latest time at which enough witnesses had confirmed this node that the others could not form a quorum.
 
-        It is reliable only if no confirming witness lies.
+        It is weaker than ``confirmed_ms``, because it is reliable only if no confirming witness lies.
         """
         self.due_ms: int | None = None
         self._levels: dict[bytes, int] = {}

@@ -1,8 +1,8 @@
 """Handles history that a node cannot get by ordinary sync: pruned blocks and missing validator-set proofs.
 
 * **Blocks.** A node whose sync is stuck asks its peers for the oldest height that they keep. Those that have pruned the
-  next block are not asked for it again. If all have, the node reports it, and stops with ``blocks_pruned``. One liar
-  cannot stop a node that has taken part: more than f of the validators must be ahead.
+  next block are not asked for it again. If all have, the node reports it, and stops with ``blocks_pruned``. Unless the
+  node is a new observer, it stops only if more than f of the validators are ahead, so one lying peer cannot stop it.
 * **Validator-set proofs.** A node that has caught up may have passed an epoch without seeing one of its finalisations.
   It asks its peers for that epoch's proof, one after the other, and verifies the answer.
 

@@ -17,7 +17,7 @@ their refusal codes:
     form                              malformed, unknown_role
     a wire version in common          unknown_wire_version
     network and genesis               wrong_network, wrong_genesis
-    not oneself, not somebody else    own_key, wrong_peer (the one who was called has another key); only the operator of
+    not oneself, not somebody else    own_key, wrong_peer (the dialled node has another key); only the operator of
                                       a node comes as a client with its own key
     signature                         bad_signature, delegation_expired
     admission                         as the callable says: unknown_node, duplicate_session, ...

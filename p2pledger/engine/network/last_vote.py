@@ -102,7 +102,11 @@ class LastVotes:
                 return
 
     def _is_missing(self, vote: Vote) -> bool:
-        """Return whether the vote log lacks this vote. Below the final block's view only its highest view is known."""
+        """Return whether the vote log lacks this vote.
+
+        Votes up to the final block's view are not compared one by one. Such a vote counts as missing only if its view
+        is above the log's highest.
+        """
         is_logged = (vote.epoch, vote.view, vote.kind, vote.block) in self._logged
         return not is_logged and (vote.view > self._voted_view or vote.view > self._final_view)
 

@@ -512,8 +512,8 @@ class Peer:
     def spread(self, message: Message, *, bulk: bool = False) -> None:
         """Send a message to all nodes of the network, connected or not.
 
-        A message is repeated because some node may have missed it, as during a partition. The neighbours have seen it,
-        so the repeat uses a topic derived from the current second.
+        The same message may be sent again for nodes that missed it, as during a partition. Relays would drop that as a
+        duplicate, so a repeat is published under a topic derived from the current second.
         """
         if self._relay is None:
             self.send_all(message, bulk=bulk)

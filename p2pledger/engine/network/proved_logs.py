@@ -62,9 +62,9 @@ def _certificate(node: Node) -> tuple[tuple[bytes, ...], bytes] | None:
 
 
 def readiness(query: Query, node: Node, reader: Access) -> Callable[[], bool]:
-    """Return a function that tests whether there are new entries.
+    """Return a function that tests whether a ``log`` query can be answered, because the log has new entries.
 
-    A refusal never waits, so its timing reveals nothing.
+    A query that will be refused is ready at once, so the time of the refusal reveals nothing about the log.
     """
     with suppress(Exception):  # The answer meets the same refusal or fault, and reports it.
         subject, height, _, is_certified = _arguments(query)

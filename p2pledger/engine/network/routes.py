@@ -200,9 +200,10 @@ class Routes:
             self._to_forward.pop(digest, None)
 
     def _send_to_leaders(self, batch: _OwnBatch, data: bytes, next_view: int) -> bool:
-        """Send a batch to the coming leaders that do not have it. Return False if it has to be streamed instead.
+        """Send a batch to the coming leaders that do not have it. Return False if it must go to all nodes instead.
 
-        An idle network replaces a dead leader only if everybody has the batch. A busy one does so by itself.
+        An idle network times out a dead leader only if all validators hold the batch, and so have work. A network that
+        is already ordering blocks does not need that.
         """
         host, engine = self._host, self._node.simplex
         for view in range(max(next_view, batch.view + 1), next_view + self._leaders_ahead):

@@ -86,7 +86,7 @@ class Sync:
     _connects: bool = True
     """Whether the last piece extends a known block.
 
-    If not, it may be of a rival chain, and our growth is not due to it.
+    If not, it may belong to a rival chain, so its sender gets no credit when this node's chain grows.
     """
     _asked_height: int = 0
     _silent: dict[bytes, int] = field(default_factory=dict)
@@ -123,7 +123,10 @@ class Sync:
         is_news: bool = True,
         connects: bool = True,
     ) -> bool:
-        """Record a piece, or return False if it was not requested. With ``is_news`` the same peer is asked again."""
+        """Record a received piece of the chain, or return False if it was not requested.
+
+        In the chain family, ``is_news`` means that the piece was long enough for its sender to be asked again.
+        """
         if self._peer != key or self._awaited is not None:
             return False
         if self.is_proved:

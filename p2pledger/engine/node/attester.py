@@ -1,8 +1,9 @@
 """A validator measures how long blocks take, and attests it to the ledger (``features/validators/elastic.py``).
 
 A block's latency runs on this node's own clock, from when it first saw the block until it has executed it, and under
-simplex until it is final, too. The wait of transactions for a block is left out: it grows when capacity is too small,
-and would make it smaller still. The median is attested, which a minority of slow leaders cannot drive up.
+simplex until it is final, too. The time that transactions wait for a block is left out: it grows when capacity is too
+small, and a higher latency would lower the capacity further. The node attests the median, so a minority of slow leaders
+cannot raise the figure.
 
 Only a block with transactions other than attestations is measured, or triggers an attestation. So attestations never
 keep an idle network producing blocks.

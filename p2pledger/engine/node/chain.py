@@ -31,7 +31,10 @@ class Entry:
     executing: bool = False
     outcome: Outcome | None = None
     due_height: int = -1
-    """The height of the newest block on its chain that ran scheduled tasks; -1 if none above the start did."""
+    """The height of the newest block that ran scheduled tasks, among this block and its ancestors.
+
+    It is -1 if none has done so above the block from which the node started.
+    """
     seen_ms: int = 0
     executed_ms: int = 0
     """When this node finished executing the block. ``seen_ms`` is when it first saw the block."""

@@ -11,10 +11,10 @@ blocks, and notifies its clients. The node delegates these differences to its fa
     when to build                 when the interval since the last block    at once: the engine has asked in its slot
                                   has passed
     when a batch is wanted        shortly before that                       at any time
-    who holds a block's batches   whoever voted for it                      whoever has shown it
+    who holds a block's batches   whoever voted for it                      the peer that sent it
     a batch that a block names    is kept beyond its maker's lane           is kept while there is memory
     until when a verdict counts   as long as the view is voted in           as long as the chain has the block
-    an accepted block that        divides the honest nodes: this one stops  is left as it is, and nobody builds on it
+    an accepted block that        stops the node: a quorum disagrees        is left as it is, and nobody builds on it
     cannot be executed
     validators                    may change with each epoch                are those of the genesis
     ============================  ========================================  ==========================================
@@ -176,9 +176,10 @@ class Family(Protocol):
 
     @property
     def named_bytes(self) -> int | None:
-        """Return the limit on the total bytes of open batches, up to which any batch that a block names is kept.
+        """Return the pool size, in bytes of non-final batches, up to which any batch that a block names is kept.
 
-        None means that the batches of an unaccepted block may exceed their maker's lane by the size of one block.
+        None means that a limit per maker applies instead: the batches of an unaccepted block may exceed their maker's
+        lane by the size of one block.
         """
         ...
 

@@ -14,7 +14,7 @@ __all__ = ["Backlog", "BlockRoom"]
 _WAIT_MS: Final = 1_000
 """The target time from admission to finality."""
 _YOUNG_MS: Final = 500
-"""The wait of the oldest transaction up to which no backlog, however large, starts an overload."""
+"""The age that the oldest waiting transaction must exceed before a backlog of any size can start an overload."""
 _SLOT_MS: Final = 2_000
 """The length of one window for measuring throughput."""
 _SLOTS: Final = 5
@@ -29,8 +29,9 @@ _MIN_OVERLOAD_BYTES: Final = 65_536
 class Backlog:
     """Decides whether the clients' transactions already wait so long that the node should refuse more.
 
-    A node takes any burst until it has to refuse something. From then on it is *overloaded*, and keeps only its recent
-    throughput. Otherwise the clients' retries would refill the whole queue each time it drained.
+    A node accepts any burst until its first refusal. From then on it is *overloaded*, and queues only as much as its
+    recent throughput can finalise in the target time. Otherwise the clients' retries would refill the whole queue each
+    time it drained.
     """
 
     def __init__(self) -> None:

@@ -4,13 +4,13 @@ Besides the final *settled*, a session that *follows* gets the status of its tra
 
     pending      executed in a block of that chain, with this outcome
     reverted     the chain with that block is no longer followed; the transaction waits for its next chance
-    confirmed    the policies of all assets that it touches are met: so many blocks stand above it
+    confirmed    its block has the confirmation depth that the policy of each of its assets requires
 
 The newest status applies. *Pending* may come again, at another height and with another outcome, and replaces any
 earlier status, even *confirmed*. A status is sent once each time it becomes true, and none after *settled*.
 
 A policy is a row of table FINALITY in the state after the block. A transaction is never *confirmed* if it touches no
-asset, or an asset without a policy. It is reliable only when final.
+asset, or an asset without a policy. Such a transaction is reliable only when final.
 """
 
 from __future__ import annotations

@@ -61,7 +61,7 @@ _STALL_CAP_MS: Final = 30_000
 """The longest wait before batches are streamed again. The wait doubles while nothing becomes final."""
 _STREAMED_AGAIN: Final = 16
 _STREAMED_BY_ALL: Final = 64
-"""The limit on batches resent at once during a stall, for one node and also for all validators together."""
+"""The most batches that all validators together resend at once during a stall. Each gets an equal share."""
 _CHECKED_AT_ONCE: Final = 32
 """The number of waiting transactions that starts a check without further delay."""
 _CHECKED_BYTES: Final = 1_048_576
@@ -106,7 +106,10 @@ class Intake:
         """Batches that were not kept because their maker's lane was full."""
         self._sequence = 0
         self._admitted_epoch = 0
-        """The last epoch in which this node took transactions. A batch names it if the node has since lost its seat."""
+        """The last epoch in which this node accepted transactions.
+
+        If the node is no longer a validator, it signs their batches for that epoch, so that they are still valid.
+        """
         self._slot = -1
         """The family's ``batch_slot`` when the last own batch was made."""
         self._unsigned: deque[tuple[list[bytes], tuple[Segment, ...]]] = deque()
@@ -298,10 +301,10 @@ class Intake:
         return self._home.rules.after(self._chain.root if tip.outcome is None else tip)
 
     def _early(self) -> Set[bytes]:
-        """Return the held batches that the next block may not order, because its rules version lacks their operations.
+        """Return the digests of the held batches that this node must not propose for the next block.
 
-        They come from a rejected block or an abandoned chain, and do not count as pending work. Doubtful batches are
-        included too.
+        These are the batches in ``pool.doubtful``, and those with operations that the next block's rules version lacks.
+        The latter come from a rejected block or an abandoned chain. Neither kind counts as pending work.
         """
         if not self.pool.later:
             return self.pool.doubtful
@@ -443,7 +446,10 @@ class Intake:
         self.pool.doubtful.add(columns.digest)
 
     def _doubt(self, batch: core.Columns) -> None:
-        """Mark a batch as doubtful if the state suggests that it ran. Digests from before a snapshot are unknown."""
+        """Add a batch to ``pool.doubtful`` if the state suggests that it has already been executed.
+
+        This is needed by a node that started from a snapshot, which does not know the digests of earlier batches.
+        """
         home, joined = self._home, self._retention.joined_height
         if joined and batch.count and batch.epoch <= home.epochs.after(joined):
             for at in (0, batch.count - 1):

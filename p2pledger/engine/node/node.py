@@ -208,7 +208,10 @@ class Node:
 
     @property
     def is_in_doubt(self) -> bool:
-        """Whether a rival chain outweighs ours, but the node catches up before it decides to stop. (Chain family.)"""
+        """Whether a rival chain outweighs ours, and the node is catching up before it decides whether to stop.
+
+        This applies only to the chain family.
+        """
         return isinstance(self._family, Heaviest) and self._family.engine.is_in_doubt
 
     @property
@@ -801,8 +804,6 @@ class Node:
         """Return the next block's time if it falls in a period that the clock has skipped, else None.
 
         It is always None under rules versions before ``Gate.NO_FAULT_NO_PENALTY``, which ignore outages.
-
-        Rules versions without outages skip none.
         """
         header = parent.block.header
         if self._skipped is None or parent.outcome is None or header.time_ms >= self._skipped.end_ms:

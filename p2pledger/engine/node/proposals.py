@@ -3,13 +3,13 @@
 The engine checks the proposer, and this module checks the content. A verdict may have to wait for the parent's
 execution or for batches. Each block gets exactly one, unless it becomes obsolete first. The reasons for a rejection:
 
-    not_admitted            who found the work has no seat in a network that is not public
-    old_height              at or below the final block (where nobody votes the chain has let it go then)
+    not_admitted            the network is not public, and the block's miner is not admitted to it
+    old_height              at or below the final block's height (a chain engine has dropped it by then)
     time_ahead              further in the future than clocks may differ (``ledger_clock.py``)
     time_not_after_parent
     foreign_state_root      the roots are not those of the parent's execution here
     foreign_rules           its rules version is not the one in force there (``rules.py``)
-    batch_already_ordered   a batch stands in the ancestry already
+    batch_already_ordered   an ancestor already includes one of its batches
     rules_not_in_force      a batch has an operation that its rules version does not know
     too_many_batches, too_large, too_much_work
                             it exceeds the capacity that the state after its parent allows
@@ -71,9 +71,9 @@ class Verdict:
 
 @dataclass(slots=True)
 class _Question:
-    """A pending request for a verdict.
+    """A block that waits to be validated.
 
-    ``missing`` are the batches absent at the last check; the last is awaited first.
+    ``missing`` has its batches that were absent at the last check, in reverse order.
     """
 
     block: Block

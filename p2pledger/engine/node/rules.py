@@ -55,7 +55,7 @@ class Rules:
         """The epoch against whose validators the file was checked, and the result."""
         self._warned_of = 0
         self._missed = 0
-        """The version of a block that needs a rules file which this node lacks."""
+        """The last rules version for which the node has warned that its rules file is missing; 0 if none."""
 
     def read(self, signed: ActivateRules) -> None:
         """Apply the node's rules file, which activates the successor of rules version 1."""

@@ -37,7 +37,10 @@ NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
 _SUBMISSION_BYTES: Final = 64
 """The bytes charged for each submission and transaction beyond its size, since even empty ones are checked."""
 _OF_COPIES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
-"""The receipt codes that a repeated transaction can get. ``block_full`` is one, as it precedes the replay check."""
+"""The receipt codes that a repeated transaction can get.
+
+They include ``block_full`` because execution checks the block's capacity before it checks for duplicates.
+"""
 
 
 @dataclass(frozen=True, slots=True)

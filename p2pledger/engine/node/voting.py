@@ -154,12 +154,17 @@ class Voting(Family):
 
     @property
     def batch_slot(self) -> int:
-        """Return the view. A node sends to the next leader in each view anyway, so it may send one batch per view."""
+        """Return the current view, so that the node may send one batch per view.
+
+        That is cheap, because it sends a message to the next leader in each view anyway.
+        """
         return self.engine.view
 
     def batch_delay_ms(self, parameters: Parameters) -> int:
-        """Return the batch delay. With many validators each makes one batch per view, since every node handles them
-        all.
+        """Return the longest time for which a transaction waits for others to share its batch.
+
+        Every node must process every batch. So with many validators the delay is long enough that each makes only one
+        batch per view.
         """
         if len(self.validators) < MANY_VALIDATORS:
             return parameters.batch_delay_ms

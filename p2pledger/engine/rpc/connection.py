@@ -116,7 +116,10 @@ class Connection:
         self._renewing = trio.Lock()
         self._is_resting = False
         self._submitted_in: Session | None = None
-        """The session of the last submission, unless ``reconnect`` has replaced it. Only its node reports outcomes."""
+        """The session in which transactions were last submitted; None after ``reconnect`` has replaced it.
+
+        Only the node of that session reports their outcomes.
+        """
         self.times_restored = 0
         """How often the network was restored to an earlier state. Each time invalidates cached data."""
         self.times_lost = 0
@@ -251,7 +254,7 @@ class Connection:
             return True
 
     async def move(self, places: Callable[[], Sequence[Place]], keypair: Keypair) -> None:
-        """End the session and continue at one of these nodes with this key. It waits like ``reconnect``."""
+        """End the session, and connect to one of ``places`` using ``keypair``. It waits like ``reconnect``."""
         assert self._local is not None
         keypair.unlock()
         self.places, self._local = places, replace(self._local, keypair=keypair)

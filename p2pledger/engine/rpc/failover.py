@@ -195,7 +195,11 @@ class Failover(Connection):
         await self._move_on(moves, to_submit=to_submit)
 
     async def _move_on(self, moves: int, *, to_submit: bool = False) -> bool:
-        """Move to a current node, unless another task has moved the client since ``moves``. False if there is none."""
+        """Move the client to an up-to-date node. Return False if none is found.
+
+        ``moves`` is the client's count of moves as the caller last saw it. If another task has moved the client since,
+        this does nothing and returns True.
+        """
         async with self._searching:
             if moves != self._moves:
                 return True

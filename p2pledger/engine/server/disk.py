@@ -24,7 +24,10 @@ __all__ = ["Disk"]
 _SMALL_BYTES: Final = 65_536
 """The largest commit, in bytes, that runs inline."""
 _SLOW_S: Final = 0.01
-"""The typical commit time from which a disk counts as slow: fifty such commits a second would starve the task."""
+"""The typical commit time from which a disk counts as slow.
+
+Fifty such commits a second, run inline, would block the event loop for half of the time.
+"""
 _LATE_S: Final = 0.05
 """The time of a single inline commit that moves commits back to the thread."""
 _USUAL: Final = 16

@@ -73,7 +73,10 @@ __all__ = ["Driver", "Steps"]
 _INLINE_US: Final = 1_500
 """The estimated cost from which a job runs in a thread. The hand-over costs about 200 us, and delays the result."""
 _INLINE_WHILE_CHECKING_US: Final = 400
-"""The lower threshold while pre-trade checks are expected. Trades on credit cost several times their estimate."""
+"""The value that replaces ``_INLINE_US`` while pre-trade checks are expected, so that jobs delay them less.
+
+It is low because trades on credit take several times their estimated cost.
+"""
 _WORKERS: Final = 2
 """The maximum number of worker threads for ``Compute`` jobs."""
 _INBOX_LIMIT_BYTES: Final = 8 * 1_048_576

@@ -22,7 +22,10 @@ BEAT_S: Final = 5.0
 SILENT_S: Final = 15.0
 _RETRY_S: Final = 1.0
 _RECENT_MS: Final = 2_500
-"""A node that was confirmed this recently sends no relayed probe, since each one makes every node probe."""
+"""When messages are relayed, a heartbeat skips its probes if a quorum has confirmed the node this recently.
+
+A relayed probe is expensive, because it makes every other node probe too.
+"""
 _RELAYED_PROBES: Final = 4
 """The number of probes in a heartbeat when messages are relayed. Each probe moves confirmations one more hop."""
 _HOP_S: Final = 0.2

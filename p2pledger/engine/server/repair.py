@@ -263,7 +263,10 @@ class Repairer:
             self._replace(ReceiptsRecord(height, block.id, codes), height)
 
     def _finalisation(self, block: Block) -> None:
-        """Repair a finalisation. Nodes keep different ones, so if no peer has it, drop it: a later one implies it."""
+        """Repair a block's finalisation certificate, or delete it if no peer has a copy.
+
+        Nodes keep the certificates of different blocks, and a later block's certificate also proves this one final.
+        """
         store, header = self._store, block.header
         if _intact(lambda: [store.certificate(VoteKind.FINALISE, block=block.id)]):
             return

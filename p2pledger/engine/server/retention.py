@@ -124,7 +124,7 @@ class RetainingArchive(StoreArchive, Retention):
     def _closing_in_turn(self, last: Header) -> tuple[list[bytes], bytes] | None:
         """Rebuild an epoch's closing blocks from the headers in its validator-set proof.
 
-        They are deleted, but were empty.
+        The blocks themselves have been deleted, but they had no batches, so their headers are enough.
         """
         data = self.turn(last.epoch + 1)
         if data is None:

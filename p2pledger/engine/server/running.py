@@ -97,7 +97,7 @@ class RunningServer:
     """
 
     health: Callable[[], Health]
-    """Return the node's health. The attendant of a ``Peer`` sets it."""
+    """Returns the node's health. ``Attendant.start`` sets it (``operator_services.py``)."""
 
     def __init__(
         self,

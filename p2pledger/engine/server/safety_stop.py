@@ -80,10 +80,10 @@ def require_not_ended(directory: Path, genesis: Genesis) -> None:
 
 
 def require_no_stop(directory: Path) -> None:
-    """Raise BadConfiguration ``safety_stop`` if a stop is recorded. Service managers do not restart after its exit
-    code.
+    """Raise BadConfiguration ``safety_stop`` if a stop is recorded.
 
-    An operator who has deleted the block log has abandoned the disputed chain, which clears the stop too.
+    That error's exit code tells service managers not to restart the node. If the operator has deleted the block log,
+    and so abandoned the disputed chain, the stop is cleared instead.
     """
     if (reason := recorded_stop(directory)) is None:
         return

@@ -70,9 +70,10 @@ class _Source:
 
 
 def _offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
-    """Return the snapshot offers in the order of trying. A liar can waste time in proportion to its claimed size.
+    """Return the peers' snapshot offers in the order in which to try them.
 
-    So an offer of more than twice the usual size comes last, and no peer gets a second try before all had their first.
+    A lying peer can waste time in proportion to the size that it claims. So an offer of more than twice the median size
+    comes last, and no peer gets a second try before all have had their first.
     """
     usual_bytes = median_low([source.snapshots[0][1] for source in sources if source.snapshots] or [0])
     ranked = sorted(

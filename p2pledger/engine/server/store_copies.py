@@ -22,10 +22,10 @@ from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 
 
 def copy_chain(folder: Path, target: Path, stack: ExitStack) -> dict[Path, IO[bytes]]:
-    """Copy a node's block log with all that is durable, and link its snapshots. Return the snapshots, open.
+    """Copy all durable data of a node's block log, and link its snapshots. Return the open snapshot files by path.
 
-    The node deletes old snapshots, and a pruned block log is useless without its own. The links hold until ``stack``
-    closes, because an open file stays.
+    A pruned block log needs its snapshot, which the running node may delete. So the links point to open file
+    descriptors, and stay valid until ``stack`` closes.
     """
     held: dict[Path, IO[bytes]] = {}
     (target / SNAPSHOTS_FOLDER).mkdir()

@@ -1,11 +1,11 @@
 """Queries that a node sends to the validators as a client: the addresses of others, and their state roots.
 
-It asks each validator once when a session with it opens, and one of them in turn after that. With the question it
-announces its own address. So validators that joined at different times find each other, and nobody restarts. A node of
-an earlier version answers that the query is unknown.
+The node asks each validator once when a session with it opens, and afterwards asks them in rotation. Each query also
+announces the node's own address. So validators that joined at different times find each other without a restart. A node
+of an earlier release answers that the query is unknown.
 
-The roots matter for the newest state only. Every older one is checked against the header above it, but a snapshot of
-the newest height that was tampered with would go unnoticed while the network is idle.
+Only the newest state's root is compared with the validators', since every older root is checked against the next
+header. Without this comparison, a tampered snapshot of the newest height would go unnoticed while the network is idle.
 """
 
 from __future__ import annotations
@@ -64,8 +64,10 @@ async def root_after(node: NodeQueries, height: int) -> bytes | None:
 
 
 class Exchange:
-    """Exchanges contacts. Every node answers, and one with a contacts file also asks (``run``). ``config`` is the
-    operator's own.
+    """Exchanges validator addresses with other nodes.
+
+    Every node answers the query ``contacts``, and a node with a contacts file also sends it (``run``). ``config`` is
+    the configuration as the operator wrote it.
     """
 
     def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, now_ms: int) -> None:

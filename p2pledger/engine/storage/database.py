@@ -53,7 +53,10 @@ CHECKPOINT_PAGES: int = 1000
 _PAGE_BYTES: Final = 4_096
 """SQLite's default page size, which these files use."""
 _ROWS: Final = 8
-"""The most rows in one statement. Few distinct lengths keep the statements prepared."""
+"""The most rows in one SQL statement.
+
+Each row count needs its own prepared statement, so a low limit keeps them all in the statement cache.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -270,8 +273,8 @@ class Connection:
     def empty_log(self) -> None:
         """Checkpoint the write-ahead log and truncate it. Raises StorageFailed while another process is reading.
 
-        SQLite only reports "busy" in that case. The remains of an interrupted write would stay in the log, and look
-        like damage after the next interruption.
+        SQLite itself only reports "busy" in that case. Ignoring that would leave the remains of an interrupted write in
+        the log, where they would look like damage after the next interruption.
         """
         row = self.row("PRAGMA wal_checkpoint(TRUNCATE)")
         if row is None or row[0]:

@@ -32,7 +32,7 @@ from p2pledger.primitives.chain.records import FinalRecord, ForgetRecord, Receip
 
 
 class LogTail(NamedTuple):
-    """The entries that ``votes.db`` lacks, whether some of them are lost, and a sentence for the operator."""
+    """The record log's entries that ``votes.db`` lacks, whether any are lost, and a message for the operator."""
 
     entries: Sequence[Entry] = ()
     is_lost: bool = False

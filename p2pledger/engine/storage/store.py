@@ -188,7 +188,10 @@ class Store:
         self.directory = directory
         self.notes = notes
         self.knows_votes = may_vote
-        """Whether the vote log was never lost. For ``may_vote``, the chain must also have passed all pruned votes."""
+        """Whether the vote log has never been lost.
+
+        ``may_vote`` also requires that the final chain has passed all views whose votes were pruned.
+        """
         self._proved_epoch = pruning.number_in(chain, PROVED_NAME) or 1
         self.first_height = pruning.number_in(chain, "base") or 1
         """The height of the oldest final block that is kept."""

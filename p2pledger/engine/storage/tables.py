@@ -61,8 +61,9 @@ VOTES_HINT: Final = (
     "voted, until the validators give it a new key"
 )
 PROVED_NAME: Final = "proved"
-"""The entry of ``meta`` with an epoch up to which no validator-set proof is missing, so that a start need not look for
-each.
+"""The name of the ``meta`` entry that records an epoch up to which all validator-set proofs are stored.
+
+It saves a starting node from looking up each of those proofs.
 """
 
 

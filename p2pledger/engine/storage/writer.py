@@ -2,7 +2,8 @@
 
 ``append`` writes a group to the log and keeps it in memory. ``transfer`` moves all such groups into the databases, in
 one transaction for each, chain before votes; then their part of the ring is free. ``commit`` is a transfer with further
-records after those of the log. A crash between the two transactions loses only votes that nobody else can learn.
+records after those of the log. A crash between the two transactions loses only votes that no other node can have seen
+or can get from this one.
 
 Appends take ``_appending`` and transfers take ``_writing``, so a transfer does not hold up a vote. A thread that needs
 both takes them in this order. After the first error of the disk nothing is written any more.
@@ -36,7 +37,10 @@ from p2pledger.primitives.chain.records import (
 from p2pledger.primitives.errors import P2PLedgerError
 
 _INTERVAL_S: Final = 0.2
-"""The pause between transfers. After it, a final block is transferred at once: other processes read ``chain.db``."""
+"""The pause between transfers from the record log into the databases.
+
+Once the pause is over, a new final block is transferred at once, because other processes read it from ``chain.db``.
+"""
 _HURRY_SHARE: Final = 4
 """A transfer starts at once when the ring is at least 1 / ``_HURRY_SHARE`` full."""
 _MAX_RECENT_VOTES: Final = 2_048
@@ -79,7 +83,7 @@ class Writer:
         self._hurries_final = False
         self.final_stored: Callable[[], None] = lambda: None
         self._recent_votes: dict[tuple[int, int, int], bytes] = {}
-        """The block of every vote from ``_recent_view`` on, by view, kind and epoch."""
+        """The block id of each recent vote, keyed by (view, kind, epoch), for views from ``_recent_view`` on."""
         self._recent_view = 0
         self._wake, self._hurry = threading.Event(), threading.Event()
         self.appended = self.transferred = 0

@@ -218,9 +218,9 @@ class Simplex(Engine):
             self._pace.silent = silent
 
     def set_collectors(self, keys: frozenset[bytes], *, announces: bool, overlaps: bool) -> None:
-        """[D] Name the validators to which votes may go instead of to everybody; none by default.
+        """[D] Set the validators that may collect this node's votes. By default there are none: votes go to everybody.
 
-        ``announces`` means that others may send their votes here, so this node broadcasts the resulting certificates at
+        ``announces`` means that this node may be a collector for others, so it broadcasts the resulting certificates at
         once. With ``overlaps``, or without collectors, a proposal does not wait until its parent is final.
         """
         self._collectors, self._announces, self._overlaps = keys, announces, overlaps
@@ -719,11 +719,10 @@ class Simplex(Engine):
             del self._unlinked[old]
 
     def _share_later(self, certificate: Certificate, *, is_collected: bool) -> None:
-        """[D] Schedule a certificate for later forwarding. The paper forwards at once, but usually all validators have
-        it.
+        """[D] Schedule a certificate to be forwarded after a delay.
 
-        If its collector has broadcast it, the delay must outlast a slow view, or each view would take n * n messages
-        again.
+        The paper forwards it at once, but usually all validators already have it. If a collector has broadcast it, the
+        delay must outlast a slow view, or each view would take n * n messages again.
         """
         delay_ms = self._pace.interval_ms if is_collected else self._pace.share_ms
         insort(self._unshared, (self._now_ms + delay_ms, certificate), key=itemgetter(0))
@@ -973,8 +972,8 @@ class Simplex(Engine):
         """[D] Resend this node's votes that no certificate covers yet, and the newest certificates.
 
         A notarise vote is resent with its proposal, so a leader that sent the proposal to only a few nodes cannot stall
-        the view. After collected votes the first resend has only the votes: a collector can withhold nothing else, and
-        the network may just be slow.
+        the view. When votes go to collectors, the first resend omits certificates and another leader's proposal: a
+        collector can withhold only votes, and the network may just be slow.
         """
         if self._signer is None:
             if self._has_work():

@@ -70,9 +70,9 @@ class Pace:
     def view_ended(self, duration_ms: int) -> None:
         """[D] Stretch all timers while views are slow, and let them shrink again gradually.
 
-        A timer that fires starts n * n messages. With many validators these slow down the next view, whose timers would
-        then fire too. The bound keeps faulty leaders from stretching the timeout at will. A single slow view
-        does not count: its collector may be dead, and the next view has to time out promptly then.
+        An expired timer causes n * n messages. With many validators these slow down the next view, whose timers would
+        then expire too. The stretch is capped, so faulty leaders cannot lengthen the timeout at will. A single slow
+        view stretches nothing: its vote collector may be dead, and the next view then has to time out promptly.
         """
         duration_ms, self._last_view_ms = min(duration_ms, self._last_view_ms), duration_ms
         longest_ms = min(_MAX_STRETCH * self._base_ms, self._cap_ms)
@@ -103,7 +103,7 @@ class Pace:
         self._unheard.discard(signer)
 
     def end_roll_call(self, now_ms: int) -> None:
-        """[D] Count the validators that have not answered as dead, if their time is over."""
+        """[D] Once the deadline after a nullified view has passed, mark the validators not heard since as dead."""
         if now_ms >= self._roll_call_ends_ms:
             self.silent |= self._unheard
             self._unheard.clear()

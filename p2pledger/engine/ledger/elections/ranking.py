@@ -1,8 +1,9 @@
-"""The candidates of dpos in the order of their stakes, so that an election reads only the first (rules version 5).
+"""The dpos candidates sorted by stake, so that an election reads only the top of the list (rules version 5).
 
-Anybody can put a stake behind a new key, so the candidates are not limited. The ranking repeats STAKED without the keys
-that are on record in EVIDENCE. The first blocks under these rules build it a page at a time. An election meanwhile
-keeps the delegates. Each change of a stake ranks one more key, so that new stakes cannot keep the ranking unfinished.
+Anybody can put a stake behind a new key, so the number of candidates is unlimited. The ranking is a sorted copy of
+table STAKED, without the keys reported in EVIDENCE. The first blocks under these rules build it a page at a time. Until
+it is complete, elections keep the current delegates. Each change of a stake ranks one more key, so that new stakes
+cannot keep the ranking unfinished.
 """
 
 from __future__ import annotations

@@ -1,10 +1,12 @@
 """The sum of all stakes under pos, and its moving average (rules version 5).
 
-The difficulty follows the stake only as blocks are made, so a chain that loses its stake too fast stalls. The average
-stands for the stake to which the difficulty has adapted: each block closes one ``difficulty_window``-th of its distance
-from the sum. A withdrawal must leave a sixteenth of it. A stake need not have a running node, so the same holds for
-the stake on the keys of the latest producers. Stakes win by coin-age, which can fall much further than their amount, so
-the row also has the coin-age that the newest block withdrew, and ``pos.py`` lowers the difficulty.
+The difficulty adapts to the stake only as blocks are made, so a chain that loses its stake too fast stalls. The moving
+average estimates the stake to which the difficulty has adapted: each block moves it towards the sum by 1 /
+``difficulty_window`` of the difference. A withdrawal is refused unless a sixteenth of the average stays staked. Some
+stakes have no running node, so the same limit also applies to the stake of the recent producers alone.
+
+Stakes win by coin-age, which a withdrawal can reduce much more than it reduces the amount. So the row also records the
+coin-age that the newest block withdrew, from which ``pos.py`` lowers the difficulty.
 
 Anybody can put a stake behind a new key, so the first blocks under these rules add up STAKED a page at a time. Each new
 stake advances the sum by one more key, so that new stakes cannot keep the sum unfinished.
@@ -55,7 +57,7 @@ class StakeTotal(PartRow):
     def is_filling(self) -> bool:
         """Whether too few producers are recorded to show which stakes are active.
 
-        A simulated block records none, so one may be missing.
+        A list that is one entry short counts as full, because a simulated block records no producer.
         """
         return len(self.producers) < _RECENT_BLOCKS - 1
 

@@ -185,7 +185,7 @@ class Sessions:
     def shun(self, keys: Iterable[bytes]) -> None:
         """Replace the set of refused node keys, and end their sessions. This simulates a partition.
 
-        Nodes that are no longer shunned are called at once.
+        Nodes that are no longer refused are dialled at once.
         """
         before, self._shunned = self._shunned, frozenset(keys)
         for session in self._sessions.values():
