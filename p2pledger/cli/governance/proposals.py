@@ -42,7 +42,7 @@ _Set = Annotated[
 ]
 _Title = Annotated[str, typer.Option("--title", help="The proposal's title, if the file has none.")]
 _UnknownRules = Annotated[
-    bool, typer.Option("--unknown-rules", help="Accept a rules version that this program cannot execute.")
+    bool, typer.Option("--unknown-rules", help="Accept a rules version that this release cannot execute.")
 ]
 _Proposing = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "as_json", "draft")]
 

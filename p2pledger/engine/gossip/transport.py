@@ -128,7 +128,7 @@ class Transport:
             if identity.role != CLIENT and self._loop.call_blocking(partial(self._program.admits, identity.node_key)):
                 return None
         except TimeoutError:
-            return "handshake_timeout", "the program is busy"
+            return "handshake_timeout", "the application is busy"
         return "not_admitted", "this key is not admitted"
 
     async def _deliver(self, events: Sequence[Event]) -> None:
