@@ -153,7 +153,7 @@ def require_vote(books: Books, identifier: bytes) -> VoteRow:
 
 
 def class_index(terms: CallVote, asset: bytes) -> int | None:
-    """Return the index of the class that has this asset's instrument."""
+    """Return the index of the vote's share class to which an asset belongs, in any register; None if there is none."""
     return next((at for at, each in enumerate(terms.assets) if each[:INSTRUMENT] == asset[:INSTRUMENT]), None)
 
 

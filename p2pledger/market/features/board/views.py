@@ -55,7 +55,7 @@ def _postings_of(books: Books, accounts: Iterable[bytes], after: bytes = b"") ->
 
 
 def _page(read: Reading, cursors: Iterable[bytes]) -> Postings:
-    """Return a page of postings from their cursors, each of which ends with a posting's identifier."""
+    """Return the first page of the postings that ``cursors`` name. Each cursor ends with a posting's identifier."""
     page = list(islice(cursors, PAGE + 1))
     lines = (line_of(read, each[-32:], listed_posting(read.books, each[-32:])) for each in page[:PAGE])
     return Postings(tuple(lines), page[PAGE - 1] if len(page) > PAGE else b"")

@@ -40,7 +40,7 @@ _DECIMAL: Final = re.compile(r"[+-]?[0-9]+(\.[0-9]{1,10})?")
 
 @dataclass(frozen=True, slots=True)
 class PoolRow(PartRow):
-    """An option pool, by company and ``label_id``. Cancelled and expired options return to the pool."""
+    """An option pool, keyed by company and ``label_id``. Cancelled and expired options return to the pool."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 75

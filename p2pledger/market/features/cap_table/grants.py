@@ -1,7 +1,7 @@
 """Option grants: their vesting, exercise, cancellation and expiry.
 
-Vesting needs no scheduled task: what has vested on a day follows from the terms. Cancellations take the last
-instalments. After a split, each instalment keeps its share of the grant.
+Vesting needs no scheduled task: what has vested on a day follows from the terms. A cancellation removes options from
+the last instalments first. After a split, each instalment keeps its share of the grant.
 """
 
 from __future__ import annotations
@@ -107,7 +107,10 @@ def pending_changes(books: Books, asset: bytes) -> Iterator[tuple[Change, Action
 
 
 def exercise_day(books: Books, place: BlockContext, asset: bytes) -> int:
-    """Return the day as of which options vest and expire: today, or the record date that has closed their register."""
+    """Return the day that counts for the vesting and expiry of options on an asset.
+
+    This is today, unless the asset's register is closed. Then it is the record date at which the register closed.
+    """
     if place.has(Gate.EVENTS_IN_DATE_ORDER):
         return (old_units_until_ms(books, asset, place.time_ms + 1) - 1) // DAY_MS
     return place.time_ms // DAY_MS
@@ -140,7 +143,8 @@ def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> N
 def checked_path(row: GrantRow) -> list[Step]:
     """Return a grant's vesting steps, or refuse with ``bad_vesting``.
 
-    An event may vest "the whole grant" after other conditions, but time alone must not vest more than is granted.
+    The steps must not add up to more than the grant, unless a vesting event is recorded: an event may vest "the whole
+    grant" after a part has vested already.
     """
     try:
         path = row.path()
@@ -266,7 +270,8 @@ def extend(journal: Journal, row: GrantRow) -> GrantRow:
 def _expired_in_outage(journal: Journal, place: BlockContext, row: GrantRow) -> bool:
     """Return whether a grant expired during an outage.
 
-    A grant that had expired before its import does not count, although its task is late too.
+    The result is False for an imported grant that had expired before the import, although its expiry task also runs
+    late.
     """
     imported = journal.books.row(EntryRow, entry_key(row.company, journal.row.imported))
     is_older = imported is not None and row.expiry_ms <= imported.time_ms

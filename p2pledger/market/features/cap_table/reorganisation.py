@@ -61,7 +61,10 @@ from p2pledger.primitives.text.dates import DAY_MS
 
 NOTICE_DAYS: Final = 10
 _MAX_ROUNDING: Final = Fraction(1, 100)
-"""The fraction of a grant that a merger into fewer shares may round away without a notice period."""
+"""The largest fraction of a grant that may be lost to rounding when a merger converts it into fewer options.
+
+If more would be lost, the merger needs a notice period.
+"""
 
 
 def _record(journal: Journal, event: Event) -> None:

@@ -100,7 +100,8 @@ def _by_class(books: Books, kind: type[RowT], classes: Sequence[bytes], after: b
 def _dilution_in_registers(books: Books, asset: bytes, classes: Sequence[bytes]) -> tuple[bytes, Fraction]:
     """Return the class into which an asset finally converts, and that class's shares per share of the asset.
 
-    If a split has reached only some registers of the final class, count in the smallest of its shares.
+    If a split has reached only some registers of the final class, the shares are counted as in the register where they
+    are split most finely.
     """
     final, ratio = dilution_of(books, asset)
     factors = {each: split_factor(books, each) for each in {final, *classes} if each[:12] == final[:12]}

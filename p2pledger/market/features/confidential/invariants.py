@@ -17,8 +17,9 @@ from p2pledger.primitives.names import asset_text
 
 
 def check_pools(state: Readable) -> Iterator[str]:
-    """Check that each pool's notes sum to its units, and that its account's free balance is these plus undistributed
-    income.
+    """Check that each pool's notes sum to the pool's units.
+
+    Also check that the free balance of the pool's account equals those units plus the undistributed income.
     """
     books = Books(state)
     for key, pool in books.rows(Pool):

@@ -96,7 +96,10 @@ def _require_poolable(books: Books, asset: bytes) -> None:
 
 
 def _require_no_rights_on_money(books: Books) -> None:
-    """Refuse while rights are announced on any money. A pool may hold it as income, and could not pass them on."""
+    """Refuse while rights are announced on any money.
+
+    The pool might hold that money as income, and could not pass the rights on to the owners of its notes.
+    """
     for action in (require_action(books, key[17:49]) for key, _ in books.rows(Involved)):
         asset = action.terms.asset
         is_pending = action.terms.kind is ActionKind.RIGHTS and action.status is ActionStatus.ANNOUNCED

@@ -1,4 +1,4 @@
-"""Regulatory orders over single notes. They name no party, so they have no row in ORDERS and no appeal."""
+"""Regulatory orders over single notes. They name no party, so they have no row in ORDERS and cannot be appealed."""
 
 from __future__ import annotations
 

@@ -102,7 +102,8 @@ def require_unordered(books: Books, place: BlockContext, asset: bytes, account: 
 def _require_none_stands(books: Books, place: BlockContext, orders: Iterable[bytes], account: bytes = b"") -> None:
     """Refuse if one of these regulatory orders is in force.
 
-    With ``account``, skip orders that name another account, since a party has the identifier of its first account.
+    With ``account``, skip orders that name another account. A party shares its identifier with its first account, so
+    the orders listed under a party may concern only that account.
     """
     for identifier in orders:
         order = books.row(OrderRow, identifier)
@@ -111,7 +112,9 @@ def _require_none_stands(books: Books, place: BlockContext, orders: Iterable[byt
 
 
 def count(books: Books, asset: bytes, *, notes: int, offset: bytes, sign: int = 1) -> None:
-    """Add ``notes`` to a pool's number of notes, and ``sign * offset`` to the blinder of the sum of their
+    """Update a pool's totals after notes were created or spent.
+
+    ``notes`` is added to its number of notes. ``sign * offset`` is added to the blinding factor of the sum of all note
     commitments.
     """
     pool = require_pool(books, asset)

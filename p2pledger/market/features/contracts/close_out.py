@@ -94,8 +94,8 @@ def _outstanding(
 def set_off(books: Books, row: ContractRow, contract: Contract) -> State | None:
     """Return a loan's state after deducting the lender's overdue payment from the principal and the next instalments.
 
-    A close-out would let the lender call the loan by missing a tranche. Return None if the late side is no lender, or
-    no principal would remain.
+    This replaces a close-out, with which a lender could force early repayment just by not paying out a tranche. Return
+    None if the late side is not the lender, or if no principal would remain.
     """
     terms, state = contract.terms, State.decode(row.state)
     if terms.contractType not in LOANS or not _has_begun(row, contract, state) or contract.due_after(state) is None:
@@ -123,7 +123,8 @@ def value_of(
 ) -> int:
     """Return the value of a margined contract to its side ``by``, in smallest units of the margin's money.
 
-    A mark includes late payments. If only a last payment in that money is left, it is the value, whatever the mark.
+    A published mark-to-market value is taken to include late payments. If nothing but a final payment in that money is
+    outstanding, that payment is the value, and the mark is ignored.
     """
     state, late = State.decode(row.state), row.owed_to_by()
     if not _has_begun(row, contract, state) and not margin.mark:
@@ -219,8 +220,9 @@ def _balance(
 
 
 def _money_among(books: Books, balance: Mapping[bytes, int]) -> bytes:
-    """Return the only money among the assets of a balance, or b"" if there are none or several. Prices are read in
-    it.
+    """Return the money asset in which a close-out reads prices: the only money among the assets of ``balance``.
+
+    Return b"" if the balance has no money, or several.
     """
     monies = [asset for asset in balance if require_asset(books, asset).kind is AssetKind.MONEY]
     return monies[0] if len(monies) == 1 else b""

@@ -75,8 +75,9 @@ def default(
 def exposure_of(books: Books, row: ContractRow, margin: AgreeMargin, contract: Contract, day: int) -> int:
     """Return a contract's value to its side ``by``, in smallest units of the margin's money.
 
-    A mark includes late payments. Without a mark, the value is the amount lent plus late payments, so a loan that was
-    never paid out is worth nothing. If only a last payment in that money is left, it is the value, whatever the mark.
+    A published mark-to-market value is taken to include late payments. Without a mark, the value is the amount lent
+    plus late payments, so a loan that was never paid out is worth nothing. If nothing but a final payment in that money
+    is outstanding, that payment is the value, and the mark is ignored.
     """
     late = sum(each.amount if each.payer == row.terms.other else -each.amount for each in row.owed)
     if [each.asset for each in row.owed] == [margin.money] and contract.due_after(State.decode(row.state)) is None:

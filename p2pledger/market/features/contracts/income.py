@@ -1,7 +1,7 @@
 """Market claims on a contract's late delivery: the receiver gets the income of the record dates since it was due.
 
-As for a trade, the claims arise with the delivery, whoever or whatever has delayed it. Each counts the units that the
-payment had become by its record date.
+As for a trade, the claims arise with the delivery, whoever or whatever has delayed it. Each claim counts the owed units
+as of its record date, after any reorganisations up to then.
 """
 
 from __future__ import annotations
@@ -35,7 +35,8 @@ def with_deliveries(books: Books, place: BlockContext, row: ContractRow, amounts
 def deliveries_of(books: Books, place: BlockContext, row: ContractRow) -> list[Owed]:
     """Return the securities among the open payments.
 
-    A row of version 5 has no ``deliveries``, so its ``owed`` is used, unless that may have been converted.
+    A row written under rules version 5 has no ``deliveries``. Its field ``owed`` is read instead, unless a
+    reorganisation may have converted those amounts.
     """
     if row.deliveries or row.basis_ms or not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
         return list(row.deliveries)

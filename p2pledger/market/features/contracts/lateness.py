@@ -120,8 +120,8 @@ def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool 
 
     An interruption is a market-wide stop, or an outage of over an hour.
 
-    ``has_time`` means that the deadline is not imminent. A task that falls due after the stop then gets no allowance,
-    since every such task would add another.
+    ``has_time`` means that the caller's deadline is not imminent. A stop is then ignored for a task that fell due after
+    the stop ended. Otherwise each such task would extend the deadline again.
     """
     if due_ms and not (has_time and due_ms >= resumed_ms(books)) and (lost_ms := stopped_ms(books, place, due_ms)):
         return max(lost_ms, place.time_ms - due_ms)
@@ -130,7 +130,7 @@ def outage_ms(books: Books, place: BlockContext, due_ms: int, *, has_time: bool 
 
 
 def delay_ms(books: Books, place: BlockContext, due_ms: int) -> int:
-    """Return the milliseconds by which a task due at ``due_ms`` is late, if there is a backlog or they exceed an hour.
+    """Return the delay of a task due at ``due_ms``, in milliseconds, if it exceeds an hour or there is a backlog.
 
     Otherwise return 0.
     """

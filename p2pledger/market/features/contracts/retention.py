@@ -1,7 +1,7 @@
 """When contracts and published values are finished.
 
-A contract is finished when it has ended and left no obligation. A value is read for the days from its own up to the
-next one that was published, so it is finished once nobody needs a day before that next one (``conditions/needed.py``).
+A contract is finished when it has ended and left no obligation. A published value applies from its day until the day of
+the next value in its series. It is finished once nobody needs any of those days (``conditions/needed.py``).
 """
 
 from __future__ import annotations
@@ -59,7 +59,10 @@ def _retire_contract(books: Books, place: BlockContext, key: bytes, row: Contrac
 
 
 def _oldest_needed(books: Books, key: bytes) -> PublishedValue | None:
-    """Return the published value of this key's series that applies on the first day that is still needed."""
+    """Return the oldest published value that must be retained in the price or rate series to which ``key`` belongs.
+
+    It is the value in effect on the first day that open business may still read.
+    """
     return newest_value(books, key[1:65], first_needed_day(books, key[1:33], key[33:65]))
 
 

@@ -89,7 +89,7 @@ class Rest(Formed):
 
 @dataclass(frozen=True, slots=True)
 class ContractRow(PartRow):
-    """A contract and its progress, by identifier. The row stays after the contract has ended.
+    """A contract and its progress, keyed by identifier. The row stays after the contract has ended.
 
     ``next_ms`` is the time of its next scheduled task, or 0. ``owed`` lists the payments that are unpaid since
     ``owed_at``, a local time of its calendar, which version 5 keeps after the payment. ``exercised`` is the time at
@@ -173,8 +173,10 @@ class ContractRow(PartRow):
         return any(row.flags & AssetFlag.MATURED for each in named_assets(terms) if (row := books.asset(each)))
 
     def is_outturn(self, books: Books, place: BlockContext, asset: bytes) -> bool:
-        """Return whether the contract pays in an asset only because of a reorganisation, and so is exempt from that
-        asset's holder rules.
+        """Return whether the contract pays in an asset only because of a reorganisation.
+
+        Such a payment is exempt from the asset's holder rules. The result is False for an asset that ``is_successor``
+        covers.
         """
         return (
             place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) and self._is_unnamed(asset) and not self.is_successor(books, asset)

@@ -62,11 +62,14 @@ _EVENTS_OF_COST: Final = 16
 """The number of events in a contract's schedule that add the cost of one settled leg to its task."""
 _MOST_EVENTS: Final = 1_000
 _MAX_REOPENED_DAYS: Final = 10
-"""The most consecutive days that ``_as_executed`` tries as holidays which were later withdrawn."""
+"""The limit on consecutive days that are assumed to be former holidays when an old schedule is reconstructed.
+
+See ``_as_executed``.
+"""
 
 
 _MAX_MOVED_DAYS: Final = 31
-"""The most days by which holidays that are added later may move a fixing back.
+"""The most days by which a rate fixing may move to an earlier date when holidays are added to its calendar.
 
 Published values are retained that much longer.
 """
@@ -186,7 +189,7 @@ def recorded_progress(contract: Contract, state: State) -> bytes:
 
 
 def cost_of(contract: Contract | None) -> int:
-    """Return the cost of one scheduled task of a contract; None if its terms could not be evaluated."""
+    """Return the cost of one scheduled task of a contract. ``contract`` is None if its terms could not be evaluated."""
     return _COST + (0 if contract is None else len(contract.agenda) // _EVENTS_OF_COST)
 
 

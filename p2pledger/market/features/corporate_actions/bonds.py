@@ -86,8 +86,9 @@ _FINEST: Final = 10**9
 
 @dataclass(frozen=True, slots=True)
 class BondRow(PartRow):
-    """A serviced bond, by asset: its terms, the state after the last processed event, and the time of its next task (0
-    for none). ``announced`` counts its corporate actions. ``untold`` names the published value that it waits for.
+    """A serviced bond, keyed by asset: its terms, the state after the last processed event, and the time of its next
+    task (0 for none). ``announced`` counts its corporate actions. ``untold`` names the published value that it waits
+    for.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS

@@ -83,7 +83,11 @@ class UnitsForecast:
         return self.traded(self._asset, units) if self._read.place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else units
 
     def supply(self) -> int:
-        """Return the units that will circulate. Outturns exist already, and a tender only changes the holder."""
+        """Return the units that will be in circulation after the earlier reorganisations.
+
+        Outturns paid in this asset add nothing, because they are issued already. A tender only changes who holds the
+        units.
+        """
         units = circulating(self._read.books, self._asset)
         for row, change in self.earlier:
             if row.terms.asset == self._asset and row.terms.kind is not ReorganisationKind.TENDER:

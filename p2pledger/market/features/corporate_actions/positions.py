@@ -177,8 +177,8 @@ def pay_credits(
 def _funded_part(books: Books, place: BlockContext, change: Change, position: Position, credit: Credit) -> Credit:
     """Return the part of a credit that the funding covers. The announcing account adds the rest, or owes it.
 
-    Only rounding can be missing: a regulatory order or a central counterparty may take units that CANCEL has freed, so
-    that they are converted in another account than they were counted in.
+    The funding can only be short by a rounding difference. That happens if a regulatory order or a central counterparty
+    takes units that the step CANCEL has freed: they were counted in one account, and are converted in another.
     """
     payer, asset = change.terms.by, credit.asset
     if (lacking := credit.amount - amount_in(books, asset, payer, Spot(Bucket.PAID_IN, change.id))) > 0:

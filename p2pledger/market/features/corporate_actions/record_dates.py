@@ -183,7 +183,8 @@ def _take_effect(books: Books, place: BlockContext, identifier: bytes, row: Acti
 def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: ActionRow) -> int:
     """Begin to record a share class's voters in every register to which its units can have crossed. Return the cost.
 
-    If the record date is held in a register, this is called again for it when it is released. No units cross meanwhile.
+    In a register where the record date must wait for an earlier event, recording begins with a second call after that
+    event. No units enter or leave that register meanwhile.
     """
     home, registers = row.terms.asset, dict(books.rows(Asset, row.terms.asset[:12]))
     is_resumed = books.row(VoteRecord, VoteRecord.key(home, identifier)) is not None
@@ -214,8 +215,8 @@ def _record_for_vote(books: Books, place: BlockContext, identifier: bytes, row: 
 def _put_off(books: Books, place: BlockContext, identifier: bytes, action: ActionRow) -> bool:
     """Postpone a reorganisation's record date if it falls in a market-wide stop and holders have to act.
 
-    Return whether it was postponed. Only rules version 5 does this. The date stays if another action depends on it. For
-    that case, elections remain open during a stop.
+    Return whether it was postponed. Only rules version 5 does this. The date is not postponed if another action
+    involves the same securities. Holders can still act then, because elections remain open during a stop.
     """
     if not is_hit(books, action.record_ms):
         return False

@@ -30,7 +30,10 @@ from p2pledger.primitives.frozen_records import replace
 __all__ = ["next_round_ms", "redeem_next"]
 
 _DELISTING_MS: Final = 600_000
-"""How long after the record date delisted books may still be releasing the units of their trading orders."""
+"""The period after a redemption's record date in which the redemption is retried every minute.
+
+During it, the bond's delisted order books may still be releasing the units that trading orders had reserved.
+"""
 _RETRY_MS: Final = 60_000
 
 

@@ -207,7 +207,8 @@ def require_room_for_freeze(books: Books, asset: bytes) -> None:
 def require_no_paged_seizure(books: Books, place: BlockContext, asset: bytes) -> None:
     """Refuse a seizure that needs several blocks while a spin-off is waiting.
 
-    It reaches too many customers to note each, and the spin-off's outturns must stay with them.
+    The spin-off's outturns must stay with the former holders, but such a seizure affects too many omnibus customers to
+    record each of them.
     """
     for identifier in involved_in(books, asset) if is_being_seized(books, [asset]) else ():
         row = books.row(Reorganisation, Reorganisation.key(identifier))

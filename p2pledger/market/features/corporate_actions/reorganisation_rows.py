@@ -48,7 +48,7 @@ class Total(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Reorganisation(PartRow):
-    """A reorganisation's terms and progress, by the identifier of its ``ActionRow``.
+    """A reorganisation's terms and progress, keyed by the identifier of its ``ActionRow``.
 
     ``elected`` has the units of each option. Within a step, ``follower`` numbers the current follower, ``after`` is the
     last key or position that is done, and ``seen`` the units up to there. ``needs`` is what the announcing account must

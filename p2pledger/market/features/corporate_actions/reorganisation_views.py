@@ -152,9 +152,10 @@ def _change(read: Reading, terms: AnnounceReorganisation, option: int = 0) -> Ch
 def _by_default(
     read: Reading, terms: AnnounceReorganisation, units: int, held: Iterable[Position], *, with_margin: bool = False
 ) -> Counter[bytes]:
-    """Return the default outturns of ``units`` without an election, which are held in the positions ``held``.
+    """Return the outturns that ``units`` get if their holders make no election. ``held`` lists their positions.
 
-    Each position has its own fraction. Those beyond the limit, and those hidden from the reader, count as one.
+    Each position is rounded separately. Positions beyond ``_MAX_POSITIONS``, and those hidden from the reader, are
+    added up and rounded together.
     """
     change, found = _change(read, terms), Counter[bytes]()
     margin = Margin(change)
@@ -204,9 +205,10 @@ def announced_reorganisations(read: Reading) -> Iterator[tuple[ActionRow, Reorga
 def expected_outturns(
     read: Reading, terms: AnnounceReorganisation, account: bytes, held: int | None = None
 ) -> Iterator[tuple[int, int, Counter[bytes]]]:
-    """Yield (option, units, outturns less the subscription money) of an account's elections, then of the rest.
+    """Yield (option, units, outturns) for each election of an account, and then for its units without an election.
 
-    ``held`` is what the account will have by then. If that is not today's holding, the rest counts as one position.
+    Subscription money is deducted from the outturns. ``held`` is the holding that the account is expected to have at
+    the reorganisation. If it differs from today's, the units without an election are rounded as one position.
     """
     today = read.books.holding(terms.asset, account).total
     rest = today if held is None else held

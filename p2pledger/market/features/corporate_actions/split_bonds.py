@@ -1,6 +1,7 @@
-"""A split changes no debt: a bond's terms and announced payments are restated for the new units.
+"""Restates a bond's terms and announced payments after a split, so that the issuer's total debt stays the same.
 
-A dividend or a distribution of rights is no debt. It is declared for each unit of its own record date.
+Dividends and distributions of rights are not restated, because they are declared per unit held on their own record
+date.
 """
 
 from __future__ import annotations

@@ -113,7 +113,7 @@ def conclude(books: Books, place: BlockContext, row: CrossTradeRow) -> None:
 def _is_closed(books: Books, asset: bytes) -> bool:
     """Return whether an asset's register is closed.
 
-    It avoids ``Books.asset``, which would note the read, so that a closed register would refuse the whole transaction.
+    It reads the row directly, because reading a closed asset with ``Books.asset`` gets the whole transaction refused.
     """
     return bool(decoded_row(Asset, books.read(Table.ASSETS, asset) or b"").flags & _CLOSED)
 

@@ -42,8 +42,9 @@ def fulfilments_in(columns: core.Columns) -> Iterator[int]:
 def claim_deferred(state: Readable, signed: SignedTransaction, place: BlockContext) -> Books:
     """Claim the hash locks whose secrets a deferred transaction reveals, and return books with those changes.
 
-    Of an escrow's signers only the beneficiary counts, since the others may have agreed only in return for the rest of
-    the transaction. An owner that sends the transaction has the secret already, and may rely on the rest likewise.
+    Only the beneficiary's signature counts toward an escrow's conditions, because other signers may have agreed only in
+    return for the transaction's other operations. For the same reason nothing is claimed if the escrow's owner sent the
+    transaction. That owner knows the secret already.
     """
     books, transaction = Books(state), signed.transaction
     for operation in transaction.operations if place.has(Gate.HASH_LOCKS_KEEP_DEADLINE) else ():

@@ -285,7 +285,10 @@ def claim_if_proved(books: Books, place: BlockContext, operation: FulfilEscrow, 
 
 
 def _is_closed(books: Books, row: EscrowRow) -> bool:
-    """Return whether a register is closed. It must not read the asset, since that would refuse the transaction."""
+    """Return whether the register of any asset in an escrow is closed.
+
+    It avoids the asset's row, because reading a closed asset gets the whole transaction refused.
+    """
     return any(books.row(Closure, Closure.key(asset)) is not None for asset, _ in row.contents)
 
 

@@ -156,7 +156,8 @@ class EnterTradingOrderRule:
 def _require_may_sign_for(books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
     """Refuse unless the book's venue may enter this order for the account.
 
-    An order reserves free units, and an account that has committed units to the venue allows it no others.
+    It may not if the account has committed units of the needed asset to the venue. The venue may then use only those
+    units, but an order would reserve free ones.
     """
     if operation.by != row.venue or not has_authorised(books, row.venue, operation.account):
         raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")

@@ -141,7 +141,7 @@ def _time_ms(book: OrderBook, day: int, entry: int) -> int:
 def _next_close_ms(book: OrderBook, *, from_last: bool = False) -> int:
     """Return the time of the first closing entry that has not run yet; 0 if none is near, or before rules version 6.
 
-    ``from_last``: the entry that ran last counts too.
+    With ``from_last``, the search also includes the timetable entry that ran last.
     """
     row = book.row
     if row.timetable and book.place.has(Gate.DAY_ORDERS_END_WITH_DAY):

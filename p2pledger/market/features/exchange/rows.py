@@ -65,7 +65,7 @@ class TradingOrder(Formed):
 
 @dataclass(frozen=True, slots=True)
 class FinishedOrder(PartRow):
-    """An order that has ended, by the UTC day of its end and its identifier. It stays for that day and the next.
+    """An order that has ended, keyed by the UTC day of its end and its identifier. It stays for that day and the next.
 
     ``reason`` and ``rule`` say why the ledger cancelled it. This row kind has the lowest number in its table, so old
     days are one range of keys.
@@ -83,8 +83,10 @@ class FinishedOrder(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class OpenOrder(PartRow):
-    """An open order, by identifier. The encumbrance with that identifier reserves exactly its unfilled part at its
-    limit.
+    """An open order, keyed by identifier.
+
+    The encumbrance with the same identifier reserves exactly the units or money that the unfilled quantity needs at the
+    limit price.
     """
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
@@ -95,7 +97,7 @@ class OpenOrder(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Queued(PartRow):
-    """An order's place in the queue, by book, side, price rank and sequence number. Key order is priority order."""
+    """An order's place in the queue, keyed by book, side, price rank and sequence number, and so sorted by priority."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 2
@@ -116,7 +118,7 @@ class Level(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class BookRow(PartRow):
-    """An order book, by identifier: the fields of ``SetBook``, and the phase.
+    """An order book, keyed by identifier: the fields of ``SetBook``, and the phase.
 
     ``tick_value`` is the money for one lot at one tick. Prices lie from ``lowest`` to ``highest``. ``must_close``: the
     book has closed, and the sweep of its orders has not begun. The timetable's next entry is number ``next_entry`` of
@@ -260,7 +262,7 @@ class Interest(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Immediate(PartRow):
-    """Marks an immediate-or-cancel order that ends with its book's next uncrossing, by book and order."""
+    """Marks an immediate-or-cancel order that ends with its book's next uncrossing. The key is book and order."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 8
@@ -268,7 +270,7 @@ class Immediate(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Trader(PartRow):
-    """Marks a party that a venue has admitted, by venue and party."""
+    """Marks a party that a venue has admitted. The key is the venue and the party."""
 
     table: ClassVar[Table] = Table.ORDER_BOOKS
     kind: ClassVar[int] = 9

@@ -64,7 +64,8 @@ def work_of(book: OrderBook) -> Uncrossing | None:
 def require_idle(book: OrderBook) -> None:
     """Defer a transaction until the book's auction, matching or close is finished.
 
-    Refuse it if it began that work itself, since it would be deferred for ever.
+    A transaction that started the auction, matching or close itself is refused instead, because it would be deferred
+    again on every attempt.
     """
     if work_of(book) is None:
         return

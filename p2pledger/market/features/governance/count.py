@@ -69,7 +69,8 @@ def condorcet_cycle(prefer: Preferences) -> tuple[int, ...]:
 def verdict_of(rules: Sequence[SetVotingRule], voters: Sequence[VoterLine], options: int, *, is_over: bool) -> Verdict:
     """Return a proposal's verdict. It is open while missing votes could change the outcome, unless ``is_over``.
 
-    Every rule must accept. They agree on the option: several options are ranked, and always by seats.
+    A proposal is accepted only if all of ``rules`` accept it. They cannot pick different options, because every rule
+    decides among several options by the same ranked vote of the seats.
     """
     verdicts = [_by_rule(rule, voters, options, is_over) for rule in rules]
     order = (ProposalStatus.REJECTED, ProposalStatus.LAPSED, ProposalStatus.OPEN, ProposalStatus.ACCEPTED)

@@ -3,8 +3,8 @@
 A succession rewrites the registers, of which there are few. Calendars, locks and sponsored parties have no such bound,
 so their rows keep the former member's account, and their rules ask ``membership.acting_for``.
 
-The keepers decide by majority whether the network is closed (``reading/readers.py``). A change of keepers never opens
-it: the new keeper starts with the claim that closes it.
+The keepers decide by majority whether the network is closed (``reading/readers.py``). A change of keepers never opens a
+closed network, because the new keeper is recorded as being in favour of keeping it closed.
 """
 
 from __future__ import annotations

@@ -57,7 +57,7 @@ class OperatorRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class BylawRow(_Row):
-    """A bylaw, by name."""
+    """A bylaw, keyed by name."""
 
     kind: ClassVar[int] = 6
     name: str
@@ -83,7 +83,7 @@ class ProposalRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class OptionsRow(_Row):
-    """A proposal's options, by number. They have their own row, so that a vote does not rewrite them."""
+    """A proposal's options, keyed by its number. They have their own row, so that a vote does not rewrite them."""
 
     kind: ClassVar[int] = 8
     options: tuple[Option, ...]
@@ -91,7 +91,7 @@ class OptionsRow(_Row):
 
 @dataclass(frozen=True, slots=True)
 class NumberRow(_Row):
-    """A proposal's number, by identifier. The all-zero key holds the number of the newest proposal."""
+    """A proposal's number, keyed by its identifier. The all-zero key holds the number of the newest proposal."""
 
     kind: ClassVar[int] = 9
     number: int

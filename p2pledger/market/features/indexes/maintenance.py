@@ -2,9 +2,12 @@
 
 The work is proportional to the block's writes. The compiled core does it for ``CORE_TABLES``.
 
-After an upgrade, each block also indexes ``BATCH`` older rows for each gate that has added indexes. A changed row
-beyond that gate's cursor is left to its batch. The scheduled task only asks for the next block, so it causes no
-backlog. Views and reorganisations scan until the last batch is done.
+An upgrade may add indexes, each under a version gate. The existing rows must then be indexed too: for each such gate,
+every block indexes the next ``BATCH`` rows and advances a cursor. If a block changes a row beyond the cursor, that row
+is indexed later, when the cursor reaches it. Until the last batch is done, views and reorganisations scan the tables
+instead of using the new indexes.
+
+A scheduled task makes an idle network produce these blocks. It does no indexing itself, so it delays no other task.
 """
 
 from __future__ import annotations

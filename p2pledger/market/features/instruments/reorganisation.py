@@ -1,4 +1,8 @@
-"""The issue size follows a split. Holder sums follow each position as it converts, and their limits are ratios."""
+"""Scales an instrument's issue size after a split.
+
+Holder rules need no change here: the totals of holders are updated as each position is converted, and the limits on
+those totals are ratios.
+"""
 
 from __future__ import annotations
 

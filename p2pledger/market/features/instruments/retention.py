@@ -1,4 +1,7 @@
-"""A mirror keeps its newest statement and those of its open break. The others retire, oldest first."""
+"""Retires the daily statements of mirrored registers, oldest first.
+
+A mirror keeps its newest statement, and all statements of a reconciliation break that is still open.
+"""
 
 from __future__ import annotations
 

@@ -307,8 +307,10 @@ def _is_within_caps(cycle: Cycle, cash: Sequence[LegRow]) -> bool:
 
 
 def _deliver(books: Books, place: BlockContext, trade: Trade, money: bytes) -> None:
-    """Move all legs that are not in the market's money. They pass through the instruction's spot, so statements name
-    it.
+    """Deliver all legs of a trade that are not in the market's money.
+
+    The units pass through the bucket SETTLING under the instruction's identifier, so that account statements can name
+    the instruction.
     """
     spot, outturns = Spot(Bucket.SETTLING, trade.identifier), outturn_assets(books, *trade)
     for leg in trade.legs:

@@ -67,7 +67,8 @@ def _replaced(block: ExecutedBlock, rule: str, containing: bytes) -> list[bytes]
 
     The table is scanned once for each block and rule.
 
-    Only sides from before rules version 5 need the search: later ones name their original, and are not allocated.
+    Only novated sides from before rules version 5 need this search. Later ones store their original's identifier, and
+    are never split into allocations.
     """
     rows: list[tuple[bytes, bytes]] | None = block.memo.get(rule)
     if rows is None:

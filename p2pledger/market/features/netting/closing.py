@@ -221,8 +221,8 @@ def _pay_out(cycle: Cycle) -> None:
 def _payments(cycle: Cycle, asset: bytes, payer: bytes, payee: bytes) -> Iterator[tuple[bytes, bytes]]:
     """Pay out the nets of one asset, or of all. After each step, yield the keys of the last finished payer and payee.
 
-    Debtors pay creditors in the order of their positions. Nets add up to zero in each asset, so both reach the next
-    asset together.
+    The debtors and the creditors are each read in key order. Nets add up to zero in each asset, so both lists finish an
+    asset at the same time.
     """
     books, place, prefix = cycle.books, cycle.place, Net.prefix(cycle.id, asset)
     payees = books.rows(Net, prefix, payee or None)

@@ -126,7 +126,8 @@ def cover_of(books: Books, market: MarketRow, account: bytes) -> list[tuple[byte
 def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account: bytes) -> tuple[int, bytes] | None:
     """Return (height, identifier) of the oldest regulatory order that waits for units of an account's cover.
 
-    Older claims rank before it. Newer ones must not, or a member could trade its frozen cover away to a friend.
+    Claims on the cover that are older than this order rank before it. Newer claims do not: otherwise a member could
+    pass its frozen cover to an accomplice by failing on a trade with it.
     """
     if books.is_empty(Table.ORDERS):
         return None

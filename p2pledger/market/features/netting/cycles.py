@@ -86,12 +86,12 @@ class Phase(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class CycleRow(PartRow):
-    """A netting cycle, by market and 4-byte cycle number.
+    """A netting cycle, keyed by market and 4-byte cycle number.
 
     ``cursor`` is the last key that the phase has processed; ``payee`` is a second one, for reviewing removals and for
     paying out. The cycle gathers the instructions due up to ``until_ms``. ``due_ms`` is the time of its scheduled task
-    (0: none). ``is_before_record``: a record date ended after it became ``irrevocable``, and it counts as settled
-    before that.
+    (0: none). ``is_before_record`` means that a record date ended after the cycle became ``irrevocable``, so the cycle
+    counts as settled before that record date.
     """
 
     table: ClassVar[Table] = Table.NETTING
@@ -163,7 +163,7 @@ class Entry(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Short(PartRow):
-    """Marks a position that may have paid in less than it owes, by market and position."""
+    """Marks a position that may have paid in less than it owes. The key is the market and the position."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 6
@@ -364,7 +364,8 @@ class Cycle:
     def is_held(self) -> bool:
         """Return whether a quarantine of the market's money keeps this cash cycle from closing.
 
-        That is so if the quarantine holds locked trades, or if a debtor that has not defaulted is short of the money.
+        That is so if the quarantine's terms put locked trades on hold, or if a debtor that has not defaulted is short
+        of the money.
         """
         books, money = self.books, self.market.money
         if holds_locked_trades(books, money):

@@ -1,7 +1,8 @@
-"""Clearing debts that cover has not paid, as obligations.
+"""Turns a member's clearing debts into obligations when its cover (its collateral) is not enough to pay them.
 
-A ``Debt`` row is the record of a member's claims. Its unpaid part is *carried* into an obligation, which the ledger
-collects. So the amount collected is the amount carried, less the amounts still open or written off.
+A ``Debt`` row records one creditor's claim on a member. The unpaid part of the claim is *carried* into an obligation,
+which the ledger collects. The amount collected is not stored: it is the amount carried, less the amounts still open or
+written off.
 """
 
 from __future__ import annotations
@@ -36,7 +37,7 @@ def open_gain(books: Books, market: MarketRow, member: bytes, creditor: bytes) -
 
 
 def collected(books: Books, market: MarketRow, member: bytes, creditor: bytes) -> int:
-    """Return the part of a claim that the member has paid or set off as an obligation."""
+    """Return how much of a creditor's claim the member has paid or set off since the claim became an obligation."""
     identifier = _claim_id(market, member, creditor)
     unpaid = _open_amount(books, identifier) + written_off(books, identifier)
     return max(0, debt_of(books, market, member, creditor).carried - unpaid)
@@ -59,7 +60,7 @@ def carry(books: Books, place: BlockContext, market: MarketRow, member: bytes, c
 
 
 def recall_claims(books: Books, market: MarketRow, member: bytes) -> None:
-    """Turn a member's open obligations back into claims, so that they share in its cover at its default."""
+    """Turn a member's open obligations back into claims, so that its cover can pay them when it defaults."""
     for key, debt in list(books.rows(Debt, Debt.prefix(market.id, member))):
         identifier = _claim_id(market, member, key[49:])
         if (row := obligation(books, identifier)) is not None:

@@ -51,15 +51,19 @@ def _is_cancelled_in(books: Books, side: bytes, asset: bytes) -> bool:
 
 
 def _review_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
-    """Value a cancelled side before the conversion, while prices still match its units. It is never transformed."""
+    """Revalue a guaranteed side that has been cancelled, before the reorganisation converts its asset.
+
+    A cancelled side keeps its old units, so the prices after the conversion would not fit it.
+    """
     if _is_cancelled_in(books, key[49:], change.asset):
         review_guarantee(books, place, key[49:])
 
 
 def _release_cancelled(books: Books, place: BlockContext, change: Change, key: bytes, row: Guarantee) -> None:
-    """Release a side that could not be transformed, at its replacement cost on the record date, or else its last one.
+    """End the guarantee of a side that a reorganisation could not transform, and turn its cost into an obligation.
 
-    Before rules version 6 it is always the last one, and a member's gain is lost.
+    The amount is the side's replacement cost on the record date or, without a price, the cost at its last review.
+    Before rules version 6 the last review always counts, so a member is not paid a gain.
     """
     market, account = books.row(MarketRow, MarketRow.key(key[1:17])), key[17:49]
     if market is not None and _is_cancelled_in(books, key[49:], change.asset):

@@ -1,4 +1,7 @@
-"""A cycle is finished when it has closed. Its row leaves first, so that no view shows a part of a cycle."""
+"""A netting cycle is finished when it has closed.
+
+Its own row is deleted before its nets and entries, so that no view shows a half-deleted cycle.
+"""
 
 from __future__ import annotations
 

@@ -88,8 +88,9 @@ def _closes_ms(read: Reading, market: MarketRow) -> int:
 
 
 def _queue(read: Reading, accounts: set[bytes] | None) -> Iterator[bytes]:
-    """Yield the keys of queued tasks in order. With ``accounts``, tasks other than those of their instructions may be
-    omitted.
+    """Yield the keys of queued tasks in order.
+
+    With ``accounts``, the result may be limited to the tasks of those accounts' instructions.
     """
     if not (accounts and read.has_indexes):
         return (key for key, _ in read.books.rows(Due))

@@ -52,7 +52,7 @@ class DebtCause(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Obligation(PartRow):
-    """An open debt, under ``obligation_id``.
+    """An open debt, keyed by ``obligation_id``.
 
     ``reference`` names the object that caused it. ``customer`` is the beneficiary, if the creditor is an omnibus
     account. ``number`` is its position in the debtor's queue. ``owed`` is the big-endian amount, which may exceed 64
@@ -212,8 +212,9 @@ def owe(
 def claim_income(books: Books, place: BlockContext, identifier: bytes, row: Obligation) -> Obligation:
     """Note a market claim for each record date over which the units were owed, and return the updated obligation.
 
-    The creditor would have earned that income. Call this before changing a debt that may be in a security. Held money
-    earns its creditor nothing: a pool distributes all of its income, and notes bear no interest.
+    The creditor would have earned that income. Call this before changing a debt that may be in a security. A debt with
+    the cause HELD brings no claims, because a confidential pool distributes all of its income anyway, and RSCoin notes
+    bear no interest.
     """
     noted_ms, until_ms = max(row.since_ms, row.noted_ms), old_units_until_ms(books, row.asset, place.time_ms)
     for each in () if row.cause is DebtCause.HELD else open_actions_of(books, row.asset):

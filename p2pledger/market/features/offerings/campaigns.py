@@ -99,7 +99,11 @@ def add_backer(books: Books, identifier: bytes, campaign: CampaignRow, lead_acco
 
 
 def begin_milestones(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow) -> None:
-    """Release the upfront part of an allotted campaign, or undo an allotment that forfeits have broken."""
+    """Release the upfront part of an allotted campaign's money.
+
+    If failed deliveries have left the campaign below its target or without its lead investor, stop it and undo the
+    allotment instead.
+    """
     campaign = require_campaign(books, identifier)[1]
     has_lead = bool(campaign.lead_account) or not campaign.terms.lead
     if has_lead and row.raised >= row.terms.target:

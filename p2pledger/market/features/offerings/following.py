@@ -59,10 +59,12 @@ def _lock_outturns(books: Books, place: BlockContext, change: Change, key: bytes
 
 
 def _follow_election(books: Books, place: BlockContext, change: Change, account: bytes, units: int) -> bool:
-    """Update the securities that an investor may have to return to its next campaigns, after it has elected ``units``.
+    """Update the securities that an investor may have to return to campaigns, after its election of ``units``.
 
-    Elected units count only as far as its other units do not cover the campaigns' claims. Return whether more campaigns
-    may follow.
+    Each call handles one page of the investor's campaigns.
+
+    The campaigns claim the investor's other units first, and the elected units only for the remainder. Return whether
+    more campaigns may follow.
     """
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or change.terms.kind is ReorganisationKind.TENDER:
         return False

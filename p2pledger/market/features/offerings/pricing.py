@@ -42,7 +42,8 @@ def price_at(terms: OpenOffering, rank: int) -> tuple[int, int]:
 def _highest_price(terms: OpenOffering, rank: int) -> tuple[int, int]:
     """Return the highest price that a bid of this rank may have to pay, in the form of ``price_at``.
 
-    A note's price falls with the yield only as long as its coupon stays the same.
+    In a yield auction the coupon rises in steps with the clearing yield, so even a bid at a high yield may have to pay
+    par.
     """
     rank = max(rank, int(terms.method.is_auction))
     if terms.method is Method.YIELD_AUCTION and rank > COUPON_STEP:

@@ -53,7 +53,8 @@ def outturns_of(books: Books, row: OfferingRow, stake: Subscription, units: int,
     """Return the assets that ``units`` allotted units, less ``kept``, have become through reorganisations and
     elections.
 
-    A partial call takes an investor's share of it rounded down or up. The units that it holds show which.
+    A partial call may have rounded the investor's called units down or up. They are assumed to be rounded down, unless
+    the investor holds too few units for that.
     """
     account, whole = stake.account, stake.elected_for or 1
     proceeds = stake.proceeds if stake.elected_for else (Proceeds(row.terms.security, 1, row.opened_ms),)
@@ -108,14 +109,18 @@ def repay(
     stake: Subscription,
     operation: int,
 ) -> tuple[CampaignRow, Subscription]:
-    """Repay as much of a claim as the investor can deliver for. Return both rows; the caller stores them.
+    """Repay an investor's withheld money, in proportion to the securities that it can return.
+
+    Return the updated campaign and subscription, which the caller stores.
 
     Money that the investor has received for the securities, as in a takeover, is set off and goes to the issuer. If it
-    covers the claim, the investor delivers nothing. A part is always of whole allotted units, and delivers the
-    difference between the dues before and after it, so that claims in pieces add up to one claim.
+    covers the claim, the investor delivers nothing. A partial repayment always covers whole allotted units. The
+    investor delivers the difference between its dues before and after, so several partial repayments add up to one full
+    repayment.
 
-    A scheduled task (``operation`` 0) sets off only beside a delivery, which shows that the investor got the money.
-    Otherwise a founder could buy the securities, take them over at any price, and so pay itself.
+    A scheduled task (``operation`` 0) sets money off only if securities are delivered too, which shows that the
+    investor got the money. Otherwise a founder could buy the securities, take them over at any price, and so pay
+    itself.
     """
     terms, account, spot, units = row.terms, stake.account, spot_of(identifier), stake.unreturned
     dues = due_back(books, row, stake, units)

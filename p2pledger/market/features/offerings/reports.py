@@ -36,7 +36,7 @@ def _amount(read: Reading, amount: int, asset: bytes) -> str:
 
 
 def tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
-    """Yield the open decisions of issuers, witnesses and investors, and notices while they wait."""
+    """Yield the decisions that issuers, witnesses and investors must make, and notices for those who have to wait."""
     for identifier, account in participations(read.books, accounts):
         row, campaign = require_offering(read.books, identifier), campaign_of(read.books, identifier)
         terms, deadline_ms = row.terms, row.due_ms

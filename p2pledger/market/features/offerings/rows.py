@@ -111,7 +111,7 @@ class Clearing:
 
 @dataclass(frozen=True, slots=True)
 class OfferingRow(PartRow):
-    """An offering under its identifier.
+    """An offering, keyed by its identifier.
 
     ``subscribers`` and ``demand`` count the subscriptions that take part; ``newcomers`` those whose party would be a
     new holder under a limit on holders. ``cursor`` is the last number that a pass has read. ``price`` is that of one
@@ -164,7 +164,7 @@ class Proceeds(Formed):
 
 @dataclass(frozen=True, slots=True)
 class Subscription(PartRow):
-    """One party's subscription, under its offering and number.
+    """One party's subscription, keyed by its offering and its number.
 
     ``bids`` are (rank, quantity), ascending. ``funds`` is the money that it set aside. ``paid`` is its *stake* in a
     campaign, and ``repaid`` the money that it has got back. ``verdict`` was cast when the campaign had ``round``
@@ -258,7 +258,7 @@ class LeadAsset(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Allotting(PartRow):
-    """Marks an offering whose allotment is under way, by security and offering."""
+    """Marks an offering whose allotment is under way. The key is the security and the offering."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 9
@@ -266,7 +266,9 @@ class Allotting(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Electing(PartRow):
-    """The progress of an election that needs several tasks to reach all of its account's campaigns, by reorganisation.
+    """The progress of applying an investor's election to its campaigns, if that takes several scheduled tasks.
+
+    The key is the identifier of the reorganisation.
 
     ``after`` is the last ``Participant`` key that is done, and ``claimed`` the units that the campaigns so far claim.
     """
@@ -280,7 +282,7 @@ class Electing(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Tally:
-    """The votes for one verdict, by stake and by number."""
+    """The votes for one verdict: the sum of the voters' stakes, and the number of voters."""
 
     stake: int = 0
     voters: int = 0
@@ -305,7 +307,7 @@ class Report:
 
 @dataclass(frozen=True, slots=True)
 class CampaignRow(PartRow):
-    """A campaign, under the identifier of its offering.
+    """A campaign, keyed by the identifier of its offering.
 
     ``backers`` counts the stakes, and ``reached`` the approved milestones. ``served`` is the sum of the stakes that
     have got their share of the rest. ``takes_back``: a stop also returns the securities, because the investors have
@@ -420,7 +422,7 @@ def level_demand(books: Books, identifier: bytes, rank: int) -> int:
 
 
 def change_level(books: Books, identifier: bytes, rank: int, change: int) -> None:
-    """Change the quantity bid at a rank. A level that clearing has consumed stays deleted."""
+    """Add ``change`` to the total quantity bid at a rank. A level without a positive total has no row."""
     demand = level_demand(books, identifier, rank) + change
     books.put(BidLevel, BidLevel.key(identifier, number_key(rank)), BidLevel(demand) if demand > 0 else None)
 

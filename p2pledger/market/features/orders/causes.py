@@ -27,7 +27,8 @@ def explain(block: ExecutedBlock, movement: Movement, account: bytes) -> Explana
 def _order_of(block: ExecutedBlock, task: Seizing) -> tuple[OrderRow | None, bytes]:
     """Return the regulatory order behind a seizure task, and its identifier. The task does not store them.
 
-    A holding has one such task at a time, so the newest order that fits is the right one.
+    A holding has only one seizure task at a time, so the newest order that matches its holding, target and amount is
+    the right one.
     """
     fitting = (
         (order, identifier)

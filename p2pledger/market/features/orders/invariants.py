@@ -69,6 +69,7 @@ def check_orders(version: Readable) -> list[str]:
 def _is_listed_apart(books: Books, account: bytes) -> bool:
     """Return whether an account belongs to a finished program, which its party lists separately.
 
-    Its flag may then be out of date. A sweep, its only way to pay, sets the flag first.
+    The account's flag for regulatory orders may then be out of date. That is harmless: only ``SweepProgram`` can pay
+    from it, and that operation updates the flag first.
     """
     return books.row(PartyAccount, finished_prefix(holder_of(books, account)) + account) is not None

@@ -228,7 +228,8 @@ def follow_election(
 ) -> None:
     """Extend the regulatory orders that held elected units (``holds_on_election``) to the outturns just received.
 
-    A deferred order with a quantity reaches only as many accepted units as its subject's other units fall short.
+    A deferred order with a quantity applies to its subject's other units first. Only the remainder of the quantity
+    applies to the accepted units.
     """
     _follow_freezes_of_all(books, place, account, Bucket.ESCROWED, credits)
     for identifier, part in held.items():

@@ -165,7 +165,11 @@ def _end_if_executed(books: Books, place: BlockContext, identifier: bytes) -> No
 
 
 def _end(books: Books, place: BlockContext, identifier: bytes, order: OrderRow, status: OrderStatus) -> None:
-    """End an order. If it was deferred, queue its task even if parked or cancelled: record dates wait for it."""
+    """End a regulatory order.
+
+    If the order was deferred, schedule its task again, even if that task was parked or cancelled. Record dates cannot
+    end until the task has run.
+    """
     end_order(books, place, identifier, order, status)
     if books.row(DeferredOrder, DeferredOrder.key(identifier)) is not None:
         schedule(books, 0, DueKind.SPREAD_FREEZE, identifier)

@@ -289,8 +289,10 @@ class Host:
         return _word(outturn_since(self.books, asset, amount, since_ms)[_asset(call, 3)])
 
     def _charge_history(self, asset: bytes, since_ms: int) -> None:
-        """Charge gas for reading an asset's reorganisations. Each step reads all assets reached, so later ones cost
-        more.
+        """Charge gas for reading an asset's reorganisations since a time.
+
+        Each reorganisation costs more than the previous one, because it must be looked up among all assets that the
+        earlier ones have produced.
         """
         for count, _ in enumerate(lineage(self.books, asset, since_ms)):
             self._charge(HISTORY_GAS + READ_GAS * count)
@@ -304,7 +306,11 @@ class Host:
         return b""
 
     def outage(self, call: _Call) -> bytes:
-        """Return the seconds of outage that delayed the wake-up. A call that precedes a late wake-up sees them too."""
+        """Return the seconds by which an outage has delayed the calling program's wake-up.
+
+        The delay is reported during the wake-up itself, and also during ordinary calls while the wake-up is still
+        pending.
+        """
         books, program = self.books, self.programs[call.sender]
         outage_ms = self.outage_ms if program == self._program else 0
         if (row := wake_up_of(books, program)) is not None:
@@ -329,7 +335,11 @@ class Host:
 
 
 def accounts_at(books: Books, address: bytes) -> list[bytes]:
-    """Return up to two accounts with this address. A collision takes about 2^80 hashes, and its finder owns both."""
+    """Return up to two accounts whose identifiers begin with this EVM address.
+
+    There is normally at most one. Creating two with the same address takes about 2^80 hashes, and whoever does so owns
+    both.
+    """
     found = [key for key, _ in books.stored(Table.ACCOUNTS, address, None, 2)]
     return found or [key for key, _ in islice(books.rows(Account, address), 2)]
 

@@ -15,7 +15,7 @@ from p2pledger.primitives.reasons import Reason
 
 @dataclass(frozen=True, slots=True)
 class Deployment(PartRow):
-    """A program's human-readable description, by program."""
+    """A program's human-readable description, keyed by program."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 1
@@ -41,7 +41,7 @@ class File(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class FileRow(PartRow):
-    """The content of a program's file, by program and ``File``."""
+    """The content of a program's file, keyed by program and ``File``."""
 
     table: ClassVar[Table] = Table.PROGRAMS
     kind: ClassVar[int] = 2

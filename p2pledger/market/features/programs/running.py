@@ -110,8 +110,8 @@ def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.
 
     Return the result, and a text that names the missing instruction, if any.
 
-    A constructor has shown its needs by running, so it is scanned only to explain a failure without a reason. Its
-    remaining gas bounds the scan and pays for it, whatever the result.
+    Normally the code that the constructor returned is scanned. The constructor itself is scanned only if it failed
+    without output, to explain why. The run's remaining gas limits the scan and pays for it, whatever the result.
     """
     # Most processes never see a deployment.
     from p2pledger.primitives.market.bytecode import Scan, missing_instruction, selectors_of

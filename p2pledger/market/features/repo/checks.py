@@ -90,7 +90,8 @@ def require_covered(prices: Prices, missing: int, what: str) -> None:
 def require_unordered(books: Books, place: BlockContext, pledges: Iterable[Pledge]) -> None:
     """Refuse if a regulatory order covers one of these pledges.
 
-    The order gets the surplus of a pledge, so the sides may not enlarge the right that ranks before it.
+    A pledge ranks before the order, which gets only the surplus. The two sides must not reduce that surplus by securing
+    more with the pledge.
     """
     for asset, account in sorted({(each.asset, each.account) for each in pledges}):
         for identifier in orders_over(books, asset, account):

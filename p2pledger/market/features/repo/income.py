@@ -64,7 +64,8 @@ def actions_on(books: Books, repos: Sequence[RepoRow]) -> dict[bytes, list[Actio
 def is_held_back(books: Books, place: BlockContext, repos: Sequence[RepoRow]) -> bool:
     """Return whether a record date of the collateral has passed, and waits for its register to reopen.
 
-    The repos must not change meanwhile: their ``noted_ms`` would pass that date.
+    The repos must not change meanwhile. A change would advance their ``noted_ms`` beyond that record date, and its
+    income would be missed.
     """
     assets = {asset for row in repos for asset in row.collateral}
     closed = {asset: at_ms for asset in assets if (at_ms := old_units_until_ms(books, asset, U64_MAX)) < U64_MAX}
@@ -101,9 +102,9 @@ def since_agreed_start(books: Books, place: BlockContext, before: RepoRow, row: 
 def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], converted: bytes = b"") -> list[RepoRow]:
     """Record the income that these repos owe for record dates that have ended, and return the updated repos.
 
-    The equivalent of a bond that was redeemed in the buyer's hands is its money, which becomes the collateral. A
-    record date that waits for a reorganisation concerns the new units, so it counts once it has ended. Before rules
-    version 6 it counts in advance, and only for the ``converted`` asset.
+    If a bond is redeemed while the buyer has title to it, the redemption money replaces it as the collateral. A record
+    date that waits for a reorganisation concerns the new units, so it counts once it has ended. Before rules version 6
+    it counts in advance, and only for the ``converted`` asset.
     """
     if not books.is_reorganising and is_held_back(books, place, repos):
         return list(repos)

@@ -118,8 +118,8 @@ def _manufactured_income(
 ) -> Iterator[CashFlow]:
     """Yield the expected income of the collateral that is not a debt yet.
 
-    Corporate actions count it for today's holder. Under a transfer of title it is the seller's, even if the repo ends
-    before the record date.
+    The forecast of corporate actions credits this income to today's holder, and these cash flows pass it on to the
+    other side. Under a transfer of title it goes to the seller, even if the repo ends before the record date.
     """
     if not row.is_running or not (row.passes_title or row.income is IncomeTo.BUYER):
         return

@@ -113,7 +113,7 @@ ON_TIME: Final = Delay()
 
 @dataclass(frozen=True, slots=True)
 class AgreementRow(PartRow):
-    """A master agreement under its identifier.
+    """A master agreement, keyed by its identifier.
 
     ``called`` is the amount of the open margin ``call``. ``untold`` names the price that the last valuation lacked.
     After a close-out ``net_payer`` owed ``net_sum``, before any collateral was applied.
@@ -155,7 +155,7 @@ class Collateral(Formed):
 
 @dataclass(frozen=True, slots=True)
 class RepoRow(PartRow):
-    """A repo or a pledge under its identifier. It is kept when it has ended."""
+    """A repo or a pledge, keyed by its identifier. It is kept when it has ended."""
 
     table: ClassVar[Table] = Table.REPOS
     kind: ClassVar[int] = 2
@@ -320,7 +320,7 @@ def derived_id(identifier: bytes, label: bytes) -> bytes:
 
 
 def unused_id(books: Books, identifier: bytes, label: bytes) -> bytes:
-    """Return ``derived_id`` for a new repo, derived again while it is taken.
+    """Return an unused identifier for a new repo, by applying ``derived_id`` repeatedly until the result is free.
 
     After the duplicate window a salt can be used again, while repos that stem from its first use may still run.
     """

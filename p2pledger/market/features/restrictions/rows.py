@@ -65,7 +65,7 @@ class Outcome(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class SaleRow(PartRow):
-    """A sale or a drag-along, under its identifier.
+    """A sale or a drag-along, keyed by its identifier.
 
     ``holder`` is the party that proposed it. ``due_ms`` is the first moment after its phase, or the time of its end.
     The rights and the seller's holding are copied at acceptance. ``note`` explains an outcome, ``action`` carries out a
@@ -118,7 +118,7 @@ class SaleRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Participant(PartRow):
-    """One holder's part in a sale, under the reference of its spot.
+    """One holder's part in a sale, keyed by the reference of its spot.
 
     ``quantity`` is the most that it buys or sells: at first its demand, then the rest of its allotment. ``weight`` is
     its shareholding, which sets its proportion in the allotment.
@@ -140,7 +140,7 @@ class Participant(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Queued(PartRow):
-    """A participant's place in the order of allotment, by sale, side, rank and participant."""
+    """A participant's place in the order of allotment, keyed by sale, side, rank and participant."""
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 44

@@ -68,7 +68,10 @@ def _finished_ms(books: Books, key: bytes, row: InstructionRow) -> int | None:
 
 
 def _retire(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> int:
-    """Retire an instruction. Return the cost in the sweep's units, in which a row costs less in the core."""
+    """Retire an instruction unless something still needs it, and return the cost against the sweep's budget.
+
+    Each row costs less if the compiled core could retire the instruction.
+    """
     if not row.is_principal:
         return CORE_ROW_COST * _delete_rows(books, LegRow, key, _BATCH)
     pieces, original = books.row(Pieces, Pieces.key(key)), books.row(PieceOf, PieceOf.key(key))
@@ -140,7 +143,11 @@ def _delete_rows(books: Books, kind: type[LegRow | AffirmationRow], identifier: 
 
 
 def _clear(books: Books, place: BlockContext, key: bytes, remnant: Remnant) -> int:
-    """Delete a batch of a retired instruction's rows. Its duplicate window starts when no row or successor is left."""
+    """Delete a batch of a retired instruction's rows.
+
+    The period in which its identifier cannot be reused (the duplicate window) starts to run only when none of its rows
+    or successors is left.
+    """
     identifier, count = key[1:33], 0
     halves = [identifier, remnant.pair] if remnant.pair else [identifier]
     for half in halves:

@@ -1,4 +1,8 @@
-"""The progress of the sweep, its sightings, and its commitment to the rows that a block retired."""
+"""The rows of the sweep that retires finished records.
+
+They hold its progress, the time at which it first saw a finished row, and a Merkle root of the rows that a block
+retired.
+"""
 
 from __future__ import annotations
 
@@ -11,7 +15,9 @@ from p2pledger.primitives.deferred import dataclass
 
 @dataclass(frozen=True, slots=True)
 class Sweep(PartRow):
-    """The parameters for which the sweep has planned, and when its next pass over each kind of row is due.
+    """The schedule of the retention sweep: when its next pass over each kind of row is due.
+
+    The row also keeps the two network parameters from which that schedule was computed.
 
     While a round is in progress ``started_ms`` is not 0, and it retires rows that finished by ``before_ms``. Its
     current pass has reached the key ``after``, and has kept no row that finished before ``earliest_ms``.

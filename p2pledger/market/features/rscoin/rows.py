@@ -76,7 +76,10 @@ class RedeemedNote(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class MintetteRow(PartRow):
-    """A mintette that the bank has named, by scheme and key, and the offence for which it was expelled, if any."""
+    """A mintette that the central bank has named, and the offence for which it was expelled, if any.
+
+    The row's key is the scheme and the mintette's public key.
+    """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 103

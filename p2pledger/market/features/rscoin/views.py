@@ -67,7 +67,10 @@ def rscoin_entries(read: Reading, fields: Fields) -> RscoinEntries:
 
 
 def rscoin_redemption(read: Reading, fields: Fields) -> RscoinRedemption:
-    """Whether an account could be paid for redeemed notes now. A note that is set aside can never be spent again."""
+    """Whether an account could be paid for redeemed notes now.
+
+    Ask before setting a note aside for redemption, because such a note can never be spent again.
+    """
     scheme, row = _scheme(read, fields)
     account, amount = fields.binary("account", 32), fields.integer("amount")
     read.scope.require("the redemptions of", [account])

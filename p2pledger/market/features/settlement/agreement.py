@@ -296,8 +296,9 @@ def _join_waiting(
 def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
     """Withdraw the automatic affirmations of a venue's instruction that moves only money, and return its row.
 
-    Each payer must affirm it, whatever it has authorised the venue to do. No depository admits money to a venue, so a
-    venue that was disabled for every security could otherwise still empty the account.
+    Each payer must affirm it, whatever it has authorised the venue to do. Depositories enable and disable venues only
+    for securities. Without this rule, a venue that was disabled for every security could still take all of an account's
+    money.
     """
     for account, said in list(participants_of(books, identifier)):
         if said.affirmed and account != row.by:

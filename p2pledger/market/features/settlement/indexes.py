@@ -111,7 +111,8 @@ CONSENTS_BY_ASSET: Final = by_asset(34, PartialConsent, _security_of_consent, 48
 def open_instructions(read: Reading) -> Iterator[tuple[bytes, InstructionRow]]:
     """Yield the open instructions in key order, one for a matched pair.
 
-    Without the indexes the queue names them. Only while a netting cycle closes is the whole table read.
+    Without the indexes, they are found through their scheduled tasks. Instructions in a closing netting cycle have no
+    task, so the whole table is read while a cycle closes.
     """
     if read.has_indexes:
         rows = read.candidates(OPEN_INSTRUCTIONS, InstructionRow, None)

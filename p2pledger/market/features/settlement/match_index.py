@@ -187,9 +187,12 @@ def next_page(books: Books, mine: Statement, search: Search) -> tuple[_Row | Non
 def _search(
     books: Books, group: bytes, mine: Statement, best: _Match | None, steps: _Steps
 ) -> tuple[_Match | None, int]:
-    """Return a nearer match than ``best`` under this prefix, else ``best``, and the number of comparisons.
+    """Search the key prefix ``group`` for a counterpart whose cash amount is nearer than that of ``best``.
 
-    After ``MOST_COUNTERPARTS`` comparisons, each further class and direction gets one.
+    Return the best match so far, and the number of comparisons made.
+
+    After ``MOST_COUNTERPARTS`` comparisons, only one row above and one below the cash amount are compared in each
+    further tolerance class.
     """
     cash, compared, after = _cash(mine), 0, None
     while (best is None or best[0]) and (first := next(books.rows(Statement, group, after), None)) is not None:

@@ -436,7 +436,8 @@ def settle_due(books: Books, place: BlockContext, reference: bytes) -> int:
 def _settles_before_closure(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:
     """Try to settle a delayed trade as of its original day, if the delay would carry it past a reorganisation.
 
-    Return whether it settled. On the next business day its rights would have lapsed, and its buyer could not elect.
+    Return whether it settled. By the next business day, traded rights would have lapsed, and the buyer would have
+    missed the deadline for elections.
     """
     cut_off_ms = (calendar := require_calendar(books, row.calendar)).cut_off_ms(calendar.day_of(row.due_ms))
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not row.due_ms <= cut_off_ms < place.as_of_ms:

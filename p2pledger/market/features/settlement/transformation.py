@@ -45,8 +45,9 @@ Outturns = Mapping[int, Mapping[bytes, int]]
 def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Outturns, *, is_firm: bool) -> str:
     """Return why an instruction cannot be transformed, or "" if it can.
 
-    A *firm* trade outlives the loss of a delivery: its buyer bears that loss, because it is locked or has failed to
-    pay a central counterparty.
+    ``is_firm`` means that the trade stands even if one of its deliveries becomes nothing, so the buyer bears that loss.
+    This applies to locked trades, and to trades with a central counterparty. From rules version 6 on, it applies to the
+    latter only if the buyer is the side that fails.
     """
     count = row.leg_count + sum(len(each) - 1 for each in outturns.values())
     if not count or not (is_firm or all(outturns.values())):
@@ -69,7 +70,8 @@ def transform(
 ) -> InstructionRow:
     """Rewrite a matched instruction's legs, and return its row.
 
-    The old legs count for record dates up to ``record_ms``. ``underfunded`` gives such redemptions by their bonds.
+    The old legs count for record dates up to ``record_ms``. ``underfunded`` maps each bond whose redemption was
+    underfunded to the identifier of that redemption.
     """
     old, record_ms = legs_of(books, identifier), max(record_ms, row.transformed_ms + 1)
     groups = [

@@ -33,13 +33,13 @@ USUAL_SETTLED_LEGS: Final = 4
 
 
 def has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow]) -> bool:
-    """Return whether the core neither enters nor affirms an instruction with these legs."""
+    """Return whether the core leaves the entry and affirmation of an instruction with these legs to Python."""
     is_large = not len(legs) == leg_count <= LEGS_INCLUDED
     return is_large or any(asset_flags(books, asset) & WATCHED_ASSET for asset in {leg.asset for leg in legs})
 
 
 def is_unusual_settlement(books: Books, identifier: bytes, row: InstructionRow) -> bool:
-    """Return whether the core does not settle this instruction, even if its units are there."""
+    """Return whether the core leaves this instruction's settlement to Python, even if the deliverers have the units."""
     if row.is_locked or row.transformed_ms or row.leg_count > USUAL_SETTLED_LEGS:
         return True
     if require_calendar(books, row.calendar).closed_day(row.effective_day) is not None:

@@ -45,9 +45,11 @@ STAKED_ENGINES = ("pos", "dpos")
 
 @dataclass(frozen=True, slots=True)
 class WithdrawnStake(PartRow):
-    """A withdrawn stake, under its identifier, for as long as a node could notice a fork below the withdrawal (pos).
+    """The amount of a withdrawn stake under proof of stake, keyed by the stake's identifier.
 
-    Each side of a fork counts the other's producers by identifier. Both could stop if one identifier had two amounts.
+    The row is kept for as long as a node could notice a fork from before the withdrawal, and prevents reuse of the
+    identifier with another amount. Each side of a fork weighs the other side's producers by their stake identifiers, so
+    both sides could halt if one identifier had two amounts.
     """
 
     table: ClassVar[Table] = Table.SHARED

@@ -1,4 +1,7 @@
-"""The indexes of limits and committed positions by grantor and by asset. Their keys begin with the other side."""
+"""The indexes of limits and committed positions by grantor and by asset.
+
+The rows themselves are sorted by the account that has the limit or position, so that look-up needs no index.
+"""
 
 from __future__ import annotations
 

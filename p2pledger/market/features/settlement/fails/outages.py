@@ -139,7 +139,8 @@ def as_of_cut_off(books: Books, place: BlockContext, name: str, due_ms: int) -> 
 def note_delay(books: Books, place: BlockContext, name: str, due_ms: int) -> bool:
     """Record the days that a calendar lost, if blocks paused since ``due_ms``. Return whether it lost any.
 
-    A short pause across the cut-off counts too: the task might have funded another trade.
+    Even a short pause counts if it spans the cut-off, because the delayed task might have delivered the units that
+    another trade needed that day.
     """
     if not place.has(Gate.NO_FAULT_NO_PENALTY) or place.time_ms - due_ms <= MIN_PAUSE_MS:
         return False

@@ -121,8 +121,8 @@ def _late_legs(
 ) -> Iterator[tuple[int, bytes, bytes, bool]]:
     """Yield (leg number, debtor, creditor, whether the cash rate applies) for each leg that bears a penalty.
 
-    A party pays for the securities that it should deliver. If there are none, it pays for those that it should receive;
-    if there are none either, for its payments.
+    A party at fault is penalised on the legs in which it delivers securities. If it delivers none, it is penalised on
+    the securities that it receives. If it receives none either, it is penalised on its payments.
     """
     delivers: dict[bytes, list[int]] = {}
     receives: dict[bytes, list[int]] = {}

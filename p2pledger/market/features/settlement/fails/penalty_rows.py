@@ -28,7 +28,7 @@ class PenaltyStatus(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Penalty(PartRow):
-    """One day's penalty for one leg, by instruction, day (4 bytes), leg (2 bytes) and debtor.
+    """One day's penalty for one leg. The key is the instruction, day (4 bytes), leg (2 bytes) and debtor.
 
     ``is_delivery``: the debtor failed to deliver securities. ``rate`` is encoded, and counts for ``rate_days`` days.
     ``value`` is the quantity at the reference price; it, ``amount`` and ``paid`` are in ``money``.
@@ -63,7 +63,7 @@ def day_prefix(instruction: bytes, day: int) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Mandate(PartRow):
-    """An account's direct-debit mandate, by ``mandate_id``. A debtor that has given none has a row with a limit of 0.
+    """An account's direct-debit mandate, keyed by ``mandate_id``. A debtor without one has a row with a limit of 0.
 
     ``debited`` was taken on ``day``, a UTC day, because the owner of a calendar could make a local day repeat.
     ``after`` is the key of the last debt that a round of collection has looked at; empty between rounds.
@@ -89,7 +89,10 @@ def mandate_id(account: bytes, calendar: str, money: bytes) -> bytes:
 
 @dataclass(frozen=True, slots=True)
 class Debt(PartRow):
-    """The key of a penalty that is not paid in full, by mandate, day (4 bytes), instruction and leg (2 bytes)."""
+    """An index row that points to a penalty which is not paid in full.
+
+    The key is the mandate, day (4 bytes), instruction and leg (2 bytes). ``penalty`` is the key of the penalty's row.
+    """
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 7

@@ -65,7 +65,8 @@ def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty
 def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:
     """Yield the need to retain the records since an unsettled instruction's dates.
 
-    A cancelled one counts too: its allocations or novated sides have its dates, and the survey may have passed them.
+    A cancelled instruction counts too. The allocations or novated sides that replaced it have the same dates, and the
+    retention survey may have missed them, because they can be created while it runs.
     """
     day = min(row.trade_day, row.settle_day)
     if day >= needed(books).limit_day or row.settlement is Settlement.SETTLED or not row.is_principal:

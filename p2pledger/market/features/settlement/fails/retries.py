@@ -27,7 +27,10 @@ from p2pledger.primitives.reasons import Reason
 
 
 def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: takes one funded or outdated instruction off a holding's list, and runs again after its retry.
+    """Scheduled task: retries one failing instruction that waits for a holding's units, if these have arrived.
+
+    The instruction leaves the holding's waiting list, and so does one whose cut-off has passed. The task then schedules
+    itself again for the next instruction.
 
     The cost is the number of lists examined, plus the legs of a retried instruction.
     """
@@ -48,7 +51,8 @@ def retry_funded(books: Books, place: BlockContext, reference: bytes) -> int:
 def _as_of(books: Books, place: BlockContext, holding: bytes, until_ms: int) -> BlockContext:
     """Return the block context in which to check the instructions that wait for a holding's units.
 
-    In a backlog, a list stays valid until the queue reaches the task that deletes it.
+    If a backlog has delayed the check past the cut-off, the instructions are checked as of that cut-off. This holds
+    until the task that deletes their waiting list has run.
     """
     backlog = backlog_of(books)
     if backlog is None or not backlog.first_ms <= until_ms < place.time_ms:

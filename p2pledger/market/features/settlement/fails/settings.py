@@ -30,7 +30,7 @@ class FailRulesRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class CategoryRow(PartRow):
-    """A security's penalty category, by calendar and security."""
+    """A security's penalty category, keyed by calendar and security."""
 
     table: ClassVar[Table] = Table.FAILS
     kind: ClassVar[int] = 2

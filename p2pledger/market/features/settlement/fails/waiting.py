@@ -47,8 +47,9 @@ Two opposite trades could otherwise pass one unit back and forth until both are 
 
 @dataclass(frozen=True, slots=True)
 class Waiting(PartRow):
-    """A failing instruction that waits for free units, by ``holding_id``, ``until_ms``, ``needed`` (8 bytes each for
-    these two) and ``instruction``.
+    """A failing instruction that waits until a holding has enough free units.
+
+    The key is the ``holding_id``, ``until_ms`` (8 bytes), ``needed`` (8 bytes) and ``instruction``.
     """
 
     table: ClassVar[Table] = Table.FAILS
@@ -136,7 +137,10 @@ def _add(books: Books, place: BlockContext, waiting: Waiting) -> None:
 
 
 def schedule_funded(books: Books, place: BlockContext) -> None:
-    """At the end of a block: schedule a check of each funded holding in a sample that moves with the height."""
+    """At the end of a block, schedule retries for the holdings that now have the units which an instruction waits for.
+
+    Only a bounded sample of the holdings is examined. The block's height determines where the sample starts.
+    """
     if not place.has(Gate.RETRY_WHEN_FUNDED) or books.is_empty(Waiting.table):
         return
     if next(queue_heads(books), None) is None:
