@@ -152,7 +152,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
 def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resuming: bool) -> DueDone:
     """Run the tasks that are allowed during a market-wide stop, and postpone the others.
 
-    None runs while postponed tasks are being requeued.
+    With ``is_resuming``, postponed tasks are being put back into the queue, and no task runs.
     """
     run.open_block()
     budget, is_paused = place.spec.parameters.due_per_block, _is_paused(branch, place)

@@ -48,7 +48,7 @@ _CONFIDENTIAL_LEG_US: Final = 1_500
 _POLLING: Final = frozenset({DueKind.PAYMENT_RETRY, DueKind.COLLECT_DEBTS})
 """The kinds of task that keep retrying while money is missing.
 
-They are not milestones: after an outage they simply run in the next block.
+``next_milestone_ms`` ignores them: after an outage they simply run in the next block.
 """
 _MAX_SCANNED: Final = 64
 

@@ -122,7 +122,7 @@ class Viewer(Protocol):
 class DecisionKind:
     """A kind of decision that the web explorer asks of an investor, with its subject and the commands to answer.
 
-    ``tasks``     their ``TaskLine.what``
+    ``tasks``     the values of ``TaskLine.what`` that ask for such a decision
     ``subject``   the field of the HTTP response that holds the subject
     ``response``  the type of that field
     ``explain``   (viewer, task, the account as a command names it): the subject, and the command for each choice,
@@ -381,8 +381,8 @@ class Catalogue:
     """All features of a market, and the tables that are built from their declarations.
 
     A few features act on all others: a regulatory order reaches any encumbrance, and a draft holds any operation. Each
-    of these is a function that gets the catalogue and returns its declaration. It must only keep the catalogue, which
-    is complete when this constructor returns.
+    of these is a function that gets the catalogue and returns its declaration. The function may store the catalogue but
+    must not read it yet, because it is complete only when this constructor returns.
     """
 
     def __init__(self, *features: Feature | Callable[[Catalogue], Feature]) -> None:

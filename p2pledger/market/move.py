@@ -188,7 +188,10 @@ def require_movable(books: Books, place: BlockContext, movement: Movement, *, ha
 
 
 def is_unguarded(books: Books, asset: bytes, *accounts: bytes) -> bool:
-    """Return whether no guard applies when a scheduled task moves an asset between these and unflagged accounts."""
+    """Return whether a scheduled task can move an asset without any guard applying.
+
+    The answer covers movements among ``accounts`` and any other accounts that have no flags.
+    """
     if require_asset(books, asset).flags & ~(AssetFlag.PERMISSIONED | AssetFlag.CLAIMS).value:
         return False
     flags = reduce(or_, (require_account(books, account).flags for account in accounts), 0)

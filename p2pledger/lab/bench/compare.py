@@ -61,7 +61,10 @@ Each maps to the value that is assumed for an older result without that field.
 _LATENCIES: Final = {"p50_ms": 0.50, "p99_ms": 0.99}
 _FAILED: Final = "failed_share"
 _EXPECTED: Final = "expected_share"
-"""The share of refusals among the transactions that ended as the workload expected. Throughput does not count them."""
+"""The name of the figure ``expected refusals / (successes + expected refusals)``.
+
+An expected refusal is one that the workload provokes on purpose. Throughput does not count such transactions.
+"""
 _FLAGS: Final = ("saturated", "sustained")
 """The boolean columns. They are shown only if the two rows disagree."""
 _WEIGHTS: Final = {"p99_ms": 0.5, _FAILED: 0.5} | dict.fromkeys(_FLAGS, 0.2)

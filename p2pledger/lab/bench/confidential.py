@@ -84,7 +84,7 @@ class _Prover:
         return Contents(new_ticket(_seed(owner), account_named(owner), _seed(number)), _NOTE_UNITS, _seed("spent"))
 
     def entry(self, number: int) -> tuple[NoteLeg, Keypair]:
-        """Return the leg that creates the note spent by leg ``number``, and that note's key."""
+        """Return a set-up leg, and the key of the note that it creates. The timed leg ``number`` spends that note."""
         spent = self._spent(number)
         keypair = note_keypair(_seed(_SIDES[number % 2][1]), spent.ticket)
         return replace(self._entry, outputs=(seal(spent, self._keys), self._entry.outputs[1])), keypair

@@ -68,7 +68,7 @@ class Figure:
     ours: Timing
     peers: tuple[Timing, ...] = ()
     target: float | None = None
-    """The minimum ratio to the first peer library; without a peer, the minimum items per second."""
+    """The required speed-up over the first peer library or, if there is none, the required items per second."""
 
     def ratio(self, peer: Timing) -> float:
         return peer.median_ns / self.ours.median_ns

@@ -34,9 +34,9 @@ _PER_BLOCK: Final = 2_000
 
 
 def measure(instructions: int, members: int, securities: int, short: int) -> Iterator[Phase]:
-    """Yield the times of entering, of each phase of the close, and of the whole close.
+    """Time one netting cycle. Yield the times of entering the trades, of each closing phase, and of the whole close.
 
-    A block counts for the phase in which it began.
+    A block that spans two phases is counted in the first.
     """
     names = [f"member-{number}" for number in range(members)]
     accounts, dice = [account_named(name) for name in names], random.Random(0)

@@ -52,7 +52,11 @@ _MAX_BACKLOG_GROWTH: Final = 0.02
 
 @dataclass(frozen=True, slots=True)
 class Settings:
-    """The settings of a measurement: the arrivals of each row, and the plan that they all share."""
+    """The settings of ``bench finality``.
+
+    Each arrival pattern in ``arrivals``, such as ``poisson:200``, is run ``runs`` times and gives one result row.
+    ``plan`` has the other settings, which are the same for all rows.
+    """
 
     arrivals: tuple[str, ...]
     runs: int

@@ -4,7 +4,7 @@ Every node of the manifest is a set of real sessions (TCP and TLS on 127.0.0.1) 
 them. Frames carry their send time, and the receiver reads the same clock. Two figures are measured:
 
     delay   is the median over small frames, one at a time, on each way from one node to another
-    rate    is what arrives in the second half of a flood, so that a connection which begins slowly has begun
+    rate    is the throughput in the second half of a flood, which leaves out a connection's slow start
 
 Both are compared with the manifest: latency and half the jitter, bandwidth. Nothing is subtracted: the figures include
 the overhead of sockets, TLS and the scheduler, which is shown as the delay of an unshaped session. That overhead

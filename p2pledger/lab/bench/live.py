@@ -85,7 +85,10 @@ _LOOK_AGAIN_S: Final = 1.0
 _MIN_SIGNED_AHEAD_S: Final = 0.05
 _MAX_SIGNED_AHEAD_S: Final = 10.0
 _REMEMBERED_S: Final = 60.0
-"""How long after its time limit a transaction can still be found committed. It bounds the memory under overload."""
+"""The seconds for which a timed-out transaction is still tracked, in case it commits late.
+
+The limit bounds the generator's memory under overload.
+"""
 
 
 @dataclass(frozen=True, slots=True)
@@ -213,9 +216,9 @@ class _Network:
             raise InvalidInput("there is no member key to sign with", where=str(target.directory), code="no_key")
         self.member = candidates[0]
         self._nodes: list[str] = []
-        """The nodes that receive the load.
+        """The names of the nodes that receive the load.
 
-        The empty name is an institution's own node, or a validator while that one cannot serve.
+        An empty name stands for the institution's own node, or for a validator while that node cannot serve.
         """
 
     @asynccontextmanager
@@ -368,7 +371,10 @@ async def _seats(client: Client) -> int:
 
 
 async def _first_block(client: Client) -> str:
-    """Return a digest that tells apart two clusters of one seed, which have the same genesis; "" if there is none."""
+    """Return the hash of block 1, or "" if the node cannot supply that block.
+
+    The hash tells apart two clusters that were made from the same seed, and so have the same genesis.
+    """
     try:
         return sha256((await client.block(1)).block).hexdigest()
     except RequestFailed:
@@ -385,7 +391,7 @@ async def _wait_for_start(start_ms: int, ahead_s: float, progress: Progress) -> 
 
 
 async def _require_opening(load: Generator) -> None:
-    """Check that a session can be opened, since a gateway would retry forever."""
+    """Raise an error unless the load generator connects in time. On its own it would retry forever."""
     with trio.move_on_after(_CONNECT_WITHIN_S):
         await load.opened.wait()
         return

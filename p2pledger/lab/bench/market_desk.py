@@ -92,7 +92,10 @@ class MarketDesk(OrderFlowDesk):
         """The expected units of each customer, by omnibus account and asset."""
         self._unmatched: dict[str, Instruct] = {}
         self._matched: dict[str, list[Instruct]] = {kind: [] for kind in TWO_SIDED}
-        """The matched instructions that a broker has yet to settle, by kind of business. Each is given by one side."""
+        """The matched pairs of instructions that a broker has yet to settle, by kind of business.
+
+        The list has one instruction of each pair.
+        """
         self._supplied: list[Instruct] = []
         self._supplied_sellers: set[bytes] = set()
         self._first_sides: set[str] = set()
@@ -255,7 +258,10 @@ class MarketDesk(OrderFlowDesk):
             await carry_out(client, signed, "matched instructions did not settle", timeout_s=WITHIN_S)
 
     async def _supply(self, client: Client, sides: list[Instruct]) -> None:
-        """Supply the units of the instructions that are failing. P2PLedgerError if one has settled without them."""
+        """Give the sellers of failing instructions the units that they lack.
+
+        Raise P2PLedgerError if such an instruction has settled although its seller lacked the units.
+        """
         supplies = []
         for side, status in zip(sides, await _statuses(client, sides), strict=True):
             leg = side.legs[0]

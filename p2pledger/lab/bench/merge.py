@@ -1,7 +1,7 @@
 """``p2pledger bench merge``: joins the results of generators that loaded one network at the same time.
 
 Runs with the same start become one run. Counts, rates and histograms are added, so percentiles are those of all
-transactions. The lag is that of the latest generator: if one did not offer its share, the whole load was not offered.
+transactions. The lag is the largest of any generator, since one late generator means that the load was not offered.
 """
 
 from __future__ import annotations

@@ -45,9 +45,10 @@ class OrderFlowDesk(VenueDesk):
         return {book: text.partition("@")[0] for book, text in self._securities.items()}
 
     async def prepare(self, count: int, send: Send | None = None) -> None:
-        """Open the books for a run of ``count`` messages. P2PLedgerError where the ledger refuses something.
+        """Set up the order books for a run of ``count`` messages. Raise P2PLedgerError if the ledger refuses a step.
 
-        ``send`` enters the opening orders, for an interface that can cancel only its own.
+        ``send``, if given, enters the initial resting orders. It is needed for an interface that can cancel only orders
+        which it has entered itself.
         """
         await self._open_market()
         books = [

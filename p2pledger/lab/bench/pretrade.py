@@ -41,7 +41,7 @@ class Checker:
     call_size: int = MOST_CHECKS
     latencies_s: list[float] = field(default_factory=list)
     heights: set[int] = field(default_factory=set)
-    """The heights of the states that answered."""
+    """The block heights at which the node answered the checks."""
     wrong_calls: int = 0
 
     async def run(self, cluster: Cluster, world: World, task_status: trio.TaskStatus[None]) -> None:

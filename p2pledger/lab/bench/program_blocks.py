@@ -35,7 +35,7 @@ _BANK, _BROKER = account_named("icbc"), account_named("broker")
 _MONEYS: Final = [asset_id(f"{code}@ICBC") for code in ("CNY", "AUD", "CAD", "CHF", "EUR", "GBP", "HKD", "USD")]
 _CASH: Final = _MONEYS[0]
 _ALLOWANCES: Final = tuple(Allowance(money, 1) for money in _MONEYS[:MAX_ALLOWANCES])
-"""The maximum number of allowances, given to each call because each allowance is checked."""
+"""The longest permitted list of allowances. Every call carries it, because checking each allowance takes time."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -106,7 +106,7 @@ class RequestDesk:
                 await requests.aclose()
 
     def _valid(self, order: Order) -> Order:
-        """Return the order, signed now unless more than half of its validity is left."""
+        """Return the order unchanged if more than half of its validity is left; otherwise renew and sign it."""
         if order.valid_until > self.height + self._valid_heights // 2:
             return order
         values: Any = decode_own(order.data, what="transaction")

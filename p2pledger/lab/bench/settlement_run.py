@@ -85,7 +85,7 @@ _DESKS: Final[Mapping[str, type[_Desk]]] = {CREDIT: CreditDesk, NETTING: Netting
 _SAMPLE_S: Final = 0.25
 """The seconds between two samples of the backlog."""
 SLOT_S: Final = 0.001
-"""The shortest slot. Orders that fall due in one slot are sent together."""
+"""The shortest interval, in seconds, over which the generator collects due orders into one message."""
 _OPEN_WITHIN_S: Final = 120.0
 _AGREE_WITHIN_S: Final = 60.0
 _FINALITIES: Final = 3
@@ -93,8 +93,10 @@ _FINALITIES: Final = 3
 _LAG_LIMIT_MS: Final = 1.0
 """The generator lag that is always tolerated."""
 _LAG_SHARE: Final = 0.05
-"""The generator's allowed lag as a share of the median latency, if that is greater. Orders wait for at most a third of
-it so that they share a message, whose cost does not depend on its size.
+"""The load generator's allowed lag as a fraction of the median latency. ``_LAG_LIMIT_MS`` is always allowed.
+
+The generator uses up to a third of this allowance to collect orders into one message, since a large message costs no
+more than a small one.
 """
 IN_MEMORY: Final = 100_000
 """The most signed orders that wait in memory. Further ones wait in a file."""
@@ -301,7 +303,7 @@ class Run:
     cores: dict[str, float] = field(default_factory=dict)
     """The processors that ``generator``, ``index`` and an interface's ``service`` used after the warm-up."""
     expected: dict[str, int] = field(default_factory=dict)
-    """The part of ``rejected`` that a user's workload has asked for."""
+    """The counts, by reason, of the refusals in ``rejected`` that a user's workload provoked on purpose."""
 
     @property
     def is_correct(self) -> bool:
@@ -546,9 +548,9 @@ def _final_s(plan: Plan) -> float:
 
 
 def _entered(orders: Iterator[Order], books: Books) -> Iterator[Order]:
-    """Pass the orders through, booking the trades of each as it is signed, which is mostly before the measurement.
+    """Yield the orders unchanged, and enter each one's trades into ``books`` as if they had settled.
 
-    Trades that do not settle are reversed later.
+    This happens as the orders are signed, mostly before the measurement. Trades that do not settle are reversed later.
     """
     for order in orders:
         for trade in (order.trade, *order.more):

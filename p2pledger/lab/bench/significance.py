@@ -64,9 +64,10 @@ def increased(figures: Sequence[Runs], weights: Sequence[float] = (), tolerance:
 
 
 def runs_needed(runs: Runs, tolerance: float = TOLERANCE) -> int:
-    """Estimate the runs on each side that would decide whether a figure has changed.
+    """Estimate how many runs before and after a change are needed to decide whether a figure has changed.
 
-    Return 0 if it differs by less than a quarter, and cannot have doubled or halved.
+    Return 0 if more runs are pointless: the figure differs by less than 25 %, and the noise is too small to hide a
+    factor of two.
     """
     before, after = ([log(value) for value in side] for side in runs)
     if not has_enough_runs(len(before), len(after)):

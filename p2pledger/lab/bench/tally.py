@@ -35,7 +35,7 @@ class Tally:
         self.latencies = Histogram(round(1_000_000 * limit_s))
         self.rejected: Counter[str] = Counter()
         self.expected: Counter[str] = Counter()
-        """The part of ``rejected`` that a user's workload has asked for."""
+        """The counts, by reason, of the refusals in ``rejected`` that a user's workload provoked on purpose."""
         self.lags = Histogram(_MAX_LAG_US)
         self.recent_s: deque[float] = deque(maxlen=_RECENT)
         self.medians_ms: list[tuple[float, float]] = []

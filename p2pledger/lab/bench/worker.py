@@ -1,4 +1,4 @@
-"""One run in a process of its own: ``python -m p2pledger.lab.bench.worker``, plan in, run out.
+"""Executes one benchmark run in a process of its own: ``python -m p2pledger.lab.bench.worker``.
 
 Runs in one process would share its memory, caches and garbage, and not be independent. So each run gets a fresh one.
 The plan comes as one JSON object on stdin; on stdout go lines of JSON, each with one key:

@@ -159,7 +159,7 @@ class _Sender:
         self._entered = {_identifier(row): row for row in rows if row.action == "new"}
         self._cancelled: dict[bytes, Row] = {}
         self._auctions: list[tuple[int, int]] = []
-        """The height and the row of each end of a call."""
+        """The (block height, row number in the order file) at which each call auction ended."""
         self.refused: list[Objection] = []
 
     async def send_all(self, stops: set[int], levels: int, progress: Callable[[int], None]) -> dict[int, BookDepth]:

@@ -76,7 +76,7 @@ class Report:
     blocks_by_proposer: Mapping[str, int] = field(default_factory=dict)
     """The number of final blocks in the measurement window, by the node that proposed them."""
     reorganisations: int = 0
-    """The number of reorganisations at the node that remembers the most."""
+    """The largest number of chain reorganisations that any one node reports."""
     deepest: int = 0
     """The number of blocks abandoned in the deepest reorganisation."""
     reverted: int = 0

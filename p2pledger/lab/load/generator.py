@@ -178,7 +178,7 @@ class Flight:
     gateway: _Gateway | None = None
     is_given_up: bool = False
     window: SendWindow | None = None
-    """The send window in which the order counts until its next outcome, after a full block."""
+    """The send window for retries in which this order holds a slot, after a full block deferred it; otherwise None."""
 
 
 class Ended(NamedTuple):
@@ -191,7 +191,7 @@ class Ended(NamedTuple):
 
 
 class _Backlog:
-    """The numbers of the orders that wait for room in a window."""
+    """A queue of orders, by number, that wait for room in a send window."""
 
     def __init__(self, window: SendWindow) -> None:
         self.window = window
@@ -616,7 +616,7 @@ class Load(Generator):
 
     @property
     def window_s(self) -> float:
-        """The length of the window: from the first due time to that of one more order at the same rate."""
+        """The seconds of the measurement window: the last order's due time plus one mean gap between orders."""
         return self.moments[-1] * self.count / max(1, self.count - 1) if self.count else 0.0
 
     def due_s(self, number: int) -> float:

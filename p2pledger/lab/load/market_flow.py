@@ -143,9 +143,10 @@ class MarketFlow:
         return quantity, quantity * self._random.randint(500, 20_000)
 
     def _buyer(self, seller: Investor) -> Investor:
-        """Draw a buyer at another broker.
+        """Draw a buyer who uses another broker than the seller, and whose own security is not the one being sold.
 
-        The buyer never sells this security, so no purchase can fund a frozen sale.
+        Investors thus never buy the security that they sell. Otherwise bought units could let a sale succeed that a
+        freeze is meant to refuse.
         """
         while True:
             buyer = self._random.choice(self._people.investors)
@@ -164,8 +165,9 @@ class MarketFlow:
     def _fail(self) -> list[Message]:
         """Generate a short sale, which fails until the seller's broker supplies the units.
 
-        It is in the netted market, whose next cycle tries it; the gross market would try it only once a day. A cycle
-        takes what a short seller has, so the security is none that the seller needs for other sales.
+        The sale is in the netted market, where each cycle tries to settle it; the gross market would try only once a
+        day. A cycle takes whatever units a short seller has, so the sale uses a security that the seller needs for no
+        other sale.
         """
         seller = next(self._short_sellers)
         security = self._sold_short[seller.security]

@@ -55,9 +55,8 @@ class OrderFlow:
     def opening(self, orders: int) -> list[EnterTradingOrder]:
         """Return the orders that rest in the books before the flow begins.
 
-        Cancellations take the oldest order first, so they lag the new orders by this many.
-
-        The flow's first cancellations remove them.
+        The flow always cancels its oldest resting order, starting with these. An order is therefore cancelled only
+        after about ``orders`` newer resting orders have been sent.
         """
         return [self._order(is_far=True) for _ in range(orders)]
 
@@ -99,7 +98,7 @@ class Recount:
         self.open_units: Counter[tuple[str, Side]] = Counter()
 
     def enter(self, order: EnterTradingOrder, broker: str, security: str) -> list[Trade]:
-        """Return the trades of a new order, and queue its rest."""
+        """Match a new order, add any unfilled quantity to the book, and return the resulting trades."""
         side, trades = order.side, []
         new, sign = _Resting(order.id, broker, order.price // TICK, order.quantity), -1 if side is Side.BUY else 1
         opposite = self._queues[security, side.opposite]

@@ -97,9 +97,10 @@ class Client:
             self._submit(tuple(standing.order for standing in self._open.values()))
 
     def session_closed(self, session: int) -> None:
-        """Handle a closed session.
+        """Handle the end of a session, and connect to the next node if orders are still open.
 
-        Number 0 means that nobody answered, and an unknown number that it ended while being opened.
+        ``session`` is 0 if the connection attempt got no answer. It is a number unknown to this client if the session
+        ended while it was being opened.
         """
         if session != self._session and not self._is_dialling:
             return

@@ -94,7 +94,7 @@ def recount(seed: int, number: int) -> Holdings:
 
 
 class _Workload(Market):
-    """The members of every simulated market, with the trades above instead of orders drawn by chance."""
+    """A simulated market with the usual members, whose orders are the result of ``trades`` instead of a random mix."""
 
     def __init__(self, seed: int, engine: str, number: int) -> None:
         chance = stream(seed, "market")

@@ -1,8 +1,8 @@
 """Simulated links: delay, bandwidth, loss and partitions. The frames of a session stay in order, as with TCP.
 
 * *Delay* is drawn for each frame from the distribution of its pair, and added after the time that its bytes take.
-* *Bandwidth* belongs to each pair; a place may also be slow as a whole.
-* *Loss* is what TCP makes of it: the frame, and all behind it, come a retransmission later. A session may also be
+* *Bandwidth* belongs to each pair; a node may also be slow on all its links.
+* *Loss* appears as under TCP: the frame, and all after it, arrive a retransmission later. A session may also be
   reset: everything in flight is lost, and both ends are told.
 * *Reordering* happens between sessions, never within one.
 * *Duplication*: TCP never delivers a frame twice, but a sender who was cut off says everything again. Here a frame may

@@ -78,7 +78,10 @@ INLINE_US = 1_500
 _BLOCKING_SYNC_US = 10_000
 """The longest commit that may block a turn. The server leaves slower disks to a thread."""
 _STALL_US = 50_000
-"""The longest stall before a crash that precedes a commit. Frames sent before the vote can arrive meanwhile."""
+"""The longest time for which a machine hangs before it crashes just ahead of a disk commit.
+
+The delay lets frames that it has already sent reach other nodes before the crash.
+"""
 _TIMER_RESOLUTION_US = 100
 _PROPOSAL, _VOTE, _BLOCK = 12, 13, 17
 """Types of the messages that carry a node's own votes and blocks (docs/reference/protocol/network.md)."""
@@ -120,7 +123,11 @@ class Place(Protocol):
 
 @dataclass(slots=True, eq=False)
 class Connection:
-    """A session between two places: number and lane for each end. End 0 dialled."""
+    """A session between two endpoints, each a machine or a client.
+
+    Each tuple has one item per endpoint, and index 0 is the one that opened the session. ``numbers`` has each
+    endpoint's session number, and ``lanes`` the two directions of traffic.
+    """
 
     ends: tuple[Place, Place]
     numbers: tuple[int, int]
@@ -195,7 +202,7 @@ class Machine:
     _needed: int = 0
     _synced: int = 0
     _lazy_group: int = 0
-    """The group for which a delayed sync is scheduled."""
+    """The number of the group of disk writes for which a delayed sync is scheduled."""
     _timer: int = 0
     _workers: list[int] = field(default_factory=lambda: [0] * _WORKERS)
     _seen_height: int = -1

@@ -1,4 +1,4 @@
-"""A small model of Simplex, searched to its last state: safety only, for a few validators and a few views.
+"""A small model of Simplex, checked by exhaustive search: safety only, for a few validators and a few views.
 
 This is a second description of the protocol. It shares no code with ``p2pledger.engine.consensus`` and knows nothing of
 clocks, timers, messages on their way, disks or crashes; it holds only what safety rests on, inside one epoch.
@@ -103,7 +103,7 @@ class Step(NamedTuple):
     """One honest vote. ``block`` is 0 for A and 1 for B; ``parent`` is given by the vote that makes the block."""
 
     place: int
-    """The index of the honest validator's word that changes."""
+    """The position of the voting validator among the honest ones, as in the result of ``Model.words``."""
     kind: str
     view: int
     block: int
@@ -221,7 +221,7 @@ class Model:
     def moves(self, state: int, *, alike: bool = True) -> list[tuple[Step, int]]:
         """Return each honest vote that may be cast next, with the state after it, before merging by symmetry.
 
-        If ``alike`` is False, only the first of neighbouring validators with equal votes moves.
+        If ``alike`` is False, skip any validator that has cast the same votes as the one before it.
         """
         words, parents = self.words(state), state >> self._parents_at
         certified = self.certificates(words)

@@ -44,9 +44,9 @@ _SETTINGS: Final = (
     (pruning, "_SLICE_BLOCKS", (2, 64)),
     (scrubbing, "FIRST_PASS_S", (0.2, 1.0, 30.0)),
 )
-"""The storage settings to vary; each run draws one value of each.
+"""The storage constants to vary, as (module, name, possible values). Each run draws one value for each.
 
-Small ones wrap the ring, fill it and checkpoint within seconds.
+Small values make the record log wrap around and fill up, and the database checkpoint, within seconds.
 """
 _SCRUB_US: Final = 150_000_000
 """Time for the last scrub pass to begin, and for a failed repair to be tried again."""
@@ -73,7 +73,7 @@ class RealStorage:
         safe = [machine.name for machine in honest if machine.name not in at_risk]
         self._archives = self._chance.sample(safe, min(len(safe), self._chance.choice((1, 2, 2, 3))))
         self._damaged: defaultdict[int, set[str]] = defaultdict(set)
-        """The nodes on which a height has been damaged."""
+        """For each block height, the names of the nodes whose stored data for it has been damaged."""
         self._machines = {machine.name: self._stored(machine, scenario) for machine in honest}
         world.machines.update(self._machines)
 
@@ -201,9 +201,9 @@ class RealStorage:
         return any(results)
 
     def _is_decisive(self, machine: StoredMachine) -> bool:
-        """Return whether a machine may form a quorum with faulty validators alone.
+        """Return whether this machine and the faulty validators together may form a quorum.
 
-        Then no other honest node checks or stores its blocks.
+        If so, a block can become final without any other honest node checking or storing it.
         """
         if not isinstance(machine.peer, Peer):
             return True

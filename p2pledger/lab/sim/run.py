@@ -1,9 +1,9 @@
 """One run: a world is set up from its scenario, runs until it is idle, and is checked.
 
 0 .. two thirds   orders come in, faults come and go
-.. duration       the last orders, on a whole network
+.. duration       the last orders, with all faults over
 .. bound          until every order has come to an end and all honest nodes stand at one height
-.. idle           a few seconds of grace, then two hours in which nobody may say anything
+.. idle           a few seconds of grace, then two hours in which no node may send anything
 """
 
 from __future__ import annotations
@@ -460,12 +460,13 @@ class Run:
         return all(not self.world.evidence.blocks or self._rests(machine) for machine in self.honest)
 
     def _is_in_doubt(self) -> bool:
-        """Return whether an honest node has yet to decide if a rival chain stops it."""
+        """Return whether an honest node has seen a heavier rival chain, and has yet to decide whether it must halt."""
         return any(isinstance(machine.peer, Peer) and machine.peer.node.is_in_doubt for machine in self.honest)
 
     def _rests(self, machine: Machine) -> bool:
-        """Return whether the newest final block is empty, so that no roots await certification, and no task is
-        scheduled.
+        """Return whether a machine needs no further block: its newest final block is empty, and no task is scheduled.
+
+        After a block with transactions, another is needed to certify the resulting roots.
         """
         block = machine.disk.final_block(machine.disk.final_height)
         if self.evidence.is_modelled and machine.peer is not None and machine.peer.final_version.count(Table.DUE):

@@ -1,4 +1,4 @@
-"""A scenario: everything about a world that is drawn before it begins. A function of seed, engine and length.
+"""Scenarios: the random choices made before a simulation starts. Seed, engine and length determine them all.
 
 Times are microseconds from the start. All faults are over after two thirds of the length; from then on the network is
 whole, and only the Byzantine nodes stay.
@@ -154,7 +154,7 @@ class Scenario:
 
     @property
     def faulty(self) -> frozenset[str]:
-        """The validators that count against the engine's assumption."""
+        """The names of the faulty validators: the Byzantine ones, and those that a fault stops from voting for good."""
         lost = (name for fault in self.faults if fault.kind in LOSES_SEAT for name in fault.places)
         return frozenset((*(name for name, _ in self.villains), *lost))
 
@@ -278,7 +278,10 @@ def _check_rules(rules: int | None, engine: str) -> None:
 
 
 def _routing(validators: int, chance: random.Random) -> tuple[str, ...]:
-    """Draw each node's vote routing. Half of the networks collect votes, a quarter do not, and the rest are mixed."""
+    """Draw each node's vote routing, as a key of ``ROUTINGS``.
+
+    With equal chances, all nodes use ``collected``, all ``overlapping``, all ``all-to-all``, or each draws its own.
+    """
     kinds = chance.choice((["collected"], ["overlapping"], ["all-to-all"], list(ROUTINGS)))
     return tuple(chance.choice(kinds) for _ in range(validators))
 

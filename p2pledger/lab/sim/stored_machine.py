@@ -82,7 +82,7 @@ class Acknowledged(Disk):
     def abandon(self) -> None:
         """Drop the unacknowledged records after a crash.
 
-        Deletions among them still apply, since the files may have kept them.
+        Deletions that were being synced are still applied, because they may have reached the files before the crash.
         """
         for record in self._syncing:
             if isinstance(record, ForgetRecord):
@@ -101,7 +101,10 @@ class Acknowledged(Disk):
         self._open_blocks, self._open_batches, self._excused = {}, {}, height
 
     def restart(self, name: str, found: StoreContents, *, may_vote: bool) -> Restart:
-        """Return the acknowledged records beside those that a restart found, and continue from the latter."""
+        """Return a ``Restart`` that pairs the acknowledged records with those ``found`` in the files, for the checkers.
+
+        Further final blocks that were found count as acknowledged from now on.
+        """
         finals = {height: block for height, block in enumerate(self._finals, 1) if block and height > self._excused}
         votes = tuple(vote.data for vote in self._votes.values())
         restart = Restart(name, finals, tuple(self._open_blocks), tuple(self._open_batches), votes, found, may_vote)
@@ -155,7 +158,7 @@ class StoredMachine(Machine):
 
     @property
     def is_running(self) -> bool:
-        """Whether the machine has a process. It is up only once that process has opened the node."""
+        """Whether the node's process exists, even if it is still starting and has not opened the node yet."""
         return self._process is not None
 
     def _reach(self, name: str) -> None:

@@ -106,7 +106,7 @@ class Usage:
     """The part of ``work_us`` to which the cold factor applied."""
     sync_us: float = 0.0
     commits_us: float = 0.0
-    """The part of ``work_us`` and ``sync_us`` that commits take whatever their size."""
+    """The fixed cost of all commits, in microseconds: the part of ``work_us`` and ``sync_us`` independent of size."""
     sent_bytes: float = 0.0
     """The bytes sent to other validators."""
     batches: float = 0.0
@@ -139,7 +139,10 @@ class Cores:
             self._free += 1
 
     def spend(self, duration_us: float) -> _Thread:
-        """Spend time on a core that the thread holds. It also holds one afterwards."""
+        """Use a core for ``duration_us``, letting other threads run after each time slice.
+
+        The calling thread must hold a core, and holds one again afterwards.
+        """
         left_us = round(duration_us)
         while left_us > _SLICE_US:
             yield partial(self._schedule.after, _SLICE_US)

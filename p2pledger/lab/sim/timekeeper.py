@@ -46,7 +46,7 @@ class Business(ABC):
 
     @abstractmethod
     def step(self) -> None:
-        """Take the next step if the network is ready for it, and look again soon."""
+        """Advance the simulated business by one step if the network is ready, and schedule the next call."""
 
     @abstractmethod
     def ended(self, code: int) -> None:
@@ -62,7 +62,7 @@ class Business(ABC):
         return self.world.genesis.time_ms + self._ahead_ms + self.world.now_us // 1_000
 
     def follow(self) -> None:
-        """Take the newest final state of any honest node."""
+        """Update ``state`` and ``height`` to the newest final state that any honest node has."""
         for machine in self.world.machines.values():
             if machine.is_honest and machine.peer is not None and machine.peer.final_height > self.height:
                 self.state, self.height = machine.peer.final_version, machine.peer.final_height

@@ -213,9 +213,10 @@ class _Mesh:
 
 
 def measure_views(validators: int, views: int, *, delay_ms: int = 10) -> Views:
-    """Let ``validators`` engines pass ``views`` views over links of one constant delay, and count.
+    """Run ``validators`` Simplex engines for ``views`` views over links of constant delay, and return the costs.
 
-    ValueError for less than one validator or three views: a block is final while the view after next runs.
+    Raise ValueError for fewer than one validator or three views. Three are needed because a block becomes final only
+    two views after its proposal.
     """
     if validators < 1 or views < 3 or delay_ms < 1:
         raise ValueError("at least one validator, three views and one millisecond are required")

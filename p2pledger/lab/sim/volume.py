@@ -129,7 +129,7 @@ class Volume:
     # Faults
 
     def cut_at_sync(self, prefix: str, count: int) -> None:
-        """Lose power during a sync of a path with this beginning, after ``count`` others."""
+        """Plan a power cut during a sync of a path that starts with ``prefix``, after ``count`` such syncs succeed."""
         self._trap = prefix, count
 
     def disarm(self) -> None:

@@ -28,7 +28,7 @@ __all__ = ["Builder", "Connection", "Machine", "PeerLike", "Place", "World"]
 
 _REDIAL_MOST_US = 2_000_000
 _CALLS = [bytes([kind.type]) for kind in (Query, Answer, MarkedAnswer)]
-"""The frame types that are never duplicated, since a second answer to a call would be a violation."""
+"""The frame types of queries and answers. Links never duplicate them, since a second answer would be a violation."""
 
 
 class World(Schedule):

@@ -141,10 +141,10 @@ class CalendarRow(TableRow):
         return day
 
     def moved_on(self, day: int, before: str = "") -> tuple[int, str]:
-        """Return the day to which business moves from ``day``, and a text that lists the closed days.
+        """Return the day to which business due on ``day`` is postponed, and a text that lists the closed days.
 
-        If the day was closed at short notice, that is the next business day, with the skipped closures appended to the
-        text ``before`` as far as there is room. Otherwise both are returned unchanged.
+        If ``day`` was closed at short notice, return the next business day, and ``before`` with the skipped closures
+        appended as far as there is room. Otherwise return ``day`` and ``before`` unchanged.
         """
         if self.closed_day(day) is None:
             return day, before
@@ -156,7 +156,10 @@ class CalendarRow(TableRow):
         return following, before
 
     def next_open(self, day: int, time_ms: int) -> str:
-        """Return the text for a refusal that names the first business day, from ``day`` on, before its cut-off."""
+        """Return a text that names the next open day, for use in a refusal.
+
+        That is the first business day from ``day`` on whose cut-off has not passed at ``time_ms``.
+        """
         day = self.business_day_from(max(day, self.day_of(time_ms)))
         if time_ms > self.cut_off_ms(day):
             day = self.business_day_from(day + 1)

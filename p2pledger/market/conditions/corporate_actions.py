@@ -155,9 +155,9 @@ class ActionOf(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RecordDay(PartRow):
-    """The timer of a future record date, keyed by the time of its end (8 bytes) and its corporate action.
+    """The timer of a future record date. The row has no fields.
 
-    The row has no fields.
+    The key is the time at which the record date ends (8 bytes), then the corporate action's identifier.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
@@ -406,8 +406,8 @@ def is_record_date_overdue(books: Books, place: BlockContext) -> bool:
 def brings_claim(row: ActionRow, made_day: int, due_day: int, time_ms: int) -> bool:
     """Return whether a trade that settles at this time gives rise to a market claim on the action.
 
-    The debtor is the buyer before the record date has ended, since it will be the holder of record, and the seller
-    afterwards.
+    If the trade settles before the record date has ended, the buyer becomes the holder of record and owes the claim. If
+    it settles later, the seller owes the claim.
     """
     terms, is_over = row.terms, row.is_recorded_by(time_ms)
     if not terms.kind.pays_income:  # The units themselves carry the claim.
@@ -442,7 +442,7 @@ def set_claim_days(books: Books, asset: bytes) -> None:
 def note_closed(books: Books, terms: AnnounceAction) -> None:
     """Add a paid action to its asset's ``ClosedActions``.
 
-    Trades that settle later, and debts that remain, still need its dates or its redemption.
+    This keeps the action's dates, or the identifier of a redemption, for trades that settle later and for unpaid debts.
     """
     key = ClosedActions.key(terms.asset)
     row = books.row(ClosedActions, key) or ClosedActions()

@@ -192,7 +192,10 @@ class CrossTradeRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Awaiting(PartRow):
-    """The index of trades that await a foreign ledger's vote, by that ledger, deadline (8 bytes) and trade."""
+    """The index of trades that await a foreign ledger's vote.
+
+    The key is the foreign ledger, the trade's deadline (8 bytes) and the trade.
+    """
 
     table: ClassVar[Table] = Table.LEDGER_LINKS
     kind: ClassVar[int] = 6
@@ -259,9 +262,10 @@ def set_key(ledger: bytes, epoch: int) -> bytes:
 
 
 def usage_key(ledger: bytes, subject: bytes = b"") -> bytes:
-    """Return the key of a usage counter.
+    """Return the key of a counter of how much of a link's quota is in use.
 
-    It counts a link's open trades, those of a party, or its units of an asset; under ``NOBODY``, a party's refusals.
+    Without ``subject``, it counts the open trades with ``ledger``. With a party as the subject it counts that party's
+    open trades, and with an asset that asset's units. If ``ledger`` is ``NOBODY``, it counts the party's refusals.
     """
     return Usage.key(ledger, bytes((len(subject),)), subject)
 
@@ -303,9 +307,10 @@ def record_vote(books: Books, row: CrossTradeRow, position: int, vote: TradeVote
 
 
 def needs_of_trade(books: Books, place: BlockContext, key: bytes, row: CrossTradeRow) -> Iterator[Need]:
-    """Yield a ``Need`` for each asset of an open trade, to keep the actions on which it may cause market claims.
+    """Yield a ``Need`` for each asset of an open trade, so that the asset's corporate actions are not retired.
 
-    The need starts two days before the earmarking, because record dates are local days.
+    The trade may still cause market claims on those actions. Each need starts two days before the earmarking, as a
+    margin for record dates in other time zones.
     """
     for units in (*row.units, *(each for each, _ in row.former)) if row.is_open else ():
         yield Need(units.asset, max(0, row.earmarked_ms // DAY_MS - 2))

@@ -132,9 +132,9 @@ def reserve(books: Books, account: bytes, asset: bytes, change: int | None = Non
 
 
 def reserve_returned(books: Books, place: BlockContext, told: Iterable[object]) -> None:
-    """Reserve for their debts the units that an operation or task has returned to debtors and has not used.
+    """Reserve for a debtor's debts the units that an operation or task has freed in its account and left unused.
 
-    Call this when the operation or task ends.
+    Call this when the operation or task ends. ``told`` has its movements.
     """
     if place.has(Gate.RETURNED_FUNDING_PAYS_DEBTS):
         for item in told:

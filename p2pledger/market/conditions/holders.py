@@ -223,9 +223,9 @@ def count_next(books: Books, asset: bytes, row: Counting, limit: int | None) -> 
 
 
 def until_counted(books: Books, asset: bytes) -> Refused:
-    """Return the refusal that defers a transaction until the holders are counted.
+    """Return the refusal that defers a transaction until the asset's holders have been counted.
 
-    A transaction that began the count is refused outright, since it would wait for ever.
+    If the transaction itself started the count, it is refused for good: each retry would start the count again.
     """
     if (Counting.table, Counting.key(asset)) in books.written():
         return Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, "needs a separate transaction"))

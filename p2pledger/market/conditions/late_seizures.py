@@ -89,7 +89,7 @@ def forget_seizures(books: Books, asset: bytes) -> None:
 
 
 def is_record_date_held(books: Books, time_ms: int) -> bool:
-    """Return whether a closed register is delaying the record date of an income or a vote, at or before a time."""
+    """Return whether a closed register is delaying a record date, for income or a vote, that ended by ``time_ms``."""
     closed = (key[1:17] for key, _ in books.rows(Closure))
     identifiers = (each for asset in closed for each in open_actions_of(books, asset) + vote_records_of(books, asset))
     actions = (require_action(books, each, or_for_vote=True) for each in identifiers)

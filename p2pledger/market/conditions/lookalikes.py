@@ -68,9 +68,10 @@ def require_distinct(books: Books, kind: NameKind, text: str, owner: bytes, rule
 
 
 def require_unlike_founders(books: Books, place: BlockContext, name: str, owner: bytes) -> None:
-    """Refuse with ``looks_alike`` if a founder has a name of this spelling.
+    """Refuse with ``looks_alike`` if ``name`` looks like the name of a founder other than ``owner``.
 
-    A genesis before rules version 6 has one row for all founders whose names differ only in vowel signs.
+    The table of names can miss such a founder: a genesis before rules version 6 stores only one row for all founders
+    whose names differ only in vowel signs.
     """
     *spelled, _ = name_keys(NameKind.PARTY, name)
     if not spelled or not place.has(Gate.VOWEL_SIGNS) or owner_of(books, NameKind.PARTY, name) == owner:
@@ -98,7 +99,10 @@ def take_name(books: Books, kind: NameKind, text: str, owner: bytes, rules_versi
 
 
 def free_name(books: Books, kind: NameKind, text: str, owner: bytes) -> None:
-    """Release one use of an owner's name. If genesis members have lookalike names, only one of them owns the row."""
+    """Release one use of a registered name, and delete its row after the last use.
+
+    Nothing changes if the row belongs to another owner, which can happen if genesis members have lookalike names.
+    """
     for key in name_keys(kind, text):
         row = books.row(Lookalike, key)
         if row is not None and row.owner == owner:

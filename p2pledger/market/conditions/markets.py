@@ -93,7 +93,7 @@ class MarketRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Member(PartRow):
-    """A member of a market, by market and account. It has agreed to the market's terms."""
+    """A member of a netting market, which has agreed to the market's terms. The key is the market and the account."""
 
     table: ClassVar[Table] = Table.NETTING
     kind: ClassVar[int] = 2
@@ -174,7 +174,7 @@ def next_cycle_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -
 def first_attempt_ms(books: Books, calendar: CalendarRow, day: int, time_ms: int) -> int:
     """Return the time of the first settlement attempt for an instruction that is matched now and due on ``day``.
 
-    That is the next cycle or, if the market nets only cash, the first moment from the opening of ``day`` on.
+    That is the time of the next cycle. If the market nets only cash, it is the opening of ``day``, or now if later.
     """
     market = market_of(books, calendar.name)
     if market is not None and market.mode is NettingMode.CASH:

@@ -145,10 +145,10 @@ def _follow(books: Books, place: BlockContext, movement: Movement, account: byte
 
 
 def _hold_proceeds(books: Books, place: BlockContext, movement: Movement, account: bytes) -> None:
-    """Hold the share of a settlement's receipts that corresponds to the delivered units to which an order is attached.
+    """Hold an account's proceeds from a settlement in which it delivered units that a regulatory order had attached.
 
-    If an order is attached to several assets, the one with the greatest share counts. All orders together hold no more
-    than was received.
+    Each order holds the same fraction of the proceeds as it had attached of the delivery. If it attached several
+    assets, the greatest fraction counts. All orders together hold no more than was received.
     """
     asset, amount, spot = movement.asset, movement.amount, movement.source_spot
     shares: dict[bytes, int] = {}

@@ -73,10 +73,11 @@ class Pool(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Income(PartRow):
-    """A pool's undistributed income, by its asset and a corporate action. It is deleted once all is distributed.
+    """A confidential pool's undistributed income. The row is deleted once all of it is distributed.
 
-    The arrears of a redemption are keyed by the issuer's obligation, apart from the money of redeemed notes. Income
-    that the keeper is distributing is keyed by ``collected_id``.
+    The key is the pool's asset and the income's source, normally a corporate action. For the arrears of a redemption
+    the source is the issuer's obligation, which keeps them apart from the money of redeemed notes. For income that the
+    keeper is distributing, it is ``collected_id``.
     """
 
     table: ClassVar[Table] = Table.NOTES
@@ -182,7 +183,10 @@ def add_income(
 
 
 def add_collected(books: Books, place: BlockContext, asset: bytes, money: bytes, amount: int) -> None:
-    """Add to a pool's income whose allocation only the keeper knows. The money stays in the pool's account."""
+    """Add to the income that a pool's keeper is distributing. Only the keeper knows which holders it belongs to.
+
+    The money stays in the pool's account.
+    """
     add_income(books, place, asset, collected_id(money), money, amount, 0)
 
 

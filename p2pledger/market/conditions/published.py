@@ -106,7 +106,7 @@ class Published(Observed):
     greatest_age: int = 0
     """The maximum age of a value, in days."""
     basis_ms: int = 0
-    """The time in ms whose units asset prices refer to, before later splits; 0 means the current units."""
+    """A past time in ms. Prices are per unit as it was then, before any later split; 0 means per current unit."""
     money: str = ""
     """The name of the money in which prices of assets are quoted."""
     until_ms: int = U64_MAX

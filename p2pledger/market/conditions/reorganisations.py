@@ -109,9 +109,10 @@ class Involved(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Reorganised(PartRow):
-    """A mandatory reorganisation that has taken effect, keyed by asset and the end of its record date (8 bytes).
+    """A mandatory reorganisation that has taken effect.
 
-    The row is kept, to convert older prices, trades and debts. ``circulating`` is the supply before the reorganisation.
+    The key is the asset and the time at which the record date ended (8 bytes). The row is kept, to convert older
+    prices, trades and debts. ``circulating`` is the supply before the reorganisation.
     """
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS

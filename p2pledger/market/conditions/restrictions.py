@@ -78,7 +78,10 @@ class RestrictionRow(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class RestrictedShare(PartRow):
-    """The index of restricted shares, with the issuer and the start of the restrictions. The rows are small to scan."""
+    """An entry in the index of restricted shares: the share's issuer, and the time at which the restrictions began.
+
+    The rows are kept small so that scanning all of them is cheap.
+    """
 
     table: ClassVar[Table] = Table.ISSUER_SERVICES
     kind: ClassVar[int] = 41
@@ -249,7 +252,10 @@ def _require_issuable(books: Books, row: RestrictionRow, movement: Movement) -> 
 
 
 def _delivered_by(books: Books, row: RestrictionRow, movement: Movement) -> int:
-    """Return the units that a movement takes out of the company's treasury; negative if a reservation returns."""
+    """Return the units that a movement takes out of the company's treasury.
+
+    The result is negative if units that the company had encumbered return to its treasury.
+    """
 
     def is_company(account: bytes | None) -> bool:
         return account is None or holder_of(books, account) == row.company

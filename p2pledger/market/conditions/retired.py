@@ -24,7 +24,11 @@ LAST_DAY: Final = 2**32 - 1
 
 @dataclass(frozen=True, slots=True)
 class RetiredIds(Page):
-    """A page of the identifiers of retired records: the first 16 bytes of each hash, with the day it counts from."""
+    """A page of the set of retired records' identifiers.
+
+    An entry's key is the first 16 bytes of an identifier. Its value is the day from which that identifier's duplicate
+    window is counted.
+    """
 
     kind: ClassVar[int] = 60
     key_width: ClassVar[int] = 16

@@ -160,7 +160,10 @@ def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...
 
 
 def lapse_of(books: Books, place: BlockContext, asset: bytes) -> Change | None:
-    """Return the paid exercise in which a right has lapsed, so that debts of it can be valued; otherwise None."""
+    """Return the reorganisation in which the subscription right ``asset`` lapsed, if exercising it had a price.
+
+    Otherwise return None. The result is used to value debts that are still owed in the right.
+    """
     if not place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) or not require_asset(books, asset).flags & AssetFlag.MATURED:
         return None
     return next((change for change in changes_since(books, asset) if change.terms.price), None)

@@ -334,7 +334,11 @@ def redemptions(contract: Contract, end: int) -> tuple[int, ...]:
 
 
 def interest_moments(contract: Contract, end: int) -> tuple[int, ...]:
-    """Return the interest dates. An annuity pays with each redemption, and by its own cycle before the first."""
+    """Return a loan's interest payment dates.
+
+    An annuity (NAM, ANN) follows its interest cycle until the first principal repayment, and from then on pays interest
+    with each repayment.
+    """
     terms = contract.terms
     if anchors := terms.arrayCycleAnchorDateOfInterestPayment:
         return (
@@ -396,7 +400,10 @@ def reset_by(contract: Contract, resets: Iterable[int]) -> Iterator[Planned]:
 
 
 def _beginning(contract: Contract, state: State) -> None:
-    """Set a loan's initial state. One paid out before the status date has accrued interest since its last payment."""
+    """Set a loan's initial state.
+
+    A loan that was paid out by the status date starts with the interest accrued since its last interest payment.
+    """
     terms = contract.terms
     state.notional_factor, state.interest_factor = terms.notionalScalingMultiplier, terms.interestScalingMultiplier
     state.fees = terms.feeAccrued

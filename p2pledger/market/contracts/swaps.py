@@ -172,7 +172,10 @@ def _accrued(contract: Contract, state: State, due: Due) -> int:
 
 
 def _legs(terms: Terms) -> tuple[Terms, ...]:
-    """Return the terms of both legs in the lender's role. The swap reverses the sign of the second."""
+    """Return the terms of a swap's two legs, each written as a loan from the lender's side (role RPA).
+
+    The swap itself reverses the sign of the second leg's payments.
+    """
     found = [each.terms for role in ("FIL", "SEL") for each in terms.referred(role)]
     return tuple(replace(leg, contractRole="RPA") for leg in found if leg is not None)
 

@@ -24,10 +24,10 @@ from p2pledger.primitives.policies import Policy
 
 
 def members_of(state: Readable, genesis: Genesis, seated: Validators) -> dict[str, Policy]:
-    """Return the policy of each founder and admitted member that is not expelled, by the name of its account.
+    """Return the signing policy of each founder and admitted member that is not expelled, by its original name.
 
-    A party can be renamed, even to another's former name. So a member that was admitted later, was renamed and has no
-    seat is listed under its account identifier.
+    An admitted member that has been renamed and has no validator seat is listed by its account identifier instead. Its
+    current name is not used, because that could be another member's former name.
     """
     books = Books(state)
     names = {account_named(each.name): each.name for each in seated.members}

@@ -159,7 +159,8 @@ def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
 class Surcharges:
     """A block's budget for the extra charges on transactions that need the slow Python rules.
 
-    The last surcharge may exceed the budget. From rules version 6 on, the largest one may too.
+    The last surcharge may exceed the budget. From rules version 6 on, the block's largest surcharge is also left out
+    when deciding whether a batch maker can still use its reserved share.
     """
 
     def __init__(

@@ -172,7 +172,7 @@ class _Told:
             self.written.add((first, _WRITTEN.pack(0, table, key)))
 
     def _is_of_order(self, movement: Movement) -> bool:
-        """Return whether a movement belongs to a trading order: it causes executions, or is explained by them."""
+        """Return whether a movement belongs to a trading order, and so is needed to derive the block's executions."""
         spot = movement.spot
         if movement.operation in _OF_ORDERS:
             return spot.bucket is Bucket.ESCROWED or movement.purpose is None

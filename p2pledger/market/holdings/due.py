@@ -113,7 +113,7 @@ class Parked(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class ParkedFor(PartRow):
-    """The index of parked tasks, under a party's account and the task's key in DUE."""
+    """The index of parked tasks by party. The key is the party's account, then the task's key in DUE."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 1
@@ -121,7 +121,7 @@ class ParkedFor(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class Postponed(PartRow):
-    """A task that waits for a closed register or the end of a market-wide stop, under its key in DUE."""
+    """A task that waits for a register to reopen or a market-wide stop to end, keyed by its former key in DUE."""
 
     table: ClassVar[Table] = Table.CORPORATE_ACTIONS
     kind: ClassVar[int] = 27

@@ -22,7 +22,7 @@ SUMMED_BUCKETS: Final = (Bucket.PAID_IN, Bucket.PLEDGED)
 
 @dataclass(frozen=True, slots=True)
 class BucketSum(PartRow):
-    """A holding's total in one bucket, by asset, account and bucket. A sum of zero has no row."""
+    """A holding's total in one bucket. The key is the asset, the account and the bucket. A sum of zero has no row."""
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 184

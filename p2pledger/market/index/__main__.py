@@ -48,7 +48,10 @@ _REST: Final = 4
 Under load, blocks accumulate during the sleep, and indexing them together costs less per block.
 """
 _BURST_S: Final = 0.1
-"""The seconds of idle time that count toward later sleeps, so that the first blocks after a pause need not wait."""
+"""The most idle time, in seconds, that the indexer may deduct from its next sleep.
+
+This lets it index the first blocks after a pause without delay.
+"""
 _LONGEST_REST_S: Final = 0.5
 _MANY_BLOCKS: Final = 64
 """The lag, in blocks, from which the index does not sleep."""

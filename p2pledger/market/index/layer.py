@@ -62,7 +62,10 @@ class Layer(Protocol):
     def streamed_at(self, prefix: bytes, height: int) -> list[Any]: ...
 
     def streamed_counts(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
-        """Yield (stream, number of entries, height of the last), perhaps several times for a stream."""
+        """Yield (stream, number of entries, height of its last entry) for the streams with a prefix in a height range.
+
+        A stream may appear several times, each time with a part of its count.
+        """
 
 
 def with_cause(account: bytes, entry: Sequence[Any], stored: Any) -> tuple[Any, ...]:

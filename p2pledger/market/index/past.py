@@ -166,11 +166,11 @@ class Past:
         return height
 
     def moment(self, kind: str, number: int, register: bytes = b"", *, final: int) -> Moment:
-        """Return the block for a ``height``, a ``time`` in ms, or the end of a register's ``day``.
+        """Return the block for ``number``, whose ``kind`` is ``height``, ``time`` (in ms) or ``day`` (of a register).
 
-        A later moment gives the newest block, and an earlier one the first. Raises NotKept if the right block is final
-        but not indexed yet, since an earlier block would be a wrong answer. ``final`` is the node's final height when
-        the query arrived.
+        A day stands for its end. A moment after the newest block gives that block, and a moment before the first block
+        gives the first. Raises NotKept if the right block is final but not indexed yet, since an earlier block would be
+        a wrong answer. ``final`` is the node's final height when the query arrived.
         """
         index, newest = self.index, self.index.height
         asked_ms, calendar = 0 if kind == "height" else number, ""

@@ -102,7 +102,10 @@ def _parts(past: Past, scope: Reader, place: marks.Place, heights: range) -> Ite
 
 
 def _same_trade(past: Past, names: list[bytes], read: Reading, height: int) -> list[bytes]:
-    """Return those identifiers that, at a height, still belong to the same trade as in the state ``read``."""
+    """Return the instruction identifiers in ``names`` that at ``height`` still belong to the trade found in ``read``.
+
+    An identifier can be reused by a later trade, which is recognised by its different trade date.
+    """
     keys = {name: name.ljust(Table.INSTRUCTIONS.key_width, b"\0") for name in names}
     day = require_instruction(read.books, keys[names[0]]).trade_day
     return [name for name, key in keys.items() if trade_day_at(past.index, key, height) == day]

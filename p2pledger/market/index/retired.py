@@ -118,10 +118,11 @@ def repos_beginning(index: IndexReader, start: bytes, height: int) -> set[bytes]
 
 
 def instructions_named(index: IndexReader, text: str, height: int) -> Iterator[tuple[bytes, int]]:
-    """Yield the instructions with this reference or these first hexadecimal digits, the newest references first.
+    """Yield (key, height) of the instructions whose reference is ``text``, or whose identifier starts with it.
 
-    Each comes with the last height, up to ``height``, whose state has all of it. If an identifier was used again
-    after the duplicate window, a reference finds the newest instruction that had it, and digits find the newest of all.
+    The newest references come first. The height is the last one, up to ``height``, at which the whole instruction was
+    in the state. An identifier can be reused after the duplicate window. A search by reference then finds the newest
+    instruction with that reference, and a search by digits the newest with that identifier.
     """
     seen: set[bytes] = set()
     for key, trade_day in _candidates(index, text, height):

@@ -56,7 +56,10 @@ With its key and checksum, such a page fills three SQLite pages. Larger ones com
 _COMPRESSED_AT_ONCE: Final = 1 << 19
 _SMALL_RUN_BYTES: Final = 16_384
 _NEWER_RUNS: Final = 7
-"""A sorted run is merged if it is small, or once the newer runs together are this many times its size."""
+"""The size ratio that triggers a merge of sorted runs.
+
+A run is merged if it is small, or once the newer runs together are this many times its size.
+"""
 _VERSIONS_PER_ROW: Final = 5
 _SPARE_VERSIONS: Final = 4_096
 """The number of row versions that a segment may hold beyond ``_VERSIONS_PER_ROW`` for each current row.
@@ -87,7 +90,7 @@ class RunWriter:
     def append(self, first: int, last: int, parts: Sequence[tuple[int, bytes]], counts: Mapping[int, int]) -> bool:
         """Append the records of heights ``first`` to ``last`` to the write log; return whether it was flushed.
 
-        ``counts`` has the current number of rows of the spaces in which it may have changed.
+        ``counts`` maps a key space to its current number of rows, for each space whose count may have changed.
         """
         self._note(first, last, parts)
         self._counts.update(counts)

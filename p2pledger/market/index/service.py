@@ -65,7 +65,7 @@ _MOST_WAIT_MS: Final = 20_000
 _PATIENCE_S: Final = 5.0
 """The seconds that a query waits for a height that the client has seen on another node, since this one may lag."""
 _SHORT_PATIENCE_S: Final = 1.0
-"""The seconds that a query waits for a height that is not final yet, when the newest height would also do."""
+"""The seconds that a query waits for a block that is not final yet, and so may never come."""
 _MOST_ARGUMENTS: Final = 16
 _MOST_WORKERS: Final = 2
 """The maximum number of queries about past states that are computed at once."""

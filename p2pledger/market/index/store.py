@@ -61,7 +61,7 @@ from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
 __all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
 
 _GATHERED: Final = 4_096
-"""The number of new transactions that are looked up by scanning their blocks, until a look-up run is written."""
+"""The number of new transactions after which a look-up run is written. Until then, look-ups scan their blocks."""
 _MERGED: Final = 16
 """The number of runs that are merged into one."""
 _BITS: Final = (8, 12, 16)

@@ -17,7 +17,8 @@ __all__ = ["tasks"]
 _PAGE: Final = 5_000
 """The maximum number of tasks on one page.
 
-It is large because each page computes all of the party's tasks: a shortfall depends on the earlier trades.
+Pages are large because each one must compute all of the party's tasks anyway: whether a trade is short of units depends
+on the trades before it.
 """
 
 

@@ -66,7 +66,10 @@ class Reading:
 
     @cached_property
     def known(self) -> Books:
-        """The state without the account owners that the reader may not know. Use it to name or filter by party."""
+        """The state as the reader may see it, with confidential account owners hidden.
+
+        Use it to name parties or to filter by party.
+        """
         return self.books if self.scope.reads_all else Books(self.scope.known(self.version))
 
     def owner_name(self, account: bytes) -> str:
@@ -134,9 +137,10 @@ class Reading:
                 yield key, decoded_row(kind, data)
 
     def queued(self, index: Index[RowT], subjects: Collection[bytes], kind: DueKind) -> Iterator[tuple[bytes, RowT]]:
-        """Yield the rows that an index lists under these subjects, for rows that always have a task of ``kind``.
+        """Yield (key, row) for the rows that an index lists under these subjects.
 
-        While the indexes are incomplete, this reads the task queue, which unlike the table has no finished rows.
+        Use this only for rows that always have a scheduled task of ``kind``. While the indexes are incomplete, it finds
+        them through the task queue, which avoids scanning the table's finished rows.
         """
         if self.has_indexes:
             yield from self.indexed(index, subjects)
@@ -165,7 +169,7 @@ class Reading:
             raise NoView("unknown_account", f"there is no account {account.hex()}")
 
     def accounts(self, subject: bytes) -> list[bytes]:
-        """Return those of a party's accounts that the reader may know of. For any other account, return only itself."""
+        """Return the accounts of the party ``subject`` that the reader may know of; ``[subject]`` if it is no party."""
         self.require_account(subject)
         return list(accounts_of(self.known, subject)) or [subject]
 

@@ -55,9 +55,9 @@ def by_asset(
 
 
 def without_money(books: Books, *assets: bytes) -> Iterator[bytes]:
-    """Yield those of the assets that are not money, since money is never reorganised.
+    """Yield the given assets except money, since money is never reorganised.
 
-    The assets must exist, or the result could change later.
+    Pass only assets that exist. An unknown asset is yielded too, but could later be defined as money.
     """
     return (each for each in assets if (row := books.asset(each)) is None or row.kind is not AssetKind.MONEY)
 

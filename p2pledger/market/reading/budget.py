@@ -59,7 +59,8 @@ class Budgeted:
 class Pager:
     """Ends a paged view's scan before it exceeds the row budget. ``next`` is then the next page's cursor.
 
-    The scan ends between two key prefixes of ``depth`` bytes, so the cursor names no row of another party.
+    A page ends only where the first ``depth`` bytes of the keys change, and the cursor contains only those bytes. It
+    therefore does not reveal the key of another party's row.
     """
 
     def __init__(self, read: Reading, depth: int = 2, max_rows: int = 0) -> None:

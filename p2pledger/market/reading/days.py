@@ -20,11 +20,11 @@ __all__ = ["calendar_of", "close_of"]
 
 
 def calendar_of(state: Readable, register: bytes = b"", limit: int | None = None) -> CalendarRow:
-    """Return the calendar that ends the days of a register (4 bytes), or of all registers.
+    """Return the calendar that defines when a day ends in ``register``, a 4-byte code; if empty, in the whole network.
 
-    It is ``NO_CALENDAR``, which uses UTC, if no keeper has created one. If a keeper has several, the first by name
-    counts. A register keeps its calendar under a successor. ``limit`` bounds the number of registers and of calendars
-    that are read.
+    The result is ``NO_CALENDAR``, which uses UTC, if no register's keeper has created a calendar. If a keeper has
+    several, the first by name counts. A register keeps its calendar when a successor replaces its keeper. ``limit``
+    bounds the number of registers and of calendars that are read.
     """
     books = Books(state)
     keepers = {code: row.depository for code, row in islice(books.rows(Register), limit)}

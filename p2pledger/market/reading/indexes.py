@@ -96,7 +96,10 @@ class IndexProgress(PartRow):
 
 @dataclass(frozen=True, slots=True)
 class IndexRequest(PartRow):
-    """A request to update a table's indexes, keyed by table: the last block that changed a row's index subjects."""
+    """A request to update a table's indexes. The key is the table's number.
+
+    ``height`` is the last block that changed the index subjects of one of its rows.
+    """
 
     table: ClassVar[Table] = Table.SHARED
     kind: ClassVar[int] = 155

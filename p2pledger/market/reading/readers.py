@@ -199,10 +199,10 @@ class Reader:
         return frozenset([*accounts, *(holder_of(self._books, account) for account in accounts)])
 
     def may_see_beside(self, table: int, key: bytes, beside: bytes) -> bool:
-        """Return whether the reader may have the proof that a key is absent, which reveals the row ``beside`` it.
+        """Return whether the reader may have the proof that ``key`` is absent, which reveals the row at key ``beside``.
 
-        Parties that hold in their own name are not in OWNERS, so proving their holdings may reveal one row there. Their
-        account determines which row, so nobody can enumerate the table.
+        A party's own account has no row in OWNERS, so a proof of its holding needs such a proof there, and this is
+        allowed. The account determines which row is revealed, so nobody can enumerate the table in this way.
         """
         if self.reads_all or TABLES[table] is Tells.PUBLIC:
             return True

@@ -46,7 +46,8 @@ def concerns(reader: Reader, data: bytes) -> bool:
 def _opened_hash_lock(reader: Reader, operation: Operation) -> EscrowRow | None:
     """Return the reader's hash-locked escrow whose secret an operation reveals, if it was claimed or fulfilled.
 
-    The secret of a failed claim stays hidden, since the owner could take both sides with it.
+    Otherwise return None. The secret of a failed claim stays hidden: with it, the escrow's owner could claim the other
+    side of the swap and still keep its own units.
     """
     if not isinstance(operation, FulfilEscrow) or (row := reader.books.row(EscrowRow, operation.escrow)) is None:
         return None

@@ -53,7 +53,7 @@ class Members:
         return refusal
 
     def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
-        """Yield the members as which a caller with this key may connect, the likeliest first."""
+        """Yield the accounts of the members that this key may connect for, the likeliest first."""
         if key in self._producers:
             yield account_named(self._producers[key])
         first = self._first_keys.get(key, [])

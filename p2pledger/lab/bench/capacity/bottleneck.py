@@ -15,7 +15,7 @@ from p2pledger.lab.bench.settlement_run import Plan
 __all__ = ["what_binds"]
 
 _LESS_BINDS: Final = 1.5
-"""The factor by which blocks may come faster once a constraint is removed."""
+"""The speed-up that is assumed when a constraint is removed, to choose the load and length of the next run."""
 _BINDING_GAIN: Final = 0.10
 """The smallest gain for which a constraint counts as the bottleneck."""
 _MEMORY_DISK: Final = Path("/dev/shm")

@@ -82,8 +82,9 @@ class Budget:
         return not self.is_quick or self._spent_s + taken_s <= until_s
 
     def window_s(self, least_s: float, wanted_s: float, until_s: float, rate: float, runs: int) -> float | None:
-        """Return the length of the next of ``runs`` windows that share the time equally; None if it
-        would be too short.
+        """Return the seconds for the next measurement window, or None if not even ``least_s`` would fit.
+
+        A quick measurement divides the time left until ``until_s`` equally among the remaining ``runs``.
         """
         if not self.is_quick:
             return wanted_s

@@ -33,7 +33,7 @@ __all__ = [
 SHARE: Final = 0.9
 """The first probe's load, as a share of the saturation throughput. It is also the target fill of the blocks."""
 _SOONER: Final = 0.9
-"""The block time at a probe's load, as a share of a full block's time under saturation."""
+"""The assumed time to make a block under a probe's load, as a fraction of that time in a saturated network."""
 FULL: Final = 0.85
 """The fill at which a block counts as full."""
 DRAIN_OBJECTIVES: Final = 5

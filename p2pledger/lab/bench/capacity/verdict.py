@@ -14,7 +14,7 @@ from p2pledger.lab.bench.tables import histogram_of
 __all__ = ["Keep", "Rows", "empty_row", "is_fill_alone", "is_unmeasured", "judge", "why_unusable"]
 
 _SLOPE_SHARE: Final = 0.01
-"""Share of the offered rate by which the backlog may seem to grow."""
+"""The largest backlog growth per second with which a probe still passes, as a fraction of the offered rate."""
 _COLUMNS: Final = (
     "size_bytes", "interval_ms", "share", "paced_ms", "offered_per_s", "bytes_per_s", "p50_ms", "p99_ms", "fill",
     "carried_share", "blocks", "nullified", "d90_ms", "stale_share", "passed", "why",

@@ -14,7 +14,7 @@ BANK: Final = CASH.partition("@")[2]
 ISSUER: Final = REGISTERS[0]
 BOND: Final = f"{BONDS[0]}@{ISSUER}"
 BROKER: Final = "broker-1"
-"""The broker that represents all brokers, since they have equal rights."""
+"""The one broker whose misconduct is tested. All brokers have equal rights, so one is enough."""
 VICTIM: Final = "broker-2"
 PARTIES: Final = (*REGISTERS, BANK, BROKER)
 FALSE_UNITS: Final = 1_000

@@ -93,7 +93,11 @@ def unit_costs(idle: Sample, light: Sample, heavy: Sample) -> UnitCosts:
 
 
 def measure_batch_cost(trial: Trial, base: Sample, units: UnitCosts) -> UnitCosts:
-    """Keep all validators of a larger network making batches for a moment, and return the corrected costs."""
+    """Measure the cost per batch at the network's full size, and return ``units`` corrected by it.
+
+    The measurement is a short burst of trades at every validator. A network no larger than the calibration network
+    needs no correction.
+    """
     count = len(trial.network.validators)
     if count <= PROBE_VALIDATORS:
         return units
@@ -125,7 +129,11 @@ def _time_per_block_us(sample: Sample, batch_us: float, trade_us: float) -> floa
 
 
 def probe_setup(setup: Setup) -> Setup:
-    """Return the probes' network: the same distances, without the limits that the model applies by itself."""
+    """Return the network for the calibration runs: ``setup`` with ``PROBE_VALIDATORS`` validators.
+
+    It keeps the link delays and timing parameters. It drops bandwidth and size limits, which the capacity model applies
+    separately.
+    """
     pacing = {name: value for name, value in setup.parameters.items() if name.endswith("_ms")}
     return replace(setup, validators=PROBE_VALIDATORS, topology=setup.topology.without_bandwidth(), parameters=pacing)
 

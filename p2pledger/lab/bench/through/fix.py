@@ -26,7 +26,7 @@ from p2pledger.services.fix.settings import Settings
 
 _COMP_ID: Final = "BENCH"
 _MAX_OPEN_REQUESTS: Final = 1_024
-"""The most open requests: two of the gateway's rounds."""
+"""The maximum number of unanswered requests: twice the number that the FIX gateway processes at once."""
 _ACCOUNT, _CL_ORD_ID, _ORDER_QTY, _ORD_TYPE, _ORIG_CL_ORD_ID, _PRICE = 1, 11, 38, 40, 41, 44
 _SIDE, _SYMBOL, _TEXT, _TRANSACT_TIME, _EXEC_TYPE = 54, 55, 58, 60, 150
 _EXECUTION_REPORT, _REJECTED, _LIMIT = "8", "8", "2"
@@ -37,7 +37,7 @@ class _Trader:
     def __init__(self, client: Client, parties: Mapping[bytes, str], books: Mapping[bytes, str]) -> None:
         self._client, self._parties, self._books = client, parties, books
         self._entered: dict[bytes, dict[int, str]] = {}
-        """The fields of each order that its cancellation repeats."""
+        """For each order entered, the FIX fields that a request to cancel it must repeat."""
         self._open: dict[str, trio.Event] = {}
 
     def prepare(self, order: Order) -> Call:

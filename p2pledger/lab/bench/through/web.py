@@ -48,7 +48,10 @@ class _Poster:
         return await self.until_final("transactions", data)
 
     async def until_final(self, path: str, body: bytes = b"", token: str = "") -> tuple[int, int]:
-        """Post until there is an outcome. The same bytes are never executed twice."""
+        """Repeat a POST until its transaction is final, and return the height and the outcome code.
+
+        Repeating is safe, because the ledger never executes a transaction twice.
+        """
         while (answer := await self.post(path, body, token))["state"] == "pending":
             pass
         return answer["height"], _CODES[answer["code"]]
@@ -112,7 +115,10 @@ class _List:
 
 
 class _Lists:
-    """Sends the waiting transactions together. A lone one leaves at once, and lists grow while requests are open."""
+    """Batches transactions into shared HTTP requests.
+
+    A transaction is sent at once if another request may be opened. Otherwise it joins the list for the next request.
+    """
 
     def __init__(self, poster: _Poster) -> None:
         self._poster, self._next = poster, _List()

@@ -46,7 +46,7 @@ class Sample:
 
     @property
     def committed_per_s(self) -> float:
-        """The throughput, but at least a hundredth of the rate, so that ratios of it exist."""
+        """The committed trades per second, raised to at least 1 % of the offered rate to avoid division by zero."""
         return max(float(self.values.get("committed_per_s", 0)), self.rate / 100)
 
     @property

@@ -61,7 +61,10 @@ class Schedule:
 
     @property
     def _runs_left(self) -> float:
-        """Estimate the runs that still fit. Half of them use the first setting, which is slower if it has a backlog."""
+        """Estimate how many more runs fit into the time budget.
+
+        Half of them are assumed to use the starting setting, whose runs take longer if it builds up a backlog.
+        """
         latest_s = max(0.001, median_high(self._durations_s[1:][-5:] or self._durations_s))
         return self._left_s / max(latest_s, (latest_s + self._durations_s[0]) / 2)
 

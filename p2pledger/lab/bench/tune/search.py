@@ -85,7 +85,10 @@ class Search:
         return geometric_mean(map(self._score_of, self._runs(point)))
 
     def _score_of(self, sample: Sample) -> float:
-        """Return the latency in milliseconds. Among runs above the clients' limit, more throughput is better."""
+        """Return a run's score, where lower is better: its latency in milliseconds at the goal's percentile.
+
+        If that latency reaches the clients' timeout, it is multiplied by offered rate / throughput, to rank such runs.
+        """
         found_ms = max(0.001, latency_ms(sample.latencies, self._settings.percentile))
         if found_ms < sample.latencies.limit_us / 1000:
             return found_ms

@@ -24,7 +24,10 @@ _SIGNED_PER_S: Final = 15_000
 
 
 class Point(NamedTuple):
-    """The parameters that are searched, in the order of the search: full blocks would hide the effect of the others."""
+    """One combination of the parameters being tuned.
+
+    They are searched in field order. Block size comes first, because full blocks would hide the others' effect.
+    """
 
     block_bytes: int
     block_interval_ms: int

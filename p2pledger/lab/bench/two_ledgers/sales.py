@@ -22,7 +22,7 @@ Balances = Counter[tuple[str, bytes, bytes]]
 
 
 def sale(random: Random, linked: LinkedLedgers, deadline_ms: int, *, is_funded: bool = True) -> CrossTerms:
-    """Return the terms of a random sale. Their first part is that of the securities ledger."""
+    """Return the terms of a random bond sale. ``parts`` has the securities ledger first, then the cash ledger."""
     seller, buyer = random.sample(list(BROKERS), 2)
     quantity = random.randint(1, 20)
     price = quantity * random.randint(9_900, 10_100) if is_funded else 10**12
@@ -41,7 +41,10 @@ async def balances(linked: LinkedLedgers) -> Balances:
 
 
 async def discrepancies(linked: LinkedLedgers, opening: Balances, settled: Iterable[CrossTerms]) -> list[str]:
-    """Compare both ledgers with the opening balances after both legs of the settled trades, and of no others."""
+    """Return the differences between both ledgers' balances and the expected ones.
+
+    The expected balances are ``opening`` with both legs of each ``settled`` trade applied.
+    """
     labels, expected = {hash_of(ledger.client): on for on, ledger in linked.ledgers.items()}, opening.copy()
     for part in (part for terms in settled for part in terms.parts):
         for leg in part.legs:

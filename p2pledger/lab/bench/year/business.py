@@ -1,7 +1,7 @@
 """The market of the benchmark, and the signed transactions of each business day.
 
 Every day draws the same parties, securities and quantities from the seed, under new identifiers. Two days therefore
-differ only in the history below them. The generator holds one round of trades at a time.
+differ only in the history before them. The generator holds one round of trades at a time.
 
     08:00           prices, deliveries to yesterday's short seller, a coupon's announcement and funding, repos
     09:00 to 15:00  trades, in rounds
@@ -45,7 +45,11 @@ BROKERS: Final = tuple(f"broker-{number + 1}" for number in range(16))
 VENUE: Final = "VENUE-A"
 _DEPOSITORY, _ISSUER, _LENDER = "CSDC", "issuer", "lender"
 _SHORT_SELLERS: Final = ("short-1", "short-2")
-"""The short sellers. They fail on alternate days, so one day's fails cannot use the units that cure the last day's."""
+"""Two sellers that take turns, day by day, to fail to deliver.
+
+A short seller receives its missing units the next morning. With only one seller, that day's new sales could use up
+those units.
+"""
 SERVICE_MEMBERS: Final = (
     MemberPlan("company", ("issuer",)),
     MemberPlan("exchange", ("venue",)),
@@ -53,7 +57,7 @@ SERVICE_MEMBERS: Final = (
     *(MemberPlan(name, ("broker",)) for name in ("investor", "dealer")),
     *(MemberPlan(name, ("regulator",)) for name in ("regulator", "court")),
 )
-"""The parties of ``services.py``."""
+"""The additional members that take part in the business of ``services.py``."""
 _ACCOUNTS: Final = {
     name: account_named(name) for name in (*BROKERS, *_SHORT_SELLERS, VENUE, BANK, _DEPOSITORY, _ISSUER, _LENDER)
 }
@@ -136,7 +140,7 @@ class Business:
         self._plan, self._consortium = plan, consortium
         weekdays = (each for each in count(_FIRST_DATE) if (each + 3) % 7 < 5 and each not in _HOLIDAYS)
         self._scheduled = [0, *islice(weekdays, plan.days + 5)]
-        """The date of each day, as it was known before the closure."""
+        """The date of each business day as first planned, before the markets announce that one day is closed."""
         self._dates = self._scheduled[: _CLOSURE_ANNOUNCED + 1] + self._scheduled[_CLOSURE_ANNOUNCED + 2 :]
         self._salts = count(1)
         self._undelivered = Counter[bytes]()

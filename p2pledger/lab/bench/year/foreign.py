@@ -25,7 +25,11 @@ LINK: Final = LinkLedger("foreign", FOREIGN, 1_000_000, _VALIDATORS.members)
 
 
 def foreign_vote(trade: bytes, ledger: bytes, height: int, time_ms: int) -> RelayVotes:
-    """Prove to ``ledger`` that a trade is earmarked, and that no trade with an earlier deadline awaits its vote."""
+    """Return the operation that relays the simulated foreign ledger's vote for a trade to ``ledger``.
+
+    It proves that the foreign ledger has earmarked the trade, and that no trade with a deadline before ``time_ms``
+    awaits a vote of ``ledger``.
+    """
     rows = {
         vote_key(trade): VoteRow(TradeVote.EARMARKED).encode(),
         checkpoint_key(ledger): Checkpoint(time_ms).encode(),

@@ -19,7 +19,7 @@ _LIMITS: Final = {
     "runs": (1, 100),
 }
 _OPEN_DAYS: Final = 3
-"""The longest life of a trade, repo or coupon of the benchmark, in business days after its first."""
+"""The most business days for which a trade, repo or coupon stays open after the day on which it is entered."""
 
 # Lower bounds for one trade, in bytes.
 _STATE_BYTES: Final = 1_900

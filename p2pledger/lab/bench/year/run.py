@@ -1,4 +1,4 @@
-"""Plays the days of a plan, and keeps each day's figures as a run of the result folder as soon as it closes.
+"""Runs the business days of ``bench year``. As each day closes, its figures are stored in the result folder.
 
 Three processes take turns: this one generates and signs, one is the validator, and one keeps the index. The folder
 ``ledger`` of the results is a cluster's directory, which all commands can open afterwards.

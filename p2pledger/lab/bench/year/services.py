@@ -1,4 +1,4 @@
-"""The business beside settlement: every day starts and finishes the same small amount in each further feature.
+"""Daily business for the features other than settlement. Each day starts and finishes the same small amount in each.
 
 It has parties and assets of its own, and rounds of its own, so the trades of ``business.py`` stay on the bulk path.
 Each method plays one feature for a day. It yields transactions as (hour, signers, operations), enters their effects in
@@ -60,7 +60,7 @@ _SECURITIES: Final = tuple(asset_id(f"{isin_of(f'HK{number:09d}')}@CSDC") for nu
 _LISTED, _UNLISTED, _OFFERED, _FUNDED, _COMMON, _RESTRICTED, _POOLED = _SECURITIES
 _OPENING_UNITS, _OPENING_CASH = 10**7, 10**12
 _PRICE, _CENTS = 5 * PRICE_SCALE, 500
-"""The price of one unit of any security."""
+"""The price of one unit of any security, as an order book's scaled price and in cents."""
 _TIMETABLE: Final = ((540, BookPhase.CALL), (570, BookPhase.CONTINUOUS), (900, BookPhase.CLOSED))
 _BOOK: Final = trading.SetBook(
     *(_EXCHANGE, "LISTED", _LISTED, _CASH, PRICE_SCALE // 100, 1),
@@ -80,9 +80,9 @@ def _creation_code(program: Compiled, *arguments: object) -> bytes:
 
 
 class Services:
-    """Generates the business of the further features.
+    """Generates daily transactions for the features other than settlement, such as order books and votes.
 
-    Sign each round before taking the next, because a note is named by its transaction.
+    Sign each round before taking the next, because a new note's identifier depends on the transaction that creates it.
     """
 
     def __init__(self, business: Business, genesis: Genesis) -> None:

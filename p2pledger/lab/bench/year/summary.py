@@ -85,9 +85,10 @@ def _compared(figure: str, before: float, after: float) -> dict[str, Any]:
 
 
 def _retired_trade(plan: Plan, days: Sequence[_Day]) -> dict[str, float]:
-    """Return the storage cost of a retired trade.
+    """Return the bytes of memory and of state that a trade still occupies after it has been retired.
 
-    While the duplicate window fills, as many trades retire each day as enter, so they cause all growth.
+    They are derived from the daily growth while the duplicate window fills. On those days as many trades retire as
+    enter, so retired trades cause all growth.
     """
     full = date.fromisoformat(days[0]["date"]) + timedelta(plan.duplicate_window_days)
     filling = [day for day in days[plan.steady_day - 1 :] if date.fromisoformat(day["date"]) < full]

@@ -16,10 +16,10 @@ from p2pledger.primitives.codec import Value
 
 @dataclass(frozen=True, slots=True)
 class Question:
-    """The reader's key, and the views' arguments by name. A missing argument gets the least value of its type.
+    """The inputs with which to call the views: the reader's key, and the argument ``values`` by name.
 
-    A name of the form ``view.argument`` applies to that view alone. ``others`` replace the whole question for their
-    views.
+    A missing argument gets the least value of its type. A name of the form ``view.argument`` applies to that view
+    alone. ``others`` maps a view's name to a separate ``Question`` to use for that view.
     """
 
     reader: bytes

@@ -98,7 +98,10 @@ class Way:
         yield [late]
 
     def gains(self, seed: int) -> dict[bytes, int]:
-        """Return the gain of each counterparty that owes the failing broker after the close-out at noon."""
+        """Return, by counterparty, its net gain from closing out its trades with the failing broker at noon.
+
+        The counterparty owes this gain to the failing broker. Counterparties without a gain are omitted.
+        """
         failing, net = self.account(FAILING), Counter[bytes]()
         for trade in self.trades(seed):
             if trade.minute < NOON < self._due(trade) and failing in (trade.seller, trade.buyer):

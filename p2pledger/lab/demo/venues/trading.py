@@ -90,9 +90,10 @@ async def played(
 
 
 class _Days:
-    """Plays the days.
+    """Runs the trading day and the following days on the cluster.
 
-    One session sends for everybody, to keep the order of transactions, since gross funding has no slack.
+    All transactions go through one session, so that they stay in order. Under gross settlement the traders hold only
+    just enough, so another order could make a trade fail.
     """
 
     def __init__(self, cluster: Cluster, client: Client, view: View, seed: int) -> None:

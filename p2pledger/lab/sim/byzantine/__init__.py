@@ -1,20 +1,20 @@
 """Byzantine nodes by name. Each wraps an honest peer and signs with its keys; the peer's code is unchanged.
 
 =============  ========================================================================================================
-equivocator    tells two halves of the network different stories: votes for both (simplex), or seals two blocks in each
+equivocator    sends two halves of the network different blocks: votes for both (simplex), or seals two blocks in each
                slot (chains); no partition cuts it off
 nuller         refuses every block and votes to nullify every view
 silent         takes part in nothing: hears everything, says nothing
-withholder     votes and proposes, but keeps its batches to itself and answers no question for data
-impersonator   votes, proves and seals in the names of others, with signatures that do not hold; replays handshakes
+withholder     votes and proposes, but keeps its batches to itself and answers no request for data
+impersonator   votes, proves and seals in the names of others, with invalid signatures; replays handshakes
 forger         proposes blocks with a transaction that its owner never signed (simplex)
-replayer       says again what others said, to anybody, at any time
+replayer       resends other nodes' messages, to anybody, at any time
 stale voter    votes in views and epochs that are over, or not yet begun
 twins          no disguise at all: two machines run honest code with one key (S. Bano et al., "Twins: BFT Systems Made
                Robust", 2021, arXiv:2004.10617)
 selfish        a miner or staker who keeps its blocks to itself until showing them costs the others most
 long-range     a staker who writes a second chain from the genesis on, and shows it when it is long
-grinding       a staker or delegate who leaves a slot empty when its block would bring it bad luck
+grinding       a staker or delegate who leaves a slot empty when its block would worsen its chances of later slots
 =============  ========================================================================================================
 
 A run has at most as many of them as its engine tolerates (``p2pledger.lab.sim.assumptions``), unless a
@@ -45,7 +45,10 @@ PRIVATE_CHAIN: Final = "private chain"
 Only ``sim/attacks.py`` uses it.
 """
 FORGER: Final = "forger"
-"""The name of ``Forger``. Only ``sim/attacks.py`` uses it, so that the seeds of random runs keep their scenarios."""
+"""The name of the behaviour ``Forger``, which only ``sim/attacks.py`` uses.
+
+It is left out of ``VILLAINS``, from which random runs draw: adding it would change the scenarios of existing seeds.
+"""
 _ANYWHERE: Final[dict[str, type[Villain]]] = {"silent": Silent, "withholder": Withholder, "replayer": Replayer}
 _VOTING: Final[dict[str, type[Villain]]] = {
     "equivocator": Equivocator,

@@ -30,7 +30,7 @@ __all__ = ["Equivocator"]
 
 
 class Equivocator(Villain):
-    """Makes two proposals for one view. Every second validator, in key order, gets the other one."""
+    """Makes two proposals for one view, and sends each to half of the validators, alternating in key order."""
 
     def __init__(self, inner: PeerLike, genesis: Genesis, keypair: Keypair, chance: random.Random) -> None:
         super().__init__(inner, genesis, keypair, chance)
@@ -66,7 +66,11 @@ class Equivocator(Villain):
         return [Send(send.session, ProposalMessage(other.encode(), vote.encode()).encode())]
 
     def add(self, heard: Received) -> list[Effect]:
-        """Send a block's supporter notarise and finalise votes for it, and sometimes the others a nullify vote."""
+        """Return the extra votes to send when a validator shows support for a block.
+
+        That validator gets notarise and finalise votes for the block. One time in four, all others get a nullify vote
+        for the same view.
+        """
         known = self.heard_of(heard)
         if known is None:
             return []

@@ -185,7 +185,10 @@ class Books:
         return Turns(self.engine)
 
     def view(self) -> View:
-        """Return the state that an election may read. Under pos the election also resets a stake's age in it."""
+        """Return the part of the state that producer selection reads.
+
+        The stakes are not copied, because under pos the selection resets the winning stake's age.
+        """
         return View(self.stakes, frozenset(key for key, _ in self.reports), self.seats[0])
 
     def seats_of(self, epoch: int) -> tuple[Any, ...]:
@@ -250,7 +253,10 @@ class Books:
         return receipts
 
     def follow_block(self, header: Any, applied: Iterable[Any]) -> list[str]:
-        """Enter the operations on validators and rules of the transactions that succeeded. Return the faults."""
+        """Apply only a block's changes of validators and of the rules version, and return any faults found.
+
+        ``applied`` has the bodies of the block's successful transactions.
+        """
         self.height, faults = header[4], []
         for body in applied:
             if not self.height <= body[2] <= self.height + self.parameters[0]:

@@ -40,9 +40,12 @@ _LATE, _ENDED, _DEFAULTED = 2, 3, 5
 _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 1_440 * _MINUTE_MS
 _RETRY_MS: Final = 10 * _MINUTE_MS
-"""The retry allowance. A party that has had its units this long at the cut-off is not at fault."""
+"""The time allowed for the ledger to retry a settlement.
+
+A party that held enough units for this long before the cut-off must not be fined.
+"""
 _OUTAGE_MS: Final = 31 * _MINUTE_MS
-"""A gap between blocks that spans a cut-off is an outage if it exceeds this, whenever the last task ran."""
+"""The gap between blocks above which the network counts as down. Nobody may be fined for a cut-off in such a gap."""
 _SECURITY_RATE: Final = Fraction(5, 100_000)
 """The daily penalty rate for securities: half a basis point, as for the category ``other``."""
 
@@ -273,7 +276,10 @@ class MarketBooks:
             yield f"{name} was fined although it could deliver"
 
     def _service_loans(self, statuses: dict[bytes, tuple[int, int]], today: int) -> Iterator[str]:
-        """Find the events that explain the block, for the loans whose rows it changed."""
+        """Work out which scheduled loan payments a block made, book them, and yield any faults.
+
+        ``statuses`` has the status before and after the block for each loan whose row changed.
+        """
         loans = {key: self._loans[key] for key in statuses}
         for key, loan in loans.items():
             if statuses[key][1] == _DEFAULTED:

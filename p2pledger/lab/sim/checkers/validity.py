@@ -18,7 +18,7 @@ _BY_ASSET = (2, 3, 4)
 _WITHOUT_MARKET = (0, 1, 5, 6, 7, 9, 10, 11, 12, 13, 14)
 """The tables that the reference ledger knows in full when market business runs.
 
-In the other tables above, it knows only its own assets.
+In the tables ``_BY_ASSET``, it knows only the rows of its own assets.
 """
 _OF_SEATS = (7, 13)
 
