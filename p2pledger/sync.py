@@ -156,7 +156,7 @@ def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future
     try:
         return portal.start_task_soon(until_closed)
     except RuntimeError as error:
-        what, hint = "this blocking ledger or cluster cannot be called", "Under Trio, use p2pledger.connect"
+        what, hint = "the blocking API (p2pledger.sync) cannot be used here", "Under Trio, use p2pledger.connect"
         if "not running" in str(error):
             what, hint = "this ledger or cluster is closed", "Use it inside of its with block, or before close"
         raise InvalidInput(what, why=str(error), hint=hint, code="closed") from None

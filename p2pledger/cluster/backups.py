@@ -250,7 +250,7 @@ def _protection_of(folder: Path) -> tuple[bool, Pkcs11Token | None]:
         return False, old.token
     raise InvalidInput(
         "the node key is held by an external signer, which cannot be asked for a new one",
-        hint="Make a new key there and give its file with --node-key. Or leave the signer: --module and --token "
+        hint="Make a new key there and give its file with --node-key. Or stop using the signer: --module and --token "
         "generate the key in a hardware module, and --encrypt writes it to an encrypted file",
         code="external_key",
     )
@@ -262,7 +262,7 @@ def _require_unused(institution: Institution, key: Keypair) -> None:
     Only keys known to this directory are detected.
     """
     if not key.is_external:
-        raise InvalidInput("the new node key is not held by an external signer", code="usage")
+        raise InvalidInput("a supplied node key must be held by an external signer, and this one is not", code="usage")
     card, public_key = institution.card, key.public_key.hex()
     known = {card.node_key, card.member_key, *(one.key.hex() for one in institution.contacts())}
     known |= {seat.key.hex() for seat in load_genesis(institution.directory).validator_set.members}

@@ -66,7 +66,7 @@ class Worlds:
         nodes, directory = self._nodes, self._nodes.directory
         with trio.CancelScope(shield=True):
             async with nodes.changing:
-                self._refuse_absent("a snapshot cannot include all validators")
+                self._refuse_absent("no snapshot can be taken, because it must include every validator")
                 if name:
                     refuse_name(directory, name)
                 else:
@@ -89,7 +89,7 @@ class Worlds:
         found, world = world_of(directory, name)
         with trio.CancelScope(shield=True):
             async with nodes.changing:
-                self._refuse_absent("a restore cannot reset all validators")
+                self._refuse_absent("the snapshot cannot be restored, because every validator must be reset")
                 await self._refuse_external_nodes()
                 added = added_nodes(folder_of(directory, name))
                 if added == nodes.added and await self._is_now(world):  # Whoever only looked has changed nothing.
@@ -136,7 +136,7 @@ class Worlds:
         await _of_all((node for node in self._nodes if node.is_ready), ask)
         if external := connected.keys() - {node.key for node in self._nodes}:
             raise InvalidInput(
-                "a restore cannot reset all nodes",
+                "the snapshot cannot be restored, because every connected node must be reset",
                 why=f"the cluster does not run these nodes: {', '.join(sorted(connected[key] for key in external))}",
                 hint="Stop them, and delete their blocks before they run again",
                 code="external_node",

@@ -349,7 +349,7 @@ class Nodes:
     def advance(self, by_ms: int) -> None:
         """Move all nodes' clocks forward. The ledger treats the skipped time as an outage if there is no quorum."""
         if by_ms:
-            refuse_external(self.external(), "the clocks cannot be advanced on all validators")
+            refuse_external(self.external(), "time cannot be advanced, because every validator's clock must move")
         now_ms, has_quorum = self.now_ms(), bool(self.in_quorum())
         # The period includes earlier jumps, whose tasks may not have run yet.
         self.skipped_ms = min(self.skipped_ms[0], now_ms) if has_quorum else now_ms + by_ms, now_ms + by_ms

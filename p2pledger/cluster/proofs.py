@@ -44,7 +44,7 @@ async def fetch_holding_proof(
     if the account or asset does not exist, and RequestFailed ``not_ready`` before the first block.
     """
     if genesis.engine != "simplex":
-        raise InvalidInput(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
+        raise InvalidInput(f"the {genesis.engine} engine has no finality certificates", code="wrong_engine")
     owner = account
     for attempt in range(_ATTEMPTS):
         try:

@@ -29,7 +29,7 @@ async def decision(client: Client, keepers: Sequence[bytes], *, closed: bool) ->
         if keeper not in listed:
             names = ", ".join(line.name for line in listed.values())
             who = (await client.party(keeper)).name or keeper.hex()[:16]
-            raise InvalidInput(f"{who} keeps no register", hint=f"One of {names}", code="no_keeper")
+            raise InvalidInput(f"{who} keeps no register", hint=f"Register keepers: {names}", code="no_keeper")
     undecided = [keeper for keeper in keepers if listed[keeper].wants_closed is not closed]
     if not closed:
         return [RevokeClaim(keeper, keeper, READERS) for keeper in undecided]
@@ -48,7 +48,7 @@ async def _truster(client: Client, keepers: Sequence[bytes]) -> bytes:
         if roles & set((await client.party(keeper)).roles):
             return keeper
     raise InvalidInput(
-        "this keeper is not yet authorised to vote for closing the network",
+        "this register keeper is not yet authorised to vote for restricting read access",
         why=f"only these roles can authorise it: {', '.join(sorted(roles))}",
         hint=f"One of them runs: p2pledger party claim trust --by ITSELF --topic {READERS} --issuer KEEPER --on on",
         code="not_trusted",

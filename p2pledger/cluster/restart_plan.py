@@ -116,7 +116,9 @@ class Plan:
         _require_reports_of(genesis, record.reports)
         choice = choose(genesis, record.base.header, record.reports, record.sets)
         if choice.path != restart.blocks[:-1] or restart.blocks[0].header.parent != record.base.id:
-            raise PeerFault("the restart file names a different block than its reports determine", code="bad_restart")
+            raise PeerFault(
+                "the blocks that the restart file keeps do not follow from the reports in it", code="bad_restart"
+            )
         seats = {(seat.key, seat.name) for seat in restart.validators.members}
         if {(contact.key, contact.name) for contact in record.contacts} != seats:
             raise PeerFault("the addresses in the restart file do not match the new validators", code="bad_restart")
@@ -153,7 +155,7 @@ class Plan:
         if genesis.restarted(restart).excludes(final.block.header):
             raise PeerFault(
                 f"this node holds block {final.block.height} as final, and the restart abandons it",
-                hint="Report from this node and propose again. To give that block up, move chain.db away",
+                hint="Propose again with a restart report from this node. To give that block up, move chain.db away",
                 code="abandoned_block",
             )
         last = restart.blocks[-2] if len(restart.blocks) > 1 else record.base
@@ -191,7 +193,9 @@ def propose(
     assert final.outcome is not None
     if genesis.restart_above(final.block.height) is not None:
         hint = "Propose the restart from a node that has run since then"
-        raise InvalidInput("this node has not reached the last restart", hint=hint, code="node_behind")
+        raise InvalidInput(
+            "this node's chain ends before the network's previous restart", hint=hint, code="node_behind"
+        )
     _require_reports_of(genesis, reports)
     epochs = Epochs(genesis)
     known = range(base.header.epoch, epochs.after(final.block.height) + 2)

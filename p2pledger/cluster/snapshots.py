@@ -277,7 +277,9 @@ def restore_at_rest(directory: Path, name: str) -> None:
         _, world = world_of(directory, name)
         genesis = load_genesis(directory)
         finish(directory, ())
-        refuse_stored_external(directory, genesis, "a restore cannot reset all validators")
+        refuse_stored_external(
+            directory, genesis, "the snapshot cannot be restored, because every validator must be reset"
+        )
         nodes = nodes_to_restore(directory, name, genesis)
         prepare(directory, nodes, name)
         put_back(directory, nodes, name)

@@ -13,7 +13,7 @@ def test_a_market_is_set_up_and_read(p2pledger: Command, place: tuple[str, str])
         assert done.code == code, done.talk
         return done.values if "--json" in line else {"talk": done.talk}
 
-    assert "has netting terms" in p2pledger("netting", "show", "XCLI", *place).talk
+    assert "has no netting terms" in p2pledger("netting", "show", "XCLI", *place).talk
     hours = "--opening-minute 00:00 --cut-off-minute 24:00 --settlement-minute 16:00"
     run(f"market set-calendar --by CSDC --name XCLI --zone UTC {hours} --late move", 0, "--weekend", "")
     run("market set-netting --by CSDC --market XCLI --mode cash --times 10:00 --money CNY@ICBC")

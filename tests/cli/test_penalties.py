@@ -109,4 +109,4 @@ async def test_the_quorum_is_lost_from_1355_until_the_next_morning(p2pledger: Co
         assert (await command("penalties list broker-2 --json")).values["lines"] == []
         assert f"by the cut-off of {day_text(day + 5)}, buy them" in (await command("tasks broker-3")).data
         assert SHARE in (await command("penalties rules X")).data
-        assert "has rules for fails" in (await command("penalties rules Y")).talk
+        assert "has no rules for settlement fails" in (await command("penalties rules Y")).talk

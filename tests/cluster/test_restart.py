@@ -256,7 +256,7 @@ def test_signers_and_nodes_refuse_a_false_restart() -> None:
     network.stop(*range(6))
     genesis, reports = network.genesis, [network.report(0), network.report(1)]
     plan, without_block = network.plan(reports, (0, 1)), network.plan(reports[1:], (0, 1))
-    with pytest.raises(PeerFault, match="different block"):
+    with pytest.raises(PeerFault, match="do not follow from the reports"):
         replace(without_block, record=plan.record).check(genesis)
     with pytest.raises(PeerFault, match="changed after"):
         Plan.decode(replace(plan, record=replace(plan.record, members={})).encode())

@@ -27,7 +27,7 @@ def test_an_amount_has_one_meaning_in_every_writing(text: str, decimals: int, un
         ("0,123", 2, "is not an amount"),
         ("1.000", 2, "is an ambiguous amount.*Write 1.00 or 1000.00"),
         ("1.234", 0, "is an ambiguous amount.*Write 1 or 1234"),
-        ("1.2345", 2, "CNY@ICBC has 2 decimals, 1.2345 has 4"),
+        ("1.2345", 2, "CNY@ICBC has 2 decimals, but the amount 1.2345 has 4"),
         ("1.5 units", 2, "have no fractions"),
         ("−5", 2, "amounts are positive"),
     ],

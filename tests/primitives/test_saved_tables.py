@@ -57,7 +57,7 @@ def test_lines_are_counted_as_an_editor_does() -> None:
         (SEMICOLONS.replace("11.885", "11,885").replace("1234.5", "99"), 2, "11,885 is ambiguous"),
         ("Isin;MaxPrice;Volume\nDE0005140008;12;3.000\n", 2, "3.000 is ambiguous"),
         (PLAIN.replace("11.885", "11,885"), 2, "more cells than the header"),
-        (PLAIN.replace(",871", ""), 3, "ends early"),
+        (PLAIN.replace(",871", ""), 3, "too few cells"),
         (PLAIN.replace("871", "871.5"), 3, "'871.5', which is not a whole number"),
         (PLAIN.replace("871", "8.7E+02"), 3, "rounded by a spreadsheet"),
         (PLAIN.replace("871", ""), 3, "column Volume is empty"),

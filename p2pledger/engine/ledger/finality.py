@@ -245,7 +245,7 @@ def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
         raise PeerFault("the genesis in the file is not valid", why=str(error), code="bad_genesis") from None
     genesis = require_trusted(genesis, genesis_hash)
     if genesis.engine != "simplex":
-        raise PeerFault(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
+        raise PeerFault(f"the {genesis.engine} engine has no finality certificates", code="wrong_engine")
     sets = [genesis.validator_set, Validators(1, genesis.validator_set.members)]
     for turn in proof.turns:
         sets.append(check_turn(turn, genesis, sets))
@@ -410,5 +410,6 @@ def _refuse_removed(
         flags = core.verify_batch(key * len(bad), b"".join(signature for _, signature in bad), [message] * len(bad))
         if 1 in flags:
             raise PeerFault(
-                f"{key.hex()} was a validator, but not in epoch {validators.epoch}", code="removed_validator"
+                f"the certificate is signed by {key.hex()}, which is not a validator in epoch {validators.epoch}",
+                code="removed_validator",
             )

@@ -26,7 +26,7 @@ class ValidatorChain:
 
     def __init__(self, genesis: Genesis, changes: Iterable[Validators] = (), epoch: int = 1) -> None:
         if genesis.engine != "simplex":
-            raise InvalidInput(f"under {genesis.engine} blocks have no finality certificates", code="wrong_engine")
+            raise InvalidInput(f"the {genesis.engine} engine has no finality certificates", code="wrong_engine")
         self.genesis = genesis
         self.changes = [genesis.validator_set, *changes]
         self.epoch = epoch

@@ -274,7 +274,9 @@ class Handshake:
             )
         if hello.network_id != local.genesis_hash[:8]:
             raise PeerFault(
-                f"this is network {local.genesis_hash[:8].hex()}, not {hello.network_id.hex()}", code="wrong_network"
+                f"the two ends belong to different networks: {local.genesis_hash[:8].hex()} here, "
+                f"not {hello.network_id.hex()}",
+                code="wrong_network",
             )
         if hello.genesis_hash != local.genesis_hash:
             hashes = f"the genesis here is {local.genesis_hash.hex()}, not {hello.genesis_hash.hex()}"

@@ -89,12 +89,12 @@ def prepare_log(query: Query, node: Node, reader: Access) -> tuple[Callable[[], 
     """Return the function that computes the answer, and its cost in microseconds."""
     subject, height, skip, is_certified = _arguments(query)
     if node.genesis.engine != "simplex":
-        raise NoAnswer("wrong_engine", f"under {node.genesis.engine} blocks have no finality certificates")
+        raise NoAnswer("wrong_engine", f"the {node.genesis.engine} engine has no finality certificates")
     state = _state(node, is_certified)
     head = node.application.log_head(state, subject, reader)
     certificate = _certificate(node) if is_certified else ((node.final_block.header.encode(),), b"")
     if head is None or certificate is None or node.certified is None:
-        raise NoAnswer("not_ready", "this node has no certified state with the log yet")
+        raise NoAnswer("not_ready", "this node cannot prove the log yet: it has no certified state that contains it")
     first_height, limits = node.retention.first_height, limits_of(node.genesis.parameters)
     blocks, end = _read_blocks(node, head, max(height, head.first_height, first_height))
 

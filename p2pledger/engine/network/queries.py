@@ -236,7 +236,8 @@ def _batch(node: Node, fields: Fields, reader: Access) -> answers.BatchAnswer:
     if data is None and node.retention.is_pruned(digest):
         raise Pruned(f"batch {digest.hex()}", node.retention.first_height)
     if data is None:
-        since = f" from height {node.retention.first_height} on" if node.retention.joined_height else ""
+        first = node.retention.first_height
+        since = f" in this node's blocks, which begin at height {first}" if node.retention.joined_height else ""
         raise NoAnswer("unknown_batch", f"there is no batch {digest.hex()}{since}")
     return answers.BatchAnswer(data)
 
@@ -303,7 +304,7 @@ def _certified(node: Node) -> tuple[core.Version, int, bytes]:
     else:  # That of a later block may be here before this node has executed it.
         finalisation = node.archive.finalisation(node.final_height) or b""
     if certified is None or not (finalisation or node.genesis.engine != "simplex"):
-        raise NoAnswer("not_ready", "no certified state yet: this node has one after its next block")
+        raise NoAnswer("not_ready", "this node cannot prove its state yet: try again after its next block")
     outcome, height = certified
     return outcome.version, height, finalisation
 

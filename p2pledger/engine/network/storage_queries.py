@@ -47,5 +47,8 @@ def chunk_told(query: Query, node: Node, reader: Access) -> ChunkAnswer:
         raise reader.refusal("a snapshot of the whole state")
     found = node.retention.chunk(height, cursor)
     if found is None:
-        raise NoAnswer("unknown_snapshot", f"this node has no snapshot of height {height} with a chunk at {cursor}")
+        raise NoAnswer(
+            "unknown_snapshot",
+            f"this node has no snapshot of height {height}, or cannot read a chunk of it at position {cursor}",
+        )
     return ChunkAnswer(*found)

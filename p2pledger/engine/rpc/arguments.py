@@ -51,7 +51,8 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
                         continue  # A further keyword that has the name of a positional parameter.
                 except TypeError:
                     break  # Python says it better.
-                hint = "p2pledger.Ledger takes names" if wanted.endswith("bytes") and isinstance(value, str) else ""
+                is_name = wanted.endswith("bytes") and isinstance(value, str)
+                hint = "To pass names instead of bytes, use p2pledger.Ledger" if is_name else ""
                 what = f"{name} is {repr(value)[:_SHOWN]}"
                 raise RequestFailed(what, why=f"it must be {wanted}", hint=hint, code="bad_arguments")
         return await method(*given, **named)

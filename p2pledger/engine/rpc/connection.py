@@ -34,7 +34,7 @@ __all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "
 
 _HINTS: Final = {
     "wrong_network": "The node and the genesis belong to different networks",
-    "wrong_genesis": "The side that has not accepted it must run: p2pledger network restart accept",
+    "wrong_genesis": "The side that has not accepted the restart must run: p2pledger network restart accept",
     "stranger": "Use the key of a member of the network",
     "unknown_node": "Check that the genesis belongs to the node's network. If the node joined later, pass its key",
 }

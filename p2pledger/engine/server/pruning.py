@@ -150,7 +150,7 @@ class Pruner:
             for suspect in suspects if error.code != "no_certificate" else ():
                 self.report(*suspect)
             raise P2PLedgerError(
-                f"nothing is pruned, since the snapshot of height {anchor} cannot replace the blocks below it",
+                f"nothing is pruned: the snapshot of height {anchor} or the blocks after it could not be verified",
                 why=str(error),
                 # While a node catches up, the certificate comes after the blocks that it proves.
                 code="pruning_waits" if error.code == "no_certificate" else "pruning_refused",

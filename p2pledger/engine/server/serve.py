@@ -439,7 +439,7 @@ async def _opened_node(
     genesis, keypair = load_genesis(config.directory), load_keypair(config.directory)
     if keypair.is_external and genesis.engine == "dpos":
         why = "a delegate derives its secrets from the seed of its key"
-        raise BadConfiguration("under dpos a node cannot use an external signer", why=why, hint="Encrypt the key")
+        raise BadConfiguration("a dpos node cannot use an external signer", why=why, hint="Use an encrypted key file")
     if not keypair.is_external:
         keypair.unlock()
     if genesis.engine == "simplex":

@@ -41,7 +41,7 @@ def find_token(module: str, label: str) -> Any:
         raise Refusal("ambiguous_token", f"{len(found)} tokens have this label")
     if not found:
         labels = ", ".join(sorted(repr(token.label) for token in tokens if token.label)[:8])
-        raise Refusal("no_token", f"the module has {labels or 'no token'}")
+        raise Refusal("no_token", f"the module's tokens are {labels}" if labels else "the module has no token")
     return found[0]
 
 
@@ -55,7 +55,10 @@ def log_in(token: Any, request: dict[str, Any]) -> Any:
     if token.flags & TokenFlag.USER_PIN_FINAL_TRY:
         raise Refusal("pin_locked", "one more wrong PIN would lock the token")
     if request["first_try_only"] and token.flags & TokenFlag.USER_PIN_COUNT_LOW:
-        raise Refusal("pin_not_tried", "the token reports a failed login, and another one could not be recorded here")
+        raise Refusal(
+            "pin_not_tried",
+            "the token reports a failed login, and the file that records wrong PINs cannot be written",
+        )
     try:
         return token.open(rw=request["generate"], user_pin=request["pin"])
     except (pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange):
@@ -100,7 +103,7 @@ def open_key(request: dict[str, Any]) -> tuple[Any, bytes]:
     if len(point) != 32:  # Some modules wrap it in DER.
         point = point.removeprefix(_OCTET_STRING_OF_32)
     if len(point) != 32:
-        raise Refusal("no_ed25519", f"the key {label!r} is of another type")
+        raise Refusal("no_ed25519", f"the key {label!r} is not an Ed25519 key")
     return private, point
 
 

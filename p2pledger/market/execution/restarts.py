@@ -65,7 +65,7 @@ def require_seatable(state: Readable, validators: Validators) -> None:
     books, names = Books(state), [seat.name for seat in validators.members]
     for seat in validators.members:
         faults = (
-            (not name_is_clean(seat.name) or names.count(seat.name) > 1, "needs a printable name of its own"),
+            (not name_is_clean(seat.name) or names.count(seat.name) > 1, "needs a unique, printable name"),
             (books.is_reported(seat.key), "has a key that was convicted of signing twice"),
             (is_expelled(books, account_named(seat.name)), "is expelled"),
         )

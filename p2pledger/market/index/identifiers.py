@@ -51,4 +51,4 @@ def past_identifiers(
                 if line := line_of(read, name, found, read.books.row(kind.row, place[1]), digits):
                     yield replace(line, detail=f"{line.detail}, retired".removeprefix(", "))
     else:
-        raise NoView("bad_arguments", f"there is no kind {name!r}")
+        raise NoView("bad_arguments", f"there is no kind of record called {name!r}")

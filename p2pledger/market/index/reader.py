@@ -85,7 +85,7 @@ class IndexReader:
             raise StorageFailed(
                 f"there is no index in {self.path.parent}",
                 why=why,
-                hint="A node keeps one if it is started with an index. Where it has only just begun, wait a moment",
+                hint="Start the node with an index. If it has only just started with one, wait a moment",
                 code="no_index",
             )
         with told(self.path):

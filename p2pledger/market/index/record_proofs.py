@@ -48,7 +48,7 @@ def part_of(past: Past, scope: Reader, identifier: bytes, number: int) -> Retire
     """
     index = past.index
     if past.genesis.engine != "simplex":
-        raise NoView("wrong_engine", f"under {past.genesis.engine} blocks have no finality certificates")
+        raise NoView("wrong_engine", f"the {past.genesis.engine} engine has no finality certificates")
     found = record_named(index, identifier, index.height)
     if found is None:
         what = f"this index has no retired record {identifier.hex()}. It may still be in the state"

@@ -30,9 +30,9 @@ def shortages(read: Reading, fields: Fields) -> Shortages:
     books, now = Books(read.version), read.place
     most = now.spec.parameters.max_operations
     if len(operations) > most:
-        raise NoView("bad_arguments", f"a transaction has at most {most} operations")
+        raise NoView("bad_arguments", f"a transaction may have at most {most} operations")
     if gas_limit_of(operations) > MAX_GAS:
-        raise NoView("bad_arguments", f"a transaction has at most {MAX_GAS} gas")
+        raise NoView("bad_arguments", f"the gas limits of a transaction may total at most {MAX_GAS} gas")
     place = BlockContext(now.height + 1, now.time_ms + 1, now.spec, now.rules_version)
     try:
         # As in a block, the signers of all operations are determined before any is executed.

@@ -138,9 +138,7 @@ def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | N
     """Verify a row proof and return the row. Raise PeerFault ``wrong_row`` unless it is the ``wanted`` (table, key)."""
     table, key, row = proofs.verify(root, data)
     if (table, key) != wanted:
-        raise PeerFault(
-            f"the proof shows a row of table {Table(table).name} that is not the required row", code="wrong_row"
-        )
+        raise PeerFault(f"the proof is for the wrong row (one of table {Table(table).name})", code="wrong_row")
     return row
 
 

@@ -245,7 +245,8 @@ class Genesis:
     def restarted(self, restart: Restart) -> Genesis:
         """Return a copy of this genesis with one more restart. Raises BadConfiguration ``bad_restart``."""
         if self.engine != "simplex" or len(self.restarts) >= MAX_RESTARTS:
-            raise BadConfiguration("this network cannot be restarted", code="bad_restart")
+            why = f"only a simplex network can be restarted, and at most {MAX_RESTARTS} times"
+            raise BadConfiguration("this network cannot be restarted", why=why, code="bad_restart")
         restart.check(self.hash, len(self.restarts) + 1, self.parameters.epoch_blocks)
         if self.restarts and restart.base_height < self.restarts[-1].header.height:
             raise BadConfiguration("a restart begins at a lower height than the previous restart", code="bad_restart")

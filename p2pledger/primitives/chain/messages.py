@@ -583,7 +583,10 @@ def _check_columns(message: Settled | Progress) -> None:
         raise PeerFault(f"the lists in a {type(message).__name__} message differ in length", code="malformed")
     indexes = [index for index, _ in message.rules]
     if indexes != sorted(set(indexes)) or (indexes and indexes[-1] >= len(message.ids) // 32):
-        raise PeerFault("the rule names in a message of outcomes are not in order", code="malformed")
+        raise PeerFault(
+            f"a {type(message).__name__} message has rule indexes that are repeated, unsorted or out of range",
+            code="malformed",
+        )
 
 
 _MESSAGES: Final[dict[int, type[Message]]] = {

@@ -232,7 +232,7 @@ def refuse_voted_only(names: Iterable[str]) -> None:
     for name in names:
         if name in VOTED_ONLY:
             raise InvalidInput(
-                f"only a vote can set {name}: a genesis does not have it",
+                f"only a vote can set {name}: it cannot be set in the genesis",
                 hint=f"On a running network: p2pledger network proposal make --set {name}=VALUE "
                 "(see 'p2pledger docs capacity')",
                 code="usage",

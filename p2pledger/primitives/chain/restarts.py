@@ -149,7 +149,7 @@ class Restart:
         fields = Fields(values, what="restart", count=4)
         encoded = fields.binaries("blocks", most=MAX_PATH_BLOCKS + 1)
         if not encoded or max(map(len, encoded)) > MAX_BLOCK_BYTES:
-            raise PeerFault("a restart has no restart block", code="malformed")
+            raise PeerFault("a restart has no blocks, or one that is too large", code="malformed")
         blocks, seats, approvals = tuple(map(Block.decode, encoded)), [], []
         for row in fields.array("validators", most=_MAX_SEATS):
             seat = Fields(row, what="validator", count=3)

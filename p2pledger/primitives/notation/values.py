@@ -412,7 +412,9 @@ def _units(field: Amount, plain: str | int, names: Names, asset: bytes, say: Say
         return smallest_units(plain.removesuffix(_UNITS))
     if asset not in names.decimals:
         what = f"the decimals of {asset_text(asset)} are not known, so {field.name} cannot be read"
-        raise InvalidInput(what, hint="Or give smallest units: '150 units'", code="unknown_asset")
+        raise InvalidInput(
+            what, hint="Check the asset's name, or write smallest units, as in '150 units'", code="unknown_asset"
+        )
     return units_of(plain, names.decimals[asset], asset_text(asset))
 
 

@@ -39,12 +39,14 @@ def units_of(text: str, decimals: int, asset: str) -> int:
     whole, _, fraction = _number(text).partition(".")
     if len(fraction) > decimals:
         if len(fraction) == 3 and whole != "0":
-            why = f"{asset} has {decimals} decimals, {text} has 3; or does the point separate thousands?"
+            why = f"{asset} has {decimals} decimals, but {text} has 3, unless its point separates thousands"
             meant = (f"{whole}.{fraction[:decimals]}", f"{whole}{fraction}.{'0' * decimals}")
             hint = f"Write {' or '.join(each.rstrip('.') for each in meant)}"
             raise InvalidInput(f"{text!r} is an ambiguous amount", why=why, hint=hint, code="bad_amount")
         if fraction[decimals:].strip("0"):
-            raise InvalidInput(f"{asset} has {decimals} decimals, {text} has {len(fraction)}", code="bad_amount")
+            raise InvalidInput(
+                f"{asset} has {decimals} decimals, but the amount {text} has {len(fraction)}", code="bad_amount"
+            )
     return _counted(whole + fraction[:decimals].ljust(decimals, "0"), text)
 
 
@@ -60,7 +62,7 @@ def smallest_units(text: str) -> int:
     if fraction:
         why = "this value counts smallest units, which have no fractions"
         hint = "For money with two decimals, 1.50 is 150 units"
-        raise InvalidInput(f"{text!r} is not an amount here", why=why, hint=hint, code="bad_amount")
+        raise InvalidInput(f"{text!r} must be a whole number", why=why, hint=hint, code="bad_amount")
     return _counted(whole, text)
 
 
@@ -117,7 +119,9 @@ def _number(text: str) -> str:
 def _counted(digits: str, text: str) -> int:
     digits = digits.lstrip("0") or "0"
     if len(digits) > len(str(_MOST_UNITS)) or (units := int(digits)) > _MOST_UNITS:
-        raise InvalidInput(f"{text} is more than 64 bits can hold", code="bad_amount")
+        raise InvalidInput(
+            f"{text} is too large: in smallest units, it is more than 64 bits can hold", code="bad_amount"
+        )
     return units
 
 

@@ -80,7 +80,7 @@ class Table:
         point = self._point(header, separator, places)
         for number, row in self._rows(header, separator):
             if len(row) <= max(places.values()):
-                raise self.fault(number, "it ends early")
+                raise self.fault(number, "it has too few cells")
             if any(cell.strip() for cell in row[width:]):
                 raise self.fault(number, "it has more cells than the header has names", _POINT_OR_COMMA)
             cells = {name: row[place].strip() for name, place in places.items()}

@@ -64,7 +64,7 @@ def test_trades_come_from_a_file(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("line", "what"),
     [
-        ("broker-1,broker-2,DE0005140008@CSDC,100,EUR@ICBC", "ends early"),
+        ("broker-1,broker-2,DE0005140008@CSDC,100,EUR@ICBC", "too few cells"),
         ("broker-1,broker-2,DE0005140009@CSDC,100,EUR@ICBC,1", "valid ISIN"),
         ("broker-1,broker-1,DE0005140008@CSDC,100,EUR@ICBC,1", "not a trade"),
         ("broker-1,broker-2,DE0005140008@CSDC,0,EUR@ICBC,1", "not a trade"),

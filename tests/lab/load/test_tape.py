@@ -84,7 +84,7 @@ def test_equal_seeds_give_equal_trades_and_the_limit_cuts(tmp_path: Path) -> Non
         (ROW.replace("11.885", "1.885"), "in order"),
         (ROW.replace("11.85,", "11.85011,"), "decimals"),
         (ROW.replace("3777", "-1"), "not negative"),
-        (ROW.split(",", 1)[0] + "\n", "ends early"),
+        (ROW.split(",", 1)[0] + "\n", "too few cells"),
     ],
 )
 def test_what_is_no_bar_is_named(tmp_path: Path, row: str, why: str) -> None:

@@ -31,7 +31,7 @@ def ask(world, kind, name, *arguments, who="alice"):
 def test_parties_see_where_a_trade_stands_and_what_it_waits_for():
     a, b = linked()
     terms = sale(a, b)
-    with pytest.raises(NoView, match="no vote"):
+    with pytest.raises(NoView, match="no earmark or refusal"):
         ask(a, responses.CrossTrade, "cross_trade", terms.id)
     a.earmark(terms)
     shown = ask(a, responses.CrossTrade, "cross_trade", terms.id)

@@ -349,7 +349,7 @@ def cap_table_journal(read: Reading, fields: Fields) -> lines.JournalPage:
     for number in range(first, min(row.entries + 1, first + _JOURNAL_PAGE)):
         entry = read.books.row(EntryRow, entry_key(company, number))
         if entry is None and not found:
-            raise NoView("unknown_entry", f"entry {number} of the journal is not in the state")
+            raise NoView("unknown_entry", f"entry {number} of the journal has been retired from the state")
         if entry is None or size > _JOURNAL_BYTES:
             break
         found.append(_journal_line(read, number, number <= row.imported, entry))

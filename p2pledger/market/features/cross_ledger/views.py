@@ -105,7 +105,7 @@ def cross_trade(read: Reading, fields: Fields) -> CrossTrade:
         return _described(read, row)
     if (refusal := read.books.row(Refusal, Refusal.key(trade))) is not None:
         return CrossTrade(trade, "refused", False, refusal.deadline_ms, 0, refusal.time_ms, "", (), ())
-    raise NoView("unknown_record", f"this ledger has no vote on trade {trade.hex()}")
+    raise NoView("unknown_record", f"the state of this ledger has no earmark or refusal of trade {trade.hex()}")
 
 
 def cross_trades(read: Reading, fields: Fields) -> CrossTrades:

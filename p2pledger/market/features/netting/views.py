@@ -73,7 +73,9 @@ def _market(read: Reading, fields: Fields) -> MarketRow:
     market = market_of(read.books, name)
     if market is None:
         known = ", ".join(row.name for _, row in islice(read.books.rows(MarketRow), 20)) or "none"
-        raise NoView("unknown_market", f"no market {name!r} has netting terms; those that have: {known}")
+        raise NoView(
+            "unknown_market", f"market {name!r} does not exist, or has no netting terms; markets with netting: {known}"
+        )
     return market
 
 

@@ -34,7 +34,7 @@ def fail_rules(read: Reading, fields: Fields) -> FailRules:
     calendar = fields.text("calendar", most=16)
     rules = fail_rules_of(read.books, calendar)
     if rules is None:
-        raise NoView("no_fail_rules", f"no calendar {calendar} has rules for fails")
+        raise NoView("no_fail_rules", f"calendar {calendar} does not exist, or has no rules for settlement fails")
     named: dict[str, list[bytes]] = {}
     for key, row in read.books.rows(CategoryRow, CategoryRow.prefix(calendar_key(calendar))):
         named.setdefault(row.category, []).append(key[17:33])
