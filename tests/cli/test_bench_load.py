@@ -243,7 +243,7 @@ def test_the_member_pays_the_fees_and_a_permission_can_stop_the_set_up(p2pledger
         (("--workload", "market"), "needs its own cluster"),
         (("--workload", "dpv"), "no workload is called"),
         (("--generator", "2"), "2/4"),
-        (("--generator", "3/2"), "no generator 3 among 2"),
+        (("--generator", "3/2"), "number must be 1 to 2, not 3"),
         (("--generator", "1/2"), "needs --start"),
         (("--start", "2020-01-01T00:00Z"), "has passed"),
         (("--start", "2100-01-01T00:00"), "with its offset"),

@@ -276,7 +276,7 @@ def vesting(company: CompanyArgument, label: LabelArgument, query: _Query) -> No
         answer, _ = _read(query, company, lambda source, account: vesting_of(source, account, label))
     except P2PLedgerError as error:
         if error.code == "unknown_grant":
-            error.hint = "A grant has options. 'p2pledger captable records' shows the vesting of shares and warrants"
+            error.hint = "This shows only grants. For the vesting of shares and warrants: p2pledger captable records"
         raise
     if query.as_json:
         return emit_statement("grant_vesting", answer)

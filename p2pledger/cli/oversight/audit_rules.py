@@ -182,7 +182,7 @@ def acknowledge(
 
     if bool(identifiers) == bool(rule):
         hint = "'p2pledger audit exceptions' lists them"
-        raise InvalidInput("name either exceptions or --rule", hint=hint, code="usage")
+        raise InvalidInput("give either the identifiers of exceptions or --rule, but not both", hint=hint, code="usage")
     if not (by.strip() and note.strip()):
         raise InvalidInput("--by and --note must not be empty", code="usage")
     said = Acknowledgement(by, note, time_text(int(time()) * 1_000))

@@ -199,7 +199,7 @@ def publish(
     abis = [(each, line.abi, line.has_abi) for each in dict.fromkeys(compiled.abis)]
     files = *abis, (compiled.source, line.source, line.has_source)
     if not (missing := [data for data, stated, is_there in files if not is_there and sha256(data).digest() == stated]):
-        why = "its files are already published, or its deployment states other hashes"
+        why = "the program's files are already published, or it was deployed with different ones"
         raise InvalidInput("there is nothing to publish from this source", why=why, code="unknown_file")
     for data in missing:
         fields = {"by": who, "program": line.program.hex(), "content": data.hex()}

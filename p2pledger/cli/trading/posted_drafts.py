@@ -156,7 +156,7 @@ def sign_posted(
 
     if not who or (path and len(who) > 1):
         hint = f"Name one account: p2pledger draft sign {identifier} WHO"
-        raise InvalidInput("no single signer is given", hint=hint, code="usage")
+        raise InvalidInput("--draft takes only one signer" if who else "no signer is given", hint=hint, code="usage")
 
     async def run(drafts: PostedDrafts) -> tuple[PostedDraft, tuple[str, ...]]:
         accounts = [account_named_by(drafts.names, one) for one in who]

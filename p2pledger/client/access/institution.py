@@ -217,7 +217,7 @@ class Institution:
         genesis, card = network.genesis, self.card
         if (self.directory / GENESIS_FILE).exists() and (own := load_genesis(self.directory)).hash != genesis.hash:
             if own.network_id == genesis.network_id:
-                what = "this file and this directory have not accepted the same restarts"
+                what = "the network file and this directory record different restarts of the network"
                 hint = "Run 'p2pledger network restart accept' first, or get a newer file"
                 raise InvalidInput(what, hint=hint, code="wrong_genesis")
             raise InvalidInput(

@@ -265,7 +265,9 @@ class LedgerBase:
     def _plain(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[tuple[str, Mapping[str, Any]]]:
         """Convert operations to the names and fields that ``operation_of`` takes. A trade becomes two transfers."""
         if not operations:
-            raise InvalidInput("there is no operation", hint="Name one, such as ('transfer', {...})", code="usage")
+            raise InvalidInput(
+                "the transaction has no operation", hint="Name one, such as ('transfer', {...})", code="usage"
+            )
         spoken: list[tuple[str, Mapping[str, Written]]] = []
         for name, fields in operations:
             spoken += _legs(fields) if name == _TRADE else [(name, fields)]

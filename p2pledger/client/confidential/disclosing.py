@@ -65,8 +65,10 @@ async def write_opening(
     for asset, leg, _ in legs if writer.keypairs else ():
         await writer.open_leg(asset, leg, list(islice(made, 2)), with_change)
     if writer.keypairs and not writer.disclosures:
-        hint = "If its keys were replaced since, give the old key too"
-        raise InvalidInput("these keys can read no note of the transaction", hint=hint, code="nothing_to_open")
+        hint = "If the keys were replaced after the transaction, give the old ones too"
+        raise InvalidInput(
+            "the given keys cannot decrypt any note of the transaction", hint=hint, code="nothing_to_open"
+        )
     await writer.prove_rows([(Table.ASSETS, asset) for asset, _, _ in legs])
     await writer.add_tickets()
     data = OpeningFile(

@@ -296,7 +296,9 @@ class _Facts:
 
     def decimals_of(self, asset: bytes) -> int:
         if asset not in self._decimals:
-            raise PeerFault(f"the file lacks the row of {asset_text(asset)}", code="wrong_subject")
+            raise PeerFault(
+                f"the file lacks the ledger's record of the asset {asset_text(asset)}", code="wrong_subject"
+            )
         return self._decimals[asset]
 
     def party_of(self, account: bytes) -> str:

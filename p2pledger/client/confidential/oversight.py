@@ -100,5 +100,5 @@ def seizures(
             orders.append(SeizeNote(*seized, spared, account, salt))
             left -= entry.amount - spared
     if left or not orders:
-        raise InvalidInput("the notes hold fewer units than the order is to take", code="insufficient_notes")
+        raise InvalidInput("the notes hold fewer units than the order would seize", code="insufficient_notes")
     return orders

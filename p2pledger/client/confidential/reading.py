@@ -96,7 +96,8 @@ class Policies:
                     if answer.code:
                         raise failure_of("party", answer.code, answer.result) from None
                     return Policy.decode(reply_of(PartyAnswer, "party", answer.result).policy)
-                what = f"node {self._client.node.name} would learn the parties, because the network is closed"
+                name = self._client.node.name
+                what = f"node {name} would learn the parties, because on a closed network it sees each account lookup"
                 raise InvalidInput(what, hint="Connect to the keeper's node, or your own", code=error.code) from None
         if account not in self._rows:
             raise InvalidInput(f"there is no account {account.hex()}", code="unknown_account")

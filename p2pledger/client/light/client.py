@@ -168,7 +168,11 @@ class LightClient:
             fields = Fields(values, what="light state", count=5, version=_FORMAT)
             if (saved := fields.binary("genesis", 32)) not in genesis.hashes:
                 is_ours = saved[:8] == genesis.network_id
-                raise PeerFault("it has accepted another restart" if is_ours else "it belongs to another network")
+                raise PeerFault(
+                    "it follows a restart of the network that this genesis does not include"
+                    if is_ours
+                    else "it belongs to another network"
+                )
             epoch, changes = fields.integer("epoch"), []
             for item in fields.array("changes", most=epoch):
                 change = Fields(item, what="change", count=2)

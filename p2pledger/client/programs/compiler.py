@@ -276,7 +276,7 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
                     faults.append(f"{place} has no unit: {why}")
                     continue
                 if parameter.get("internalType") == "decimal" and unit not in ("price", "rate"):
-                    why = f"it can be a price or a rate, but {unit} counts in whole smallest units"
+                    why = f"its unit must be price or rate; the unit {unit} needs an integer type"
                     faults.append(f"{place} is a decimal: {why}")
                 if "flags" in parameter:
                     faults.append(f"{place} is a flag, which has no unit")

@@ -71,9 +71,11 @@ class SpreadPlan:
                 code="usage",
             )
         if not 0 <= self.warmup_s < self.seconds or self.limit_s <= 0:
-            raise InvalidInput("the window must be longer than the warm-up, and the limit positive", code="usage")
+            raise InvalidInput(
+                "the window (--seconds) must be longer than the warm-up, and --limit must be positive", code="usage"
+            )
         if not isfinite(self.seconds) or not isfinite(self.limit_s):
-            raise InvalidInput("the window and the limit must be finite", code="usage")
+            raise InvalidInput("--seconds and --limit must be finite", code="usage")
         if max(self.moments()) < self.warmup_s:
             raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
         # All nodes share one process, which holds both ends of every session.

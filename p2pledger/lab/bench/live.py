@@ -112,7 +112,9 @@ class Target:
     def starts_ms(self, plans: Sequence[Plan]) -> list[int | None]:
         """Return the start of each run. Raises InvalidInput if the schedule cannot be kept."""
         if not 1 <= self.generator <= self.generators:
-            raise InvalidInput(f"there is no generator {self.generator} among {self.generators}", code="usage")
+            raise InvalidInput(
+                f"the generator's number must be 1 to {self.generators}, not {self.generator}", code="usage"
+            )
         if self.start_ms is None:
             if (self.generators > 1 and self.ask_start_ms is None) or self.every_s is not None:
                 option = "--every" if self.every_s is not None else "--generator"
@@ -192,7 +194,7 @@ def _between_test_accounts(source: TradeSource) -> Script:
         for trade in source.trades:
             if trade.is_cross:
                 what = f"trade {trade.number + 1} crosses between registers"
-                raise InvalidInput(what, why="the test security has only one", code="bad_workload")
+                raise InvalidInput(what, why="the test security exists in only one register", code="bad_workload")
             seller, buyer = accounts[trade.seller], accounts[trade.buyer]
             payment = [Transfer(buyer, seller, money, trade.price)] if trade.price else []
             yield Request([Transfer(seller, buyer, security, trade.quantity), *payment])

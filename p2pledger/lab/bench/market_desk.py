@@ -267,7 +267,9 @@ class MarketDesk(OrderFlowDesk):
             leg = side.legs[0]
             # With few investors, a seller may have two fails at once, and the units for one can settle the other.
             if status is Settlement.SETTLED and leg.giver not in self._supplied_sellers:
-                raise P2PLedgerError(f"instruction {side.reference} has settled without its units", code="run_failed")
+                raise P2PLedgerError(
+                    f"instruction {side.reference} has settled although its seller lacked the units", code="run_failed"
+                )
             if status is Settlement.PENDING:
                 self._matched["fails"].append(side)
                 continue

@@ -116,7 +116,7 @@ def _require_one_load(parts: Sequence[_Part]) -> None:
         theirs = part.schedule()
         for name, value in first.schedule().items():
             if theirs[name] != value:
-                why = f"{name} is {value} and {theirs[name]}"
+                why = f"{name} is {value} in one result and {theirs[name]} in the other"
                 raise InvalidInput("these generators did not run together", where=where, why=why, code="other_window")
         if before is not None and before.load["generator"] == part.load["generator"]:
             raise InvalidInput(

@@ -114,7 +114,7 @@ class OrderFlowDesk(VenueDesk):
                             )
                         ]
         if messages != committed:
-            faults.append(f"the blocks have {messages:,} messages, and the clients saw {committed:,} commit")
+            faults.append(f"the blocks have {messages:,} order messages, but the clients saw {committed:,} committed")
         for book, security in self._securities.items():
             row = (await client.row(Ticker.table, Ticker.key(book))).value
             ticker = Ticker.decode(row) if row else Ticker()

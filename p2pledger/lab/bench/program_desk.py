@@ -73,5 +73,7 @@ class ProgramDesk(VenueDesk):
                 row = (await client.row(Slot.table, Slot.key(self._deployment.id, _word_of(name)))).value
                 stored = int.from_bytes(Slot.decode(row).value, "big") if row else 0
                 if stored != self._received[name]:
-                    faults.append(f"the program has {stored} for {name}, and the recount {self._received[name]}")
+                    faults.append(
+                        f"the program stores {stored} for {name}, but the recount gives {self._received[name]}"
+                    )
         return tuple(faults)

@@ -181,9 +181,9 @@ class Plan:
             why = f"--seconds is {self.seconds:g}, and --warmup is {self.warmup_s:g}"
             raise InvalidInput("the window must be longer than the warm-up", why=why, code="usage")
         if self.limit_s <= 0 or self.validators < 1 or self.gateways < 1:
-            raise InvalidInput("the limit, the validators and the gateways must be positive", code="usage")
+            raise InvalidInput("--limit and the numbers of validators and gateways must be positive", code="usage")
         if not isfinite(self.seconds) or not isfinite(self.limit_s):
-            raise InvalidInput("the window and the limit must be finite", code="usage")
+            raise InvalidInput("--seconds and --limit must be finite", code="usage")
         if all(moment < self.warmup_s for moment in moments_of(self)):
             raise InvalidInput(f"{self.arrivals} schedules no arrival after the warm-up", code="usage")
 

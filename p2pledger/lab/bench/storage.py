@@ -210,7 +210,7 @@ async def _agree(cluster: Cluster) -> frozenset[Any]:
         standings = await wait_agreement(cluster, 60.0)
         found = frozenset(standings.values())
         if len(standings) != len(cluster.nodes) or len(found) != 1:
-            raise P2PLedgerError("the nodes do not agree", code="timeout")
+            raise P2PLedgerError("the nodes did not all report the same state", code="timeout")
         if found == before:
             return found
         before = found

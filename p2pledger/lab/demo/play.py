@@ -397,7 +397,9 @@ class _Player:
             for name in wanted:
                 if name not in found and "refused" not in found and "refused" not in wanted and is_last:
                     raise InvalidInput(
-                        f"{look.what} shows no {name!r}", hint=suggestion(name, list(found)), code="unknown_name"
+                        f"the look '{look.what}' has no value named {name!r}",
+                        hint=suggestion(name, list(found)),
+                        code="unknown_name",
                     )
             ok = all(_alike(found.get(name, ""), text) for name, text in wanted.items())
             if ok or is_last:

@@ -124,7 +124,9 @@ def _bar(cells: Mapping[str, str]) -> Bar:
     if not re.fullmatch("[A-Z]{3}", currency):
         raise ValueError(f"{currency!r} is not a currency such as EUR")
     if not 0 < lowest <= highest or volume < 0 or trades < 0:
-        raise ValueError("prices must be positive and in order, counts not negative")
+        raise ValueError(
+            "the lowest price must be above 0 and at most the highest; volume and trades must not be negative"
+        )
     return bar
 
 

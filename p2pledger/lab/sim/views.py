@@ -219,7 +219,7 @@ def measure_views(validators: int, views: int, *, delay_ms: int = 10) -> Views:
     two views after its proposal.
     """
     if validators < 1 or views < 3 or delay_ms < 1:
-        raise ValueError("at least one validator, three views and one millisecond are required")
+        raise ValueError("at least one validator, three views and a delay of 1 ms are required")
     mesh = _Mesh(validators, delay_ms)
     mesh.run(views)
     heights = [height for height, times in sorted(mesh.final_ms.items()) if len(times) == validators]

@@ -257,7 +257,7 @@ def _claim(source: Source, table: DataTable, out: Path) -> None:
     if any(parts_in(out, table, form) for form in formats.FORMATS):
         found = Manifest.read(folder)
         differences = [
-            f"its {name} is {getattr(found, name) or 'not set'}, and here it is {getattr(wanted, name) or 'not set'}"
+            f"its {name} is {getattr(found, name) or 'not set'}, but yours is {getattr(wanted, name) or 'not set'}"
             for name in ("network_id", "schema_version", "asset", "party", "reader")
             if getattr(found, name) != getattr(wanted, name)
         ]

@@ -122,7 +122,7 @@ def check_proofs(part: Part, genesis_hash: Trusted) -> tuple[bytes, str]:
         finality = check_finality(head.binary("finality", most=MAX_FINALITY_BYTES), genesis_hash)
         block = Block.decode(head.binary("block", most=MAX_BLOCK_BYTES))
         if (block.id, block.height) != (finality.header.parent, part.last):
-            raise PeerFault("the proofs are about another block", code="other_block")
+            raise PeerFault("the proofs are not for the block at which the export file ends", code="other_block")
         missing: dict[bytes, int] = {}
         compare(part.path, TABLES["register"], _rows(records, block.header, finality.header.parent_state_root, missing))
     told = [f"{'some' if units else 'all'} holders of {asset_text(asset)}" for asset, units in missing.items()]

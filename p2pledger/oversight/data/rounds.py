@@ -103,7 +103,7 @@ class Rounds:
         for name in _IDENTITY if self._first is None else (*_IDENTITY, "first"):
             there, here = ("not set" if (value := getattr(each, name)) == "" else value for each in (found, wanted))
             if there != here:
-                raise self._data_set.other_export(f"its {name} is {there}, and here it is {here}")
+                raise self._data_set.other_export(f"its {name} is {there}, but yours is {here}")
         return found
 
     def _require_chain(self) -> None:

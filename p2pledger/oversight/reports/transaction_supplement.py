@@ -201,7 +201,7 @@ def completed_report(
         yield _completed(trade, line, given, supplement)
     for key in supplement.unused:
         if meant := misspelt.get(_resaved(key)):
-            raise supplement.fault(key, f"no trade has {key[:60]!r}, but one has {meant!r}", "Write it exactly")
+            raise supplement.fault(key, f"{key[:60]!r} matches no trade, but resembles {meant!r}", "Write it exactly")
 
 
 def _changes_currency(trade: Trade, given: Mapping[int, str]) -> bool:

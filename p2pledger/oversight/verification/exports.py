@@ -58,7 +58,10 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
                 if each.spans_blocks:
                     before, reached[each.name, path.suffix] = reached.get((each.name, path.suffix)), part.last
                     if before not in (None, part.first - 1):
-                        raise PeerFault(f"the file before it ends at height {before}", code="broken_chain")
+                        raise PeerFault(
+                            f"it does not continue the previous file, which ends at height {before}",
+                            code="broken_chain",
+                        )
                 if past is not None:
                     sentence = check_part(past, height, each, part)
                 elif each.name == "register" and proofs_path(part).exists():

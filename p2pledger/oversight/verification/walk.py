@@ -83,7 +83,7 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
         try:
             block = Block.decode(stored.data)
             if block.id != stored.id or block.height != stored.height:
-                raise PeerFault("its bytes are those of another block", code="bad_block")
+                raise PeerFault("the data stored for it has a different block identifier or height", code="bad_block")
             validators = check_header(genesis, spec, parent, outcome, block)
             columns = []
             for digest in block.digests:

@@ -101,7 +101,7 @@ class Layout:
                 cause = f"{self.names[first][:60]} gives the {heading.meaning} too. Leave one out with --ignore"
                 yield name[:60], "the column appears twice" if key_of(self.names[first]) == key_of(name) else cause
             elif heading.meaning == "quantity" and LOTS.search(name) and "quantity" not in self._format.scale:
-                yield name[:60], "it counts lots. Give their size in a mapping, under [scale]"
+                yield name[:60], "the quantity is in lots. Give the lot size in a mapping, under [scale]"
         hints = {
             "party": ", or --party NAME, to know who buys from or sells to the counterparty",
             "amount": ", or price_per in a mapping" * ("price" in self.places),

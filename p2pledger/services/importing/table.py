@@ -208,7 +208,7 @@ class TableReader:
                 stray := [at for at in (*unnamed, *range(len(names), len(row))) if _at(row, at)]
             ):
                 cause = f"cell {stray[0] + 1} has no name in the header"
-                self._problem(line, "", cause + ". Is a comma not in quotes?" * self._is_csv)
+                self._problem(line, "", cause + ". Does a value contain an unquoted comma?" * self._is_csv)
             elif self._is_csv and len(row) < width:
                 self._problem(line, "", f"the row ends after cell {len(row)} of {width}")
             else:
@@ -389,7 +389,8 @@ class TableReader:
             if cell and cell != "-" and self._number_or_none(cell)[0] != "0":
                 how = "If the amount includes it, or it is paid apart, leave it out with --ignore"
                 raise BadCell(
-                    self._layout.names[at][:60], f"the file has no net amount, and this may be part of it. {how}"
+                    self._layout.names[at][:60],
+                    f"this fee or interest may change the payment, and the file has no net amount. {how}",
                 )
         written, currency, power = self._amount(values, quantity)
         amount, side = _shifted(written, power), values["side"]

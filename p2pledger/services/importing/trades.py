@@ -70,7 +70,9 @@ class Trades:
             raise BadCell("buyer", "the buyer is also the seller")
         asset, money = market.asset("instrument", code), market.asset("currency", currency)
         if money.kind != AssetKind.MONEY or money is asset:
-            raise BadCell("currency", f"{currency} is {'also the instrument' if money is asset else 'no money'}")
+            raise BadCell(
+                "currency", f"{currency} is {'also the instrument' if money is asset else 'not a money asset'}"
+            )
         legs = asset.asset, units("quantity", quantity, asset), money.asset, units("amount", amount, money)
         if calendar not in market.calendars:
             known = suggestion(calendar, list(filter(None, market.calendars)))

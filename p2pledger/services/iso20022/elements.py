@@ -52,7 +52,9 @@ def _not_true(name: str, why: str, code: str = "OTHR") -> Part:
 
 
 def _date(name: str, code: str) -> Part:
-    return honoured(name, choice(honoured("Dt", _DAY), refused("DtCd", "the ledger needs a date", code)))
+    return honoured(
+        name, choice(honoured("Dt", _DAY), refused("DtCd", "the ledger needs a date (Dt), not a date code", code))
+    )
 
 
 _DAY: Final = choice(honoured("Dt", DATE), honoured("DtTm", TIME))

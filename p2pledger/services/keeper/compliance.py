@@ -70,8 +70,8 @@ class Rows:
             if error.code != "not_entitled":
                 raise
             what, why = (
-                "the keeper needs a node of its own",
-                "a closed network does not let its account read whole tables",
+                "on a closed network, the keeper must run its own node",
+                "other nodes do not let it read the tables that its compliance checks need",
             )
             raise BadConfiguration(what, why=why, hint="Run a validator or a reader", code=error.code) from None
 

@@ -161,7 +161,7 @@ class Distributor:
             unread = self._count_unread(asset, record_ms, b"")
         payer = await self._safe_account(asset, line.money)
         if not units or (hidden and payer == keeper.account):
-            raise _by_hand("the keeper does not know the notes that earned it")
+            raise _by_hand("the keeper does not know the notes on which the income was paid")
         if line.left != line.received:
             raise _by_hand("a part has been paid by hand")
         gap = "SELECT 1 FROM gaps WHERE asset = ? AND to_ms >= ?"
@@ -225,7 +225,7 @@ class Distributor:
             query += _HELD_AT
             gap = "SELECT 1 FROM gaps WHERE asset = ?1 AND from_ms < ?2 AND ?2 <= to_ms"
             if self._db.execute(gap, [asset, record_ms]).fetchone():
-                raise _by_hand("the register has a gap at the record date")
+                raise _by_hand("the keeper's register lacks the history of the notes around the record date")
             hidden = self._keeper.register.hidden_units(asset)
             later = "SELECT 1 FROM notes WHERE asset = ? AND spent_ms IS NULL AND amount IS NULL AND made_ms >= ?"
             if self._db.execute(later, [asset, record_ms]).fetchone():

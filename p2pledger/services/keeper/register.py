@@ -165,7 +165,9 @@ class Register:
         amounts = self.db.execute(f"SELECT amount FROM notes WHERE {unspent} IS NOT NULL", [asset])
         hidden = self.pools[asset].units - sum(int.from_bytes(amount, "big") for (amount,) in amounts)
         if hidden < 0:
-            raise P2PLedgerError("the register has more units than the pool", code="node_behind")
+            raise P2PLedgerError(
+                "the keeper's register shows more units than the pool holds on the ledger", code="node_behind"
+            )
         if not hidden:
             with self.db:
                 self.db.execute(f"UPDATE notes SET amount = ? WHERE {unspent} IS NULL", [stored(0), asset])

@@ -130,7 +130,9 @@ class Keeper:
 
     def pool(self, asset: bytes) -> PoolLine:
         if pool_of(self.register.all_pools, asset).keeper != self.account:
-            raise KeeperRefused(f"another depository keeps {asset_text(asset)}", code="wrong_keeper")
+            raise KeeperRefused(
+                f"the confidential pool of {asset_text(asset)} has a different keeper", code="wrong_keeper"
+            )
         return self.register.pools[asset]
 
     async def draft(self, operations: Sequence[Operation], salt: bytes = b"") -> Transaction:
@@ -149,7 +151,7 @@ class Keeper:
             attempts = [attempt for each in (marker, *former) for attempt in self._attempts(account, each)]
             in_outbox = "SELECT 1 FROM outbox WHERE id = ?"
             if settled is None and any(self._db.execute(in_outbox, [each.id]).fetchone() for each in attempts):
-                raise KeeperRefused("an earlier attempt is on its way to the ledger", code="attempt_pending")
+                raise KeeperRefused("an earlier attempt at this payment is still pending", code="attempt_pending")
             notes = self.register.unspent(asset, account)
             required = tuple(note for note, _, _ in notes if any(note in each.inputs for each in attempts))
             notes.sort(key=lambda note: note[0] not in required)
@@ -318,7 +320,9 @@ class Keeper:
             outputs.append(contents)
         paid = [each for each in outputs if (each.ticket.account, each.ticket.salt) != (account, marker)]
         if len(paid) != 1:
-            raise KeeperRefused("one new note must be the sender's change", code="bad_note")
+            raise KeeperRefused(
+                "exactly one of the two new notes must return the change to the sender", code="bad_note"
+            )
         query = "SELECT 1 FROM notes WHERE ticket = ?1 UNION ALL SELECT 1 FROM attempts WHERE ticket = ?1"
         if self._db.execute(query, [paid[0].ticket.digest]).fetchone():
             raise KeeperRefused("the receiver's ticket has been used", code="ticket_used")

@@ -53,7 +53,11 @@ def take(db: sqlite3.Connection, account: bytes, version: int, payer: bytes, *, 
     ).fetchone()
     if row is None:
         why = "the receiver lodges tickets with 'p2pledger confidential lodge', and with each payment that it makes"
-        raise KeeperRefused("the keeper has no ticket of the receiver", why=why, code="no_ticket")
+        raise KeeperRefused(
+            "the receiver has no unused ticket at the keeper, and a confidential payment needs one",
+            why=why,
+            code="no_ticket",
+        )
     with db:
         db.execute("UPDATE tickets SET taken_by = ? WHERE digest = ?", [payer, row[0]])
     return bytes(row[1])

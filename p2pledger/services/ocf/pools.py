@@ -147,7 +147,7 @@ class Pools:
         units = units_of(item, "quantity", self._recorder.decimals[name])
         moved = max(0, units - self._retired[security])
         if moved > self._returned[security]:
-            raise not_adding_up(item, f"more of {security} returns to a pool than has been cancelled")
+            raise not_adding_up(item, f"it returns more shares of {security} to a pool than were cancelled")
         self._retired[security] -= units - moved
         self._returned[security] -= moved
         if moved and (origin := self._origins[security]) is not plan:

@@ -156,7 +156,10 @@ class Records:
                 f"{exact_text(rest)} {currency}",
             )
             raise not_adding_up(
-                item, "{} has {}, but {} leave it and {} remain".format(row.terms.label, *map(str.strip, sizes))
+                item,
+                "{} has {}, but the transaction removes {} and leaves {}".format(
+                    row.terms.label, *map(str.strip, sizes)
+                ),
             )
 
     def restrict(self, security: str, *, is_late: bool = False) -> None:

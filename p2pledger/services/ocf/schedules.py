@@ -42,7 +42,7 @@ class Schedules:
             what = "nothing vests, because no vesting start is recorded for" if names else "a vesting start is unused"
             self._package.warnings.add(what, issuance.id)
         if start and names and [condition_name(start.text("vesting_condition_id", names[0]))] != names:
-            raise not_adding_up(start, "vesting_condition_id is not the only start of its terms")
+            raise not_adding_up(start, "vesting_condition_id must name the only start condition of the vesting terms")
         return {
             "start_day": start.day("date") if start and names else 0,
             "allocation": allocation,

@@ -103,7 +103,7 @@ class Description:
                 facts = self.link_fields(min(link.epoch, self.validators.epoch))
                 why = ", ".join(name for name, value in facts.items() if getattr(link, name) != value)
                 if not why and link.validators != self.finality.validators.members:
-                    why = "its validators, and former validators could forge a chain"
+                    why = "its validators; if they are former validators, they could forge a chain"
                 if not why:
                     return
                 why = f"it differs in {why}"

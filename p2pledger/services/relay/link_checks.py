@@ -79,7 +79,7 @@ class LinkChecks:
                 return f"does not name the validators of {label}"
         oldest_ms = now_ms - link.trust_period_s * 1_000
         if await source.clock_ms() < oldest_ms and (await links_of(source.client)).statement.time_ms < oldest_ms:
-            return f"has a trust period shorter than the time by which the clock of {label} is behind"
+            return f"has too short a trust period: the clock of {label} is further behind than that"
         return ""
 
     def _subject(self, on: str, source: bytes) -> str:

@@ -379,7 +379,7 @@ class LinkedLedgers:
         found = [trade for trade in sorted(trades) if text and trade.hex().startswith(text.lower())]
         if len(found) != 1:
             hint = "Give the file of its terms, or all 64 digits"
-            what = f"{len(found) or 'no'} open trades begin with {text!r}"
+            what = f"{len(found) or 'no'} open trades have an identifier that begins with {text!r}"
             raise InvalidInput(what, hint=hint, code="ambiguous" if found else "unknown_trade")
         return found[0]
 

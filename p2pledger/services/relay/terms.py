@@ -63,7 +63,7 @@ def load_terms(path: str | Path) -> CrossTerms:
             raise PeerFault("it is another kind of file")
         terms = CrossTerms.decode(data.removeprefix(_HEAD))
         if len({part.ledger for part in terms.parts}) < len(terms.parts):
-            raise PeerFault("it has two parts on one ledger")
+            raise PeerFault("it lists the same ledger twice")
         return terms
     except PeerFault as fault:
         what, hint = (

@@ -132,7 +132,7 @@ class Bank:
                     "Start the mintettes that do not answer, and close the period again. Forcing it can lose payments "
                     "that have receipts"
                 )
-                what = f"shard {result.short[0]} has too few sealed logs"
+                what = f"too few mintettes of shard {result.short[0]} delivered their sealed logs"
                 raise RscoinFailed(what, why=f"silent: {silent}", hint=hint, code="logs_missing")
             expelled = {line.key for line in scheme.named if line.offence}
             unused = [each for each in unused if each.key not in expelled]

@@ -35,7 +35,11 @@ async def key_named(client: Client, names: Names, who: str) -> bytes:
         return bytes(field_value(fields.PublicKey("key"), who.removeprefix(KEY_PREFIX), Names()))
     keys = await policy_keys(client, await account_named(client, names, who))
     if len(keys) != 1:
-        raise InvalidInput(f"{who} has no single key", hint="Ask for its key, and write key:HEX", code="no_single_key")
+        raise InvalidInput(
+            f"the account of {who} does not have exactly one key",
+            hint="Ask for its key, and write key:HEX",
+            code="no_single_key",
+        )
     return keys[0]
 
 

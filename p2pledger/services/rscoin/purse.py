@@ -33,7 +33,9 @@ _KEPT_RECEIPTS: Final = 256
 
 Older payments are dropped, except those with an idempotency key (``once``), which must never be paid twice.
 """
-_WHERE_NOTES_ARE: Final = "A payment counts once its receipt is received, and an issue from the next period on"
+_WHERE_NOTES_ARE: Final = (
+    "An incoming payment can be spent once its receipt is received, and issued notes from the next period on"
+)
 
 
 class Status(StrEnum):
@@ -109,7 +111,9 @@ class Purse:
         If the output needs too many inputs, the payment only merges notes. Raises InvalidInput ``insufficient_notes``.
         """
         if total_of(self.notes) < output.amount:
-            raise InvalidInput("the wallet has too few notes", hint=_WHERE_NOTES_ARE, code="insufficient_notes")
+            raise InvalidInput(
+                "the wallet's notes add up to less than the amount", hint=_WHERE_NOTES_ARE, code="insufficient_notes"
+            )
         inputs: list[bytes] = []
         for note in sorted(self.notes, key=lambda note: -note_of(note).amount)[:MAX_INPUTS]:
             if total_of(inputs) < output.amount:

@@ -73,7 +73,9 @@ class Answers:
         # Browsers ask each time: the past does not change, but the right to read it may.
         headers = {"ETag": tag, "Cache-Control": "private, no-cache", "Vary": "Authorization"}
         if (wanted := _tags(request, "if-match")) and wanted.isdisjoint((tag, "*")):
-            raise Problematic("the response has changed", hint="Ask without If-Match", code="precondition_failed")
+            raise Problematic(
+                "the response's ETag does not match If-Match", hint="Ask without If-Match", code="precondition_failed"
+            )
         if _tags(request, "if-none-match") & {tag, f"W/{tag}", "*"}:  # A proxy that compresses makes the tag weak.
             return Response(None, 304, headers)
         return Response(body, 200, headers, "application/json")

@@ -231,7 +231,9 @@ async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnsw
         found = _one(errand, look, id)
         if errand.body and _is_edited(errand.body, json_of(_answer(found), look)):
             hint = "Create a new draft with POST /drafts"
-            raise InvalidInput("a submission cannot change its draft", hint=hint, code="malformed")
+            raise InvalidInput(
+                "the request body differs from the stored draft, which cannot be edited", hint=hint, code="malformed"
+            )
         return found.draft.signed
 
     return await delivered(errand, await errand.look(signed), seconds)

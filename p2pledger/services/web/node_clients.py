@@ -52,7 +52,12 @@ class Drafter(Ledger):
         """
         if re.search(r"\d{8} was taken as .*, counted in milliseconds", note):
             hint = "Write a time as 2026-03-02T10:00:00Z"
-            raise InvalidInput("a number is ambiguous", why=note[:300], hint=hint, code="bad_field")
+            raise InvalidInput(
+                "a time is given as a number that may not be in milliseconds",
+                why=note[:300],
+                hint=hint,
+                code="bad_field",
+            )
 
     async def transaction_of(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Transaction:
         """Build an unsigned transaction from operations given by names, with a zero placeholder as its fee payer.

@@ -189,7 +189,7 @@ async def test_a_closed_network_serves_wallets_at_the_keepers_node():
             (await desk.ledger.do("issue_claim", **claim)).check()
         seller, buyer = await desk.cluster.ledger(A), await desk.cluster.ledger(B)
         assert (await seller.client.readers()).statement.is_closed
-        with pytest.raises(P2PLedgerError, match=r"a node of its own|would learn the parties"):
+        with pytest.raises(P2PLedgerError, match=r"must run its own node|would learn the parties"):
             await seller.enter_pool(A, CNY, 1)
         (await seller.enter_pool(A, BOND, 100)).check()
         await buyer.lodge_tickets(B, BOND)

@@ -471,4 +471,4 @@ def test_under_pos_a_row_says_what_is_won_twice_however_small_blocks_are() -> No
 def test_a_run_that_is_not_correct_gives_no_figure() -> None:
     row = luck_of([won_by_luck(10.0, THREE), won_by_luck(None, faults=("the nodes do not agree",))], 100_000, 0)
     assert row == {"passed": False, "why": "the nodes do not agree"}
-    assert luck_of([won_by_luck(None)], 100_000, 0)["why"] == "the machine could not fill such blocks"
+    assert luck_of([won_by_luck(None)], 100_000, 0)["why"] == "the machine could not fill blocks of this size"

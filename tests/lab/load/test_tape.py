@@ -81,9 +81,9 @@ def test_equal_seeds_give_equal_trades_and_the_limit_cuts(tmp_path: Path) -> Non
         (ROW.replace("DE000A0D6554", "DE000A0D6555"), "is not an ISIN"),
         (ROW.replace(",6\n", ",six\n"), "six"),
         (ROW.replace("EUR", "EUR."), "not a currency"),
-        (ROW.replace("11.885", "1.885"), "in order"),
+        (ROW.replace("11.885", "1.885"), "at most the highest"),
         (ROW.replace("11.85,", "11.85011,"), "decimals"),
-        (ROW.replace("3777", "-1"), "not negative"),
+        (ROW.replace("3777", "-1"), "must not be negative"),
         (ROW.split(",", 1)[0] + "\n", "too few cells"),
     ],
 )

@@ -265,7 +265,7 @@ def test_another_network_chain_filter_or_kind_of_export_is_refused(days: Trading
         return refused.value.why
 
     assert "its asset is not set" in refusal(days, out, asset=BOND)
-    assert "its first is 0, and here it is 5" in refusal(days, out, first=5)
+    assert "its first is 0, but yours is 5" in refusal(days, out, first=5)
     assert "its reader is not set" in refusal(days, out, key=key("bob").public_key, reader="bob")
     with trading_days(tmp_path / "network", due_per_block=999) as other:
         assert "its network_id" in refusal(other, out)

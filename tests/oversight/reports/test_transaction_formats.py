@@ -109,7 +109,7 @@ def test_indicators_are_plain_in_csv_and_a_date_is_no_trading_time(market: Marke
 def test_a_refused_supplement_prints_nothing_and_omissions_are_named(market: Market, tmp_path: Path) -> None:
     path, asked = tmp_path / "firm.csv", ("report", "transactions", "--supplement", tmp_path / "firm.csv")
     for text, fault in (
-        ("trade,f33\nb-1,99", "no trade has 'b-1', but one has 'B-1'"),
+        ("trade,f33\nb-1,99", "'b-1' matches no trade, but resembles 'B-1'"),
         ("trade,f34\nB-1,USD", "field 34 is USD, but"),
         ("trade,f33\n1.23457E+15,99", "rounded by a spreadsheet"),
     ):
@@ -174,7 +174,7 @@ def test_a_row_reaches_only_the_trades_that_it_means(desk: Desk) -> None:
     for text, other in ((timed, again), ("trade,f33\nB-1,99", basket)):
         with pytest.raises(InvalidInput, match="several trades have the reference B-1"):
             desk.completed(text, desk.trade, other)
-    with pytest.raises(InvalidInput, match="no trade has '123', but one has '00123'"):
+    with pytest.raises(InvalidInput, match="'123' matches no trade, but resembles '00123'"):
         desk.completed("trade,exclude\n123,true", replace(desk.trade, reference="00123"))
     assert desk.completed(f"trade,exclude\n{SHARE[:12]},true", replace(desk.trade, reference=SHARE[:12]))
 

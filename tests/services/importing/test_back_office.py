@@ -180,7 +180,7 @@ def test_a_cell_is_applied_or_refused(tmp_path: Path, changes: dict, expected: d
         ({"Amount": None, "Price": "9801.10", "Ccy": "GBp"}, {"price_per": 1}, {}),
         ({"Amount": None, "Price": "9801.10", "Price Ccy": "GBX"}, {"price_per": 1}, {}),
         ({"Amount": None, "Price": "98.01", "Price Ccy": "USD"}, {"price_per": 1}, "price: it is shown in USD"),
-        (renamed("Qty", "Lots", "1"), {"columns": {"lots": "quantity"}}, "Lots: it counts lots"),
+        (renamed("Qty", "Lots", "1"), {"columns": {"lots": "quantity"}}, "Lots: the quantity is in lots"),
         (renamed("Qty", "Lots", "1"), {"columns": {"Lots": "quantity"}, "scale": {"quantity": 10}}, {}),
         (renamed("Amount", "Montant (k GBP)", "0.98011"), {"columns": {"Montant (k GBP)": "amount"}}, {}),
         ({"Qty": "0.01M"}, {"values": {"unit": {"M": "thousand"}}}, {}),

@@ -137,7 +137,7 @@ async def test_public_income_waits_for_pruned_owners_but_not_for_a_refused_holde
             patch.setattr(Client, "transactions", pruned_transactions)
             patch.setattr(Client, "storage", pruned_storage)
             await desk.start("CSDC")
-            await logged(caplog, "a gap at the record date")
+            await logged(caplog, "lacks the history of the notes around the record date")
             await desk.stop("CSDC", loses_files=True)
 
         market = desk.ledger.market

@@ -180,12 +180,12 @@ REPRICED = transaction(f"{OPTIONS}_REPRICING", "2024-09-01", "G", new_exercise_p
         ("several stakeholders", consolidated("C-7", "FEW", holder="bob")),
         ("type of transaction is unknown", [transaction("STOCK_GIFT", "2024-08-01", "C-7")]),
         ("this transaction twice", [OPTION, *[cancel("G", 1, kind=OPTIONS)] * 2]),
-        ("than has been cancelled", [OPTION, CANCELLED, returned("G", 401)]),
+        ("to a pool than were cancelled", [OPTION, CANCELLED, returned("G", 401)]),
         (
             "resulting_security_ids is missing",
             [OPTION, transaction(f"{OPTIONS}_TRANSFER", "2024-09-01", "G", quantity="1")],
         ),
-        ("than has been cancelled", [RESTRICTED, returned("R", 1)]),
+        ("to a pool than were cancelled", [RESTRICTED, returned("R", 1)]),
         ("eight decimals", [{**OPTION, "exercise_price": yuan("0.123456789")}]),
         ("no exercise_price", [{**OPTION, "compensation_type": "RSU"}]),
         ("does not belong to its plan", [PREFERRED]),
@@ -206,7 +206,7 @@ REPRICED = transaction(f"{OPTIONS}_REPRICING", "2024-09-01", "G", new_exercise_p
         ("S is ended by two transactions", [SAFE, CONVERTED, transaction("CONVERTIBLE_RETRACTION", "2024-10-01", "S")]),
         ("successor names X", [SAFE, {**CONVERTED, "resulting_security_ids": ["X"]}]),
         (
-            "S has 100 CNY, but 40 CNY",
+            "S has 100 CNY, but the transaction removes 40 CNY",
             [SAFE, transaction("CONVERTIBLE_CANCELLATION", "2024-09-01", "S", amount=yuan("40"))],
         ),
         ("of the wrong kind", [SAFE, transaction("WARRANT_EXERCISE", "2024-09-01", "S")]),

@@ -154,7 +154,7 @@ async def test_nobody_earmarks_over_a_link_with_other_validators_or_too_short_a_
             await earmark()
         await pair.clusters["cash"].fast_forward("2d")
         await renew(replace(link, trust_period_s=86_400))
-        with pytest.raises(InvalidInput, match="the link of cash to securities has a trust period shorter"):
+        with pytest.raises(InvalidInput, match="the link of cash to securities has too short a trust period"):
             await earmark()
         await renew(link)
         (await earmark()).check()

@@ -101,9 +101,15 @@ def test_a_submission_does_not_ignore_an_amended_draft(web: Web, token: dict[str
     draft = web.post("drafts", body("transfer", TRANSFER).encode(), **token)
     path = f"drafts/{draft['id']}/submission"
     amended = body("transfer", TRANSFER, amount="5").encode()
-    assert web.post(path, amended, status=400)["detail"] == "a submission cannot change its draft"
+    assert (
+        web.post(path, amended, status=400)["detail"]
+        == "the request body differs from the stored draft, which cannot be edited"
+    )
     edited = json.dumps(draft).replace('"50.00"', '"5.00"').encode()
-    assert web.post(path, edited, status=400)["detail"] == "a submission cannot change its draft"
+    assert (
+        web.post(path, edited, status=400)["detail"]
+        == "the request body differs from the stored draft, which cannot be edited"
+    )
     for terms in (draft | {"max_fee": "7"}, {"valid_until": draft["valid_until"] + 1}):
         assert web.post(path, json.dumps(terms).encode(), status=400)["code"] == "malformed"
     for harmless in (b"{}", b"{ }", b'""', b'{"comment": "operations"}', json.dumps(draft).encode()):

@@ -117,7 +117,7 @@ def luck_of(found: Sequence[Saturated], size_bytes: int, slot_ms: float) -> dict
         if whole and slot_ms:
             at_once = fmean(stale_share([curve[0], (0.001, 1.0)], interval_ms, slot_ms) for curve in whole)
             if at_once > _MOST_STALE:
-                why[-1] += f", {at_once:.1%} in the same slot, however small they are"
+                why[-1] += f"; {at_once:.1%} have one in the same slot, at any block size"
     return {
         "interval_ms": round(interval_ms, 1),
         "bytes_per_s": round(1000 * size_bytes / interval_ms),

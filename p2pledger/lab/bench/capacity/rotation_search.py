@@ -134,7 +134,7 @@ def _why_no_probe(found: Saturated, objective_ms: float) -> str:
     """Return why a size cannot be probed, or "" if it can."""
     if found.interval_s is None:
         return why_not(found)
-    return "blocks alone take longer than the objective" if 1000 * found.interval_s > objective_ms else ""
+    return "the block interval alone exceeds the latency objective" if 1000 * found.interval_s > objective_ms else ""
 
 
 def _frontier(settings: Settings, rows: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:

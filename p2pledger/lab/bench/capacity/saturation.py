@@ -209,4 +209,4 @@ def interval_ms_of(found: Saturated) -> float | None:
 
 
 def why_not(found: Saturated) -> str:
-    return "; ".join(found.faults) or "the machine could not fill such blocks"
+    return "; ".join(found.faults) or "the machine could not fill blocks of this size"

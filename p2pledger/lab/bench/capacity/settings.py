@@ -52,7 +52,7 @@ class Settings:
         if len(self.sizes) < 2 or list(self.sizes) != sorted(set(self.sizes)) or self.sizes[0] < 16_384:
             raise InvalidInput("at least two ascending sizes of 16,384 bytes or more are required", code="usage")
         if not 0 < self.objective_ms < inf:
-            raise InvalidInput("the objective must be positive and finite", code="usage")
+            raise InvalidInput("the latency objective must be positive and finite", code="usage")
         self.plan.check()
         for size_bytes in self.sizes:
             sized(self.plan, size_bytes).cluster_parameters().check()

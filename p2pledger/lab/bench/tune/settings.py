@@ -76,7 +76,7 @@ def check(settings: Settings) -> None:
         raise InvalidInput(f"arrivals must be poisson or fixed, not {settings.arrivals!r}", code="usage")
     if not searched(settings):
         raise InvalidInput(
-            "all three parameters are fixed, so there is nothing to search",
+            "every tunable parameter is fixed, so there is nothing to search",
             hint="Measure one setting with: p2pledger bench finality --set NAME=VALUE",
             code="usage",
         )

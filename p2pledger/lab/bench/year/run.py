@@ -166,7 +166,7 @@ class _Year:
             (account, asset), sentence = wrong[0]
             raise P2PLedgerError(
                 f"at the close of day {day}, {len(wrong)} holdings differ from the benchmark's books",
-                why=f"{self._consortium.name_of(account)} has of {asset_text(asset)} {sentence}",
+                why=f"{self._consortium.name_of(account)} holds {sentence} of {asset_text(asset)}",
                 code="run_failed",
             )
 

@@ -39,7 +39,7 @@ def check_conservation(evidence: Evidence, history: History) -> list[str]:
     for asset in sorted(set(issued) | {asset for asset, _ in history.books.holdings}):
         held = sum(sum(row) for (name, _), row in history.books.holdings.items() if name == asset)
         if held != issued[asset]:
-            faults.append(f"the final blocks issued {issued[asset]} of {asset!r} and leave {held}")
+            faults.append(f"the final blocks issued {issued[asset]} of {asset!r}, but its holdings total {held}")
 
     for state in evidence.states:
         held_rows: Counter[bytes] = Counter()
@@ -63,7 +63,9 @@ def check_conservation(evidence: Evidence, history: History) -> list[str]:
         for key, value in state.tables[ASSETS]:
             supply = unpack(value)[5] - unpack(value)[6] + moved[key]
             if held_rows.pop(key, 0) != supply:
-                faults.append(f"{state.node} at height {state.height}: the holdings of {key!r} are not its {supply}")
+                faults.append(
+                    f"{state.node} at height {state.height}: the holdings of {key!r} do not total its supply {supply}"
+                )
         if any(held_rows.values()):
             faults.append(f"{state.node} at height {state.height}: holdings of an asset that does not exist")
         if any(locked.values()):

@@ -88,7 +88,7 @@ class Turns:
     def fault(self, header: Any, view: View) -> str | None:
         seated = {key for key, _, _ in view.authorities}
         if self.engine == "poa" and header[7] not in (seated - view.reported or seated):
-            return "is not by an authority"
+            return "is not produced by an authority"
         return None
 
     def follow(self, header: Any, view: View) -> None:
@@ -140,7 +140,7 @@ class Stakes:
 
     def fault(self, header: Any, view: View) -> str | None:
         if header[13] not in view.stakes or view.stakes[header[13]][3] != header[7]:
-            return "is produced with no stake of its producer"
+            return "names a stake that its producer does not own"
         _, amount, since, _ = view.stakes[header[13]]
         age = amount * min(header[4] - since, self.cap)
         target = (ALL_HASHES // self._difficulty() - 1) * age
@@ -267,7 +267,7 @@ class Delegation:
 
     def fault(self, header: Any, view: View) -> str | None:
         if header[3] <= self.slot:
-            return "is in no later slot than its parent"
+            return "is not in a later slot than its parent"
         now = self._walk(header[3], view)
         if now._owner(header[3], now.seed) != header[7]:
             return "is in a slot of another delegate"

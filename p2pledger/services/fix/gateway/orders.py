@@ -50,7 +50,7 @@ def check_order(message: Message) -> None:
     require_supported(message)
     require_positive(message, Tag.OrderQty, Cause.QUANTITY)
     if not _price(message) and (tag := next(filter(message.__contains__, _IN_PLACE_OF_A_PRICE), None)):
-        raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} sets no limit: give {named(Tag.Price)}")
+        raise Refusal(Cause.UNSUPPORTED, f"{named(tag)} is not supported as a limit: give {named(Tag.Price)}")
     _time_in_force(message)
     isin_of(message)
 
@@ -75,7 +75,7 @@ def check_change(message: Message, terms: Fields) -> None:
         elif tag == Tag.SecurityID and terms.get(Tag.SecurityIDSource) != ISIN:
             continue
         if known not in ("", text):
-            raise Refusal(Cause.MISMATCH, f"{named(tag)} of the order is {known}")
+            raise Refusal(Cause.MISMATCH, f"{named(tag)} differs from the original order's, which is {known}")
 
 
 def _price(message: Message) -> int:

@@ -144,7 +144,10 @@ async def _quoted_per(market: Market, message: Message, security: bytes, book: B
         return 100 if message[Tag.PriceType] == "1" else 1
     found = {each.quoted_per for each in ([book] if book else await market.books_of(security))}
     if len(found) > 1:
-        raise Refusal(Cause.PRICE, f"{named(Tag.PriceType)} is missing, and the books are quoted differently")
+        raise Refusal(
+            Cause.PRICE,
+            f"{named(Tag.PriceType)} is needed, because the security's books quote prices for different quantities",
+        )
     return found.pop() if found else 1
 
 

@@ -34,7 +34,7 @@ async def test_an_order_fills_is_replaced_and_is_cancelled(site, version):
         one.send("H", ClOrdID="A", Side=1, OrdStatusReqID="Q")
         await one.report("B", "I", "1", 40, 40, OrdStatusReqID="Q", OrderID=order_id)
         one.cancel("D", "B", "sell")
-        await one.expect("9", "Side (54) of the order is 1", OrdStatus=1)
+        await one.expect("9", "Side (54) differs from the original order's, which is 1", OrdStatus=1)
         one.cancel("E", "B", "buy")
         await one.report("E", "4", "4", 40, 0, OrigClOrdID="B", OrderID=order_id, AvgPx="10.6")
         one.cancel("F", "B", "buy")
@@ -94,7 +94,7 @@ async def test_whatever_the_ledger_cannot_honour_is_refused_by_name(site, versio
         ({"ExecInst": "1 G"}, 11, "ExecInst (18) = 1 G"),
         ({"Factor": "0.8"}, 11, "Factor (228) = 0.8"),
         ({"SecurityType": "OPT"}, 11, "SecurityType (167) = OPT"),
-        ({"OrdType": 1, "Price": None, "Yield": "0.03"}, 11, "Yield (236) sets no limit"),
+        ({"OrdType": 1, "Price": None, "Yield": "0.03"}, 11, "Yield (236) is not supported as a limit"),
         ({"SettlDate": "20991231"}, 11, "SettlDate (64) must be today"),
         ({"TradeDate": datetime.now(UTC).date(), "TimeInForce": 1}, 11, "TradeDate (75)"),
         ({"Commission": 1}, 11, "Commission (12)"),
