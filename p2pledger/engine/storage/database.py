@@ -330,9 +330,10 @@ class Connection:
     def set_meta(self, name: str, value: bytes) -> None:
         self.run(META.replace, META.seal(name, value))
 
-    def check_pages(self) -> None:
-        """Raise DamagedStore if SQLite finds the file's structure broken."""
-        findings = [str(row[0]) for row in self.rows("PRAGMA quick_check(3)")]
+    def check_pages(self, table: Table | None = None) -> None:
+        """Raise DamagedStore if SQLite finds the file's structure broken, or that of one table with its indexes."""
+        check = "quick_check(3)" if table is None else f"integrity_check({table.name})"
+        findings = [str(row[0]) for row in self.rows(f"PRAGMA {check}")[:3]]
         if findings != ["ok"]:
             raise damage(self.kind.name, "", f"{self.kind.name} is damaged", "; ".join(findings))
 

@@ -49,6 +49,7 @@ _KEPT_WAL: Final = f"{_WAL}-kept"
 
 SQLite deletes one that it finds empty, even when only reading.
 """
+_COUNT_OPEN: Final = "SELECT count(*) FROM open_batches"
 _WINDOW_ROWS: Final = 64
 _WINDOWS_PER_COMMIT: Final = 4
 _MAX_FAILURES: Final = 64 * 32
@@ -154,14 +155,19 @@ def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
     try:
         with closing(Connection(folder, CHAIN, create=True)) as new:
             new.create(owner)
+            knows_open_batches = False
             with suppress(DamagedStore), closing(Connection(directory, CHAIN, alone=True)) as old:
                 for table in CHAIN.tables:
                     _copy_table(old, new, table)
                     if table is META:
                         new.check_owner(owner["network_id"], owner["node_key"])
                 _copy_pruned_digests(old, new)
+                old.check_pages(OPEN_BATCHES)
+                knows_open_batches = old.rows(_COUNT_OPEN) == new.rows(_COUNT_OPEN)
             with new.transaction():
                 has_finals = _make_consistent(new)
+                if not knows_open_batches:
+                    _drop_stray_batches(new)
             new.empty_log()
     except BaseException:
         shutil.rmtree(folder, ignore_errors=True)  # The disk may be full.
@@ -251,3 +257,18 @@ def _make_consistent(chain: Connection) -> bool:
         for block in (block_of(row[1:]) for row in rows if row[1] not in open_blocks):
             chain.delete(OPEN_BATCHES, [digest for digest in block.digests if digest in open_batches])
     return True
+
+
+def _drop_stray_batches(chain: Connection) -> None:
+    """Delete the batches that are neither listed as open nor in a final block. They are fetched again if needed.
+
+    They would count as ordered, and the node would refuse each block that orders one.
+    """
+    chain.run("CREATE TEMP TABLE known (digest BLOB PRIMARY KEY) WITHOUT ROWID")
+    open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}
+    for rows in chain.walk(BLOCKS, _WINDOW_ROWS):
+        for digest in (digest for row in rows if row[1] not in open_blocks for digest in block_of(row[1:]).digests):
+            chain.run("INSERT OR IGNORE INTO known VALUES (?)", (digest,))
+    chain.run("INSERT OR IGNORE INTO known SELECT digest FROM open_batches")
+    chain.run("DELETE FROM batches WHERE digest NOT IN (SELECT digest FROM known)")
+    chain.run("DROP TABLE known")

@@ -25,7 +25,7 @@ from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, contradiction, without_superseded, write_votes
 from p2pledger.engine.storage.pruning import mark_complete
 from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
-from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, from_u64
+from p2pledger.engine.storage.tables import BLOCKS, CHAIN_FILE, FINALS, LOG_FILE, OPEN_BLOCKS, from_u64
 from p2pledger.primitives.chain.records import (
     BatchRecord,
     CertificateRecord,
@@ -244,6 +244,15 @@ class Writer:
                 if not self._is_awaited:
                     self._hurry.wait(_INTERVAL_S)
 
+    def _write_chain(self, records: Sequence[Record]) -> None:
+        """Write rows of ``chain.db``. An invariant also seems broken where a damaged page hides a row."""
+        try:
+            self.rows.write(records)
+        except AssertionError:
+            for table in (FINALS, OPEN_BLOCKS, BLOCKS):
+                self._chain.check_pages(table)
+            raise
+
     def _write(self, records: Sequence[Record]) -> None:
         """Store the backlog and then these records, or nothing if they break an invariant."""
         self._require_usable()
@@ -258,7 +267,7 @@ class Writer:
                     file.begin()
                     if backlog:
                         backlog[-1][0].store_in(file)
-                self.rows.write(chain)
+                self._write_chain(chain)
                 write_votes(self._votes, votes)
                 for file in files:
                     file.end()

@@ -8,12 +8,14 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.engine.storage.damaged_rows import want_rebuild
-from p2pledger.engine.storage.database import Connection
+from p2pledger.engine.storage.damaged_rows import want_rebuild, wanted_rebuild
+from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection
+from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import OPEN_BATCHES
-from tests.engine.storage.workload import NETWORK, NODE, Chain, open_store
+from p2pledger.engine.storage.writer import Writer
+from tests.engine.storage.workload import NETWORK, NODE, Chain, make_batch, open_store
 
 
 def filled(directory: Path) -> Chain:
@@ -43,6 +45,34 @@ def test_a_final_batch_does_not_stay_open(tmp_path):
         assert store.load().batches == ()
         assert store.batch(digest) is not None
         assert list(store.verify()) == []
+
+
+def test_a_batch_whose_listing_is_lost_does_not_count_as_ordered(tmp_path):
+    """Found by the simulator: the node refused every block that ordered the batch."""
+    final = [digest for block in filled(tmp_path).blocks for digest in block.digests]
+    lost, listed = make_batch(1_000, 10), make_batch(1_001, 10)
+    with open_store(tmp_path) as store:
+        store.commit([lost, listed])
+    with rebuilt_after(
+        tmp_path, "UPDATE open_batches SET digest = zeroblob(32) WHERE digest = ?", lost.digest
+    ) as store:
+        assert store.batch(lost.digest) is None
+        assert all(store.batch(digest) for digest in (*final, listed.digest))
+        assert list(store.verify()) == []
+
+
+def test_a_final_entry_that_a_damaged_page_hides_is_damage_and_no_broken_invariant(tmp_path):
+    chain, path = filled(tmp_path), tmp_path / "chain.db"
+    with closing(sqlite3.connect(path)) as file:
+        [(root,)] = file.execute("SELECT rootpage FROM sqlite_master WHERE name = 'finals'")
+        [(page_bytes,)] = file.execute("PRAGMA page_size")
+    data = bytearray(path.read_bytes())
+    data[(root - 1) * page_bytes + 4] -= 1  # The number of cells (SQLite's file format, section 1.6).
+    path.write_bytes(data)
+    blocks, votes = Connection(tmp_path, CHAIN), Connection(tmp_path, VOTES_LOG)
+    with closing(blocks), closing(votes), pytest.raises(DamagedStore):
+        Writer(tmp_path, blocks, votes).commit(chain.group())
+    assert wanted_rebuild(tmp_path)
 
 
 def test_pruning_deletes_a_block_whose_final_entry_is_lost(tmp_path):
