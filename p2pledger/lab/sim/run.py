@@ -50,7 +50,8 @@ __all__ = ["Outcome", "Run", "run_scenario", "run_seed"]
 _SLICE_US: Final = 100_000
 _GRACE_S: Final = 30
 _VERDICT_S: Final = 60
-_GRACE_AFTER_ATTACK_S: Final = 1_800
+_GRACE_AFTER_ATTACK_S: Final = 1_200
+"""A node asks for withheld data at doubling intervals. This lies between the rounds at 1,024 and 2,048 s."""
 _MOST_EVENTS: Final = 400_000
 _TABLES: Final = max(Table) + 1
 _ALL_ROWS: Final = 1_000_000

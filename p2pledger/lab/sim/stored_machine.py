@@ -45,6 +45,8 @@ _TRANSFER_US: Final = 200_000
 _RESTART_US: Final = 300_000
 _CAUGHT_UP_US: Final = 1_000_000
 _SYNCS_OF_A_START: Final = 12
+_PATIENT_RESTARTS: Final = 3
+"""At this stop for pruned blocks, the operator follows the message and lets the node start from a snapshot."""
 _NOTES: Final = (("was interrupted", "interrupted write rolled back"), ("is rebuilt from", "chain.db rebuilt"))
 _ONLY_AFTER_DAMAGE: Final = (
     "later_vote_known",
@@ -145,11 +147,14 @@ class StoredMachine(Machine):
     node: OpenNode | None = None
     damaged: set[str] = field(default_factory=set)
     """The kinds of damage injected into this machine: ``row``, ``snapshot``, ``page`` or ``vote``."""
+    first_height: int = 1
+    """The oldest block that the node kept when it last ran."""
     _process: runtime.Process | None = None
     _error: P2PLedgerError | None = None
     """The error with which the process is ending; None if it was told to stop."""
     _is_transfer_due: bool = False
     _rebuilds: int = 0
+    _stops_without_blocks: int = 0
 
     def __post_init__(self) -> None:
         Machine.__post_init__(self)
@@ -323,7 +328,11 @@ class StoredMachine(Machine):
         if isinstance(error, StorageFailed) and self.volume.refusals:
             self.volume.refusals = 0
             return "stop on full disk"
-        if error.code == "blocks_pruned":  # The archive was out of reach.
+        if error.code == "blocks_pruned":  # The archive was out of reach, or this node is the only archive.
+            self._stops_without_blocks += 1
+            if self._stops_without_blocks == _PATIENT_RESTARTS:
+                self.remove_chain()
+                self.config = replace(self.config, from_snapshot=True)
             return "stop without blocks"
         if isinstance(error, DamagedStore | StorageFailed) and "page" in self.damaged and self._rebuilds < 2:
             self._rebuilds += 1
@@ -387,6 +396,7 @@ class StoredMachine(Machine):
     def _after_step(self) -> None:
         self._notice_power_cut()
         if self.node is not None:
+            self.first_height = self.node.store.first_height
             self.node.start_due_snapshot(self._nursery)
 
     def _commit(self, records: Sequence[Record]) -> None:

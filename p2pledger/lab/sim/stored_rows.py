@@ -35,6 +35,12 @@ def _number(column: bytes) -> int:
     return int.from_bytes(column[:8], "big")
 
 
+def read_snapshots(volume: Volume) -> dict[int, bool]:
+    """Return for each snapshot's height whether its checksum is right."""
+    files = {int(path.stem): path.read_bytes() for path in sorted(volume.directory.glob("snapshots/*.snapshot"))}
+    return {height: sha256(data[:-32]).digest() == data[-32:] for height, data in files.items()}
+
+
 def read_store(volume: Volume) -> StoreContents:
     """Return the rows of the databases as they are. The record log must have been transferred."""
     directory = volume.directory
@@ -45,7 +51,6 @@ def read_store(volume: Volume) -> StoreContents:
     ):
         chain.text_factory = lambda data: data.decode(errors="replace")  # Damage can turn a blob into text.
         meta = dict(chain.execute("SELECT name, value FROM meta")) | dict(votes.execute("SELECT name, value FROM meta"))
-        snapshots = {int(path.stem): path.read_bytes() for path in sorted(directory.glob("snapshots/*.snapshot"))}
         return StoreContents(
             finals=dict(chain.execute("SELECT height, block FROM finals")),
             blocks=dict(chain.execute("SELECT id, data FROM blocks")),
@@ -53,7 +58,7 @@ def read_store(volume: Volume) -> StoreContents:
             receipts=dict(chain.execute("SELECT height, codes FROM receipts")),
             certificates=tuple(data for [data] in chain.execute("SELECT data FROM certificates")),
             votes=tuple(data for [data] in votes.execute("SELECT data FROM votes")),
-            snapshots={height: sha256(data[:-32]).digest() == data[-32:] for height, data in snapshots.items()},
+            snapshots=read_snapshots(volume),
             anchor_height=_number(meta.get("anchor", b"")),
             joined_height=_number(meta.get("joined", b"")),
             floor_view=_number(meta.get("floor", b"")),

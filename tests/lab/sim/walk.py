@@ -173,13 +173,15 @@ class Walk(Business):
         self._walker = _Walker(self._stage, self._room)
         self._weights = run.market.weights[1:]
         self._blocks, self._next_us, self._next_height = self._script(), 0, 0
-        self._is_founded = False
+        self._is_founded = self._lacks_links = False
         run.evidence.is_modelled = False
         for weights in run.market.weights:
             self.world.unseated.update(name for name in run.market.node_names if name not in weights)
 
     def ended(self, code: int) -> None:
-        if code and not self._is_founded:
+        if code == Reason.NOT_A_VOTER:  # A Byzantine validator may lose its seat before its vote for the links counts.
+            self._lacks_links = True
+        elif code and not self._is_founded:
             sentence = f"the founding of the market was refused: {Reason(code).title}"
             self.world.evidence.breaches.append(("progress", "world", sentence))
 
@@ -244,7 +246,8 @@ class Walk(Business):
         walker, room, chance = self._walker, self._room, self._chance
         yield walker.send(self._founding(), 0)
         while not self.state.count(Table.LEDGER_LINKS):  # A Byzantine node may have been the first to report it.
-            yield walker.send([], 0)
+            again, self._lacks_links = [self._linking()] if self._lacks_links else [], False
+            yield walker.send(again, 0)
         self._is_founded = True
         chosen = chance.choices(_BY_FEATURE, [len(set(kinds)) for kinds in _BY_FEATURE], k=chance.choice((1, 2, 3)))
         kinds = [*chain(*chosen), *chance.sample(_KINDS, 2)]
@@ -279,8 +282,11 @@ class Walk(Business):
     def _founding(self) -> list[Signed]:
         founding = []
         stage.found(self._stage, lambda *given: founding.append(self._signed(*given)), has_crowd=False)
+        return [*founding, self._linking()]
+
+    def _linking(self) -> Signed:
         links = cross_ledger.linking(self._room)
-        return [*founding, self._signed(links, "keeper", *self._room.signers(links))]
+        return self._signed(links, "keeper", *self._room.signers(links))
 
     def _changes(self) -> list[Signed]:
         """Return the upgrade and the next change of validators, until they have been made. They may miss an epoch."""
