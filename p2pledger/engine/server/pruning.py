@@ -152,8 +152,8 @@ class Pruner:
             raise P2PLedgerError(
                 f"nothing is pruned: the snapshot of height {anchor} or the blocks after it could not be verified",
                 why=str(error),
-                # While a node catches up, the certificate comes after the blocks that it proves.
-                code="pruning_waits" if error.code == "no_certificate" else "pruning_refused",
+                # While a node catches up, certificates and validator-set proofs come after their blocks.
+                code="pruning_waits" if error.code in ("no_certificate", "no_turns") else "pruning_refused",
             ) from None
 
     def _remove_old_snapshots(self) -> None:
