@@ -127,7 +127,7 @@ def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Co
     except metadata.PackageNotFoundError:
         installed = ""
     if installed != VYPER_VERSION:
-        why, hint = f"{installed} is installed" if installed else "", "Run pip install '.[vyper]' in the clone"
+        why, hint = f"{installed} is installed" if installed else "", "Run pip install 'p2pledger[vyper]'"
         raise InvalidInput(f"compiling needs Vyper {VYPER_VERSION}", why=why, hint=hint, code="missing_extra")
     try:
         if len(source) > MAX_FILE_BYTES:

@@ -105,7 +105,7 @@ class Pkcs11Key(ExternalSigner):
 
     def _start(self) -> bytes:
         if find_spec("pkcs11") is None:
-            hint = "Run pip install '.[pkcs11]' in the clone"
+            hint = "Run pip install 'p2pledger[pkcs11]'"
             raise SignerFailed("a key in a hardware module needs python-pkcs11", hint=hint, code="missing_extra")
         with _logins.setdefault(self.token, threading.Lock()):
             return self._log_in()

@@ -12,5 +12,5 @@ __all__ = ["require_packages"]
 def require_packages(what: str, *packages: str) -> None:
     """Raise InvalidInput ``missing_extra`` unless the packages of the extra ``data`` are installed."""
     if missing := [name for name in packages if find_spec(name) is None]:
-        hint = "Run pip install '.[data]' in the clone. Exports with --format csv or jsonl work without it"
+        hint = "Run pip install 'p2pledger[data]'. Exports with --format csv or jsonl work without it"
         raise InvalidInput(f"{what} needs {' and '.join(missing)}", hint=hint, code="missing_extra")

@@ -81,7 +81,7 @@ class _Book(NamedTuple):
 def require_openpyxl() -> None:
     """Raise InvalidInput ``missing_extra`` without openpyxl, or the defusedxml by which it refuses entities."""
     if missing := [name for name in ("openpyxl", "defusedxml") if find_spec(name) is None]:
-        hint = "Run pip install '.[xlsx]' in the clone. CSV files work without it"
+        hint = "Run pip install 'p2pledger[xlsx]'. CSV files work without it"
         raise InvalidInput(f"a workbook needs {' and '.join(missing)}", hint=hint, code="missing_extra")
 
 

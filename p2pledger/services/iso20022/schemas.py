@@ -41,7 +41,7 @@ _NOT_XML: Final = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\ud800-\udfff\ufffe\uff
 def require_packages() -> None:
     """Raise BadConfiguration ``missing_package`` without the extra ``messages``, which ISO's schemas need."""
     if find_spec("lxml") is None:
-        hint = "In a clone of p2pledger, run: pip install '.[messages]'"
+        hint = "Run pip install 'p2pledger[messages]'"
         raise BadConfiguration("validation by schemas needs the package lxml", hint=hint, code="missing_package")
 
 

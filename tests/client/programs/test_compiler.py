@@ -83,7 +83,7 @@ def test_without_the_extra_only_templates_compile(monkeypatch):
 
     monkeypatch.setattr(metadata, "version", missing)
     assert compile_file(TEMPLATE_FOLDER / "escrow.vy") == template("escrow")
-    with pytest.raises(InvalidInput, match=r"pip install '\.\[vyper\]'") as raised:
+    with pytest.raises(InvalidInput, match=r"pip install 'p2pledger\[vyper\]'") as raised:
         compile_source(FUNCTION.encode(), "jar")
     assert raised.value.code == "missing_extra"
 

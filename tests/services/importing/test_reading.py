@@ -243,7 +243,7 @@ def test_a_bad_workbook_is_a_problem(tmp_path: Path, old: bytes, new: bytes, cau
 
 def test_a_missing_extra_is_named(tmp_path: Path, monkeypatch) -> None:
     monkeypatch.setattr("p2pledger.services.importing.workbook.find_spec", lambda name: None)
-    with pytest.raises(InvalidInput, match=r"pip install '.\[xlsx\]'"):
+    with pytest.raises(InvalidInput, match=r"pip install 'p2pledger\[xlsx\]'"):
         list(read_rows(workbook(tmp_path / "t.xlsx")))
 
 

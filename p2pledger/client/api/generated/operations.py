@@ -26,7 +26,8 @@ class Operations(Generic[_T]):
         sale: str | bytes | int,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Accepts a sale as its buyer, and reserves the whole price. The periods of the company and investors begin."""
+        """Accepts a sale as its buyer, and reserves the whole price. The company and then the investors have their time
+        to decide."""
     def accredit(
         self, /, *,
         by: str | bytes,
@@ -83,7 +84,7 @@ class Operations(Generic[_T]):
         on: bool | str,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Admits a party to a venue's books for members, or ends its membership."""
+        """Admits a party to a venue's members-only books, or ends its membership."""
     def affirm(
         self, /, *,
         instruction: str | bytes | int,
@@ -386,7 +387,7 @@ class Operations(Generic[_T]):
         task: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Deletes a parked task, with the signatures of all its parties."""
+        """Deletes a parked task, a scheduled task that was suspended after a fault. Signed by all of its parties."""
     def cancel_trading_order(
         self, /, *,
         by: str | bytes | None = None,
@@ -428,8 +429,8 @@ class Operations(Generic[_T]):
         ledger: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Records the deadline before which no trade awaits a linked ledger's vote, so that it can retire those
-        votes."""
+        """Records a checkpoint for a linked ledger: no trade with an earlier deadline awaits that ledger's vote. That
+        ledger can then remove its old votes from its state."""
     def close_channel(
         self, /, *,
         owner: str | bytes,
@@ -647,7 +648,8 @@ class Operations(Generic[_T]):
         reason: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Ends a record. Its successors must exist already, because it issues nothing. Signed by the company."""
+        """Ends a cap table record, such as a SAFE. It issues nothing, so the resulting certificates or records must
+        exist already. Signed by the company."""
     def end_repo(
         self, /, *,
         repo: str | bytes | int,
@@ -663,7 +665,8 @@ class Operations(Generic[_T]):
         asset: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Ends a money's RSCoin scheme: at once if no note is left, otherwise when repeated after a year's notice."""
+        """Ends a money's RSCoin scheme at once if no note is left. Otherwise it gives a year's notice, and must be sent
+        again after that year."""
     def enter_pool(
         self, /, *,
         source: str | bytes,
@@ -753,7 +756,7 @@ class Operations(Generic[_T]):
         second: _Record,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Expels a mintette by two of its own statements that contradict each other."""
+        """Expels a mintette, given two of its signed statements that contradict each other."""
     def freeze_notes(
         self, /, *,
         authority: str | bytes,
@@ -827,7 +830,8 @@ class Operations(Generic[_T]):
         entries: str | Sequence[_Record],
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Appends entries with their own dates to the journal of a company that is not live yet. It moves no units."""
+        """Appends past entries, with their dates, to the journal of a company whose import is not finished. It moves no
+        units."""
     def instruct(
         self, /, *,
         by: str | bytes,
@@ -1215,8 +1219,8 @@ class Operations(Generic[_T]):
         target: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Moves a customer's share out of the omnibus account of an expelled member; restricted shares also out of any
-        other, into the customer's own account. Signed by the customer and the owner of the target."""
+        """Moves a customer's units out of an expelled member's omnibus account. A customer may also move restricted
+        shares from any omnibus account into its own. Signed by the customer and the owner of the target."""
     def post_cover(
         self, /, *,
         account: str | bytes,
@@ -1247,7 +1251,7 @@ class Operations(Generic[_T]):
         price: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Tells everybody of an interest to buy or sell. It is not binding, and reserves nothing."""
+        """Publishes an indication of interest to buy or sell. It is not binding, and reserves nothing."""
     def propose(
         self, /, *,
         by: str | bytes,
@@ -1275,7 +1279,8 @@ class Operations(Generic[_T]):
         content: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Publishes a program's source or ABI on the ledger. Its deployment has stated the file's hash."""
+        """Publishes a program's source or ABI on the ledger. The file must have the hash that was given at
+        deployment."""
     def publish_value(
         self, /, *,
         by: str | bytes,
@@ -1303,7 +1308,7 @@ class Operations(Generic[_T]):
         statement: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Reports the end-of-day holdings of the external register behind a mirror. Signed by the mirror's
+        """Reports the end-of-day total of the external register that a mirror asset reflects. Signed by the mirror's
         depository."""
     def record_leaver(
         self, /, *,
@@ -1417,7 +1422,8 @@ class Operations(Generic[_T]):
         checkpoint_path: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Proves a final header of a linked ledger, and votes in its state. Finishes the trades that they decide."""
+        """Proves a final header of a linked ledger and that ledger's votes on trades. Finishes the trades that these
+        votes decide."""
     def release(
         self, /, *,
         account: str | bytes,
@@ -1569,7 +1575,7 @@ class Operations(Generic[_T]):
         task: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Puts a parked task back into the queue."""
+        """Puts a parked task, a scheduled task that was suspended after a fault, back into the queue."""
     def return_escrow(
         self, /, *,
         escrow: str | bytes | int,
@@ -1844,7 +1850,8 @@ class Operations(Generic[_T]):
         may_suspend: bool | str | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Names the guardians who may replace an account's keys. A later change waits for the time lock in force."""
+        """Names the guardians who may replace an account's keys. A later change takes effect only after the current
+        time lock."""
     def set_share_class(
         self, /, *,
         asset: str | bytes,
@@ -2047,7 +2054,7 @@ class Operations(Generic[_T]):
         gas: _Number | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Runs a failed wake-up again now, instead of waiting for the ledger's next attempt."""
+        """Retries a program's failed scheduled run (wake-up) now, instead of waiting for the ledger's next attempt."""
     def withdraw_action(
         self, /, *,
         action: str | bytes | int,
@@ -2062,7 +2069,7 @@ class Operations(Generic[_T]):
         amount: _Number,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Withdraws cover that the account's cap does not require."""
+        """Withdraws collateral (cover) that the account's net debit cap does not require."""
     def withdraw_note(
         self, /, *,
         by: str | bytes,
@@ -2074,7 +2081,8 @@ class Operations(Generic[_T]):
         blinder: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Opens a note in public and pays it to its owner's account, without the keeper. Signed by ``by``."""
+        """Reveals a note's amount and owner, and pays it to the owner's account without the keeper. Signed by
+        ``by``."""
     def withdraw_offer(
         self, /, *,
         offer: str | bytes | int,
@@ -2118,4 +2126,5 @@ class Operations(Generic[_T]):
         customer: str | bytes | None = None,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Forgives an amount of an obligation. A debt to a customer of an omnibus account needs that customer too."""
+        """Forgives an amount of an obligation. If it is owed to a customer of an omnibus account, that customer signs
+        too."""
