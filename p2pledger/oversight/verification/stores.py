@@ -66,6 +66,7 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
     if node and node not in seats:
         raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
     audits: list[Audit] = []
+    sound: list[Audit] = []
     unreadable: set[str] = set()
     for name in [node] if node else sorted(seats):
         store = node_directory(directory, name)
@@ -74,6 +75,7 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
             continue
         try:
             audit = audit_store(genesis, store, node_key=seats[name].key, name=name)
+            sound += [] if audit.findings else [audit]  # Its blocks are compared, whatever its snapshots are.
             audits.append(replace(audit, findings=(*audit.findings, *_damaged_snapshots(genesis, store))))
         except P2PLedgerError as error:
             if error.code not in ("damaged_store", "wrong_store", "unknown_format", "storage_failed"):
@@ -83,7 +85,6 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
                 unreadable.add(name)
             audits.append(Audit(name, 0, 0, "", (str(error),)))
     findings = [f"{audit.name}: {finding}" for audit in audits for finding in audit.findings]
-    sound = [audit for audit in audits if not audit.findings]
     for one in sound:
         for other in sound:
             if one.name < other.name and (at := one.differs_at(other)):

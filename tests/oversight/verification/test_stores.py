@@ -17,6 +17,7 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, CHAIN_FILE, RECEIPTS, Column, Table
+from p2pledger.oversight.verification import stores
 from p2pledger.oversight.verification.stores import Audit, audit_store
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cluster.institutions.market import p2pledger
@@ -68,7 +69,7 @@ def rewrite(cluster: Path, table: Table, change: Change) -> None:
 
 
 @pytest.mark.slow
-def test_verify_names_a_damaged_snapshot_and_the_next_step(cluster: Path) -> None:
+def test_verify_names_a_damaged_snapshot_and_the_next_step(cluster: Path, monkeypatch) -> None:
     snapshots = Snapshots(
         node_directory(cluster, "CCDC") / SNAPSHOTS_FOLDER, network_id=load_genesis(cluster).network_id
     )
@@ -79,6 +80,8 @@ def test_verify_names_a_damaged_snapshot_and_the_next_step(cluster: Path) -> Non
     assert found.code == 1
     assert f"CCDC: snapshot {path.name} is damaged" in found.talk
     assert "next: Delete nothing" in found.talk
+    monkeypatch.setattr(stores.Audit, "differs_at", lambda one, other: 7)
+    assert any("CCDC and" in each and "at height 7" in each for each in stores.audit_directory(cluster)[2])
 
 
 @pytest.mark.slow
