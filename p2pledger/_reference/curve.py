@@ -91,7 +91,7 @@ def signed_windows(scalar: int, width: int) -> list[tuple[int, int]]:
 
 
 def sum_multiples(terms: Iterable[tuple[int, Sequence[Point]]]) -> Point:
-    """Return the sum of scalar times point, each point given by a power of two of its `odd_multiples`.
+    """Return the sum of scalar times point. Each point is given as its `odd_multiples`, whose number is a power of two.
 
     This is Straus's method: each bit costs one shared doubling, each signed window of a scalar one addition.
     """

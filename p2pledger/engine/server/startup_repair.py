@@ -37,6 +37,10 @@ _TELL_AFTER_S: Final = 5.0
 """The delay before a waiting repair is reported, since the peers may be starting too."""
 _TELL_EVERY_S: Final = 60.0
 _HINT: Final = "Add a peer that has a good copy. Keep this directory: it may hold the last copy of other blocks"
+NO_SNAPSHOT_HINT: Final = (
+    "If the network cannot write a new snapshot without this node, stop it, move chain.db to a safe place (never "
+    "votes.db), and start it with an archive as a peer"
+)
 
 
 async def repair_at_start(
@@ -76,7 +80,8 @@ async def repair_at_start(
                     raise NodeStopped(found, where=cause.where, hint=_HINT, code=cause.code) from None
                 if trio.current_time() >= tell_s:
                     tell_s = trio.current_time() + _TELL_EVERY_S
-                    journal.write("error", "repair_waiting", (("sentence", f"{lack}. {_HINT}"),))
+                    hint = f"{_HINT}. {NO_SNAPSHOT_HINT}" if cause.code == "no_snapshot" else _HINT
+                    journal.write("error", "repair_waiting", (("sentence", f"{lack}. {hint}"),))
             await trio.sleep(pause_s)
             pause_s = min(2 * pause_s, _LAST_PAUSE_S)
 

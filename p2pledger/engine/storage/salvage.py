@@ -244,12 +244,13 @@ def _make_consistent(chain: Connection) -> bool:
     unlisted = "SELECT id FROM blocks WHERE id NOT IN (SELECT id FROM open_blocks UNION ALL SELECT block FROM finals)"
     for [block_id] in chain.rows(unlisted):
         block = block_of(chain.rows(BLOCKS.select + "WHERE id = ?", (block_id,))[0])
-        if block.height > newest:
-            held = [one for one in block.digests if chain.row("SELECT 1 FROM batches WHERE digest = ?", (one,))]
-            chain.insert(OPEN_BATCHES, [OPEN_BATCHES.seal(digest) for digest in held])
-        elif block.height >= first and not chain.row("SELECT 1 FROM finals WHERE height = ?", (block.height,)):
+        if first <= block.height <= newest and not chain.row("SELECT 1 FROM finals WHERE height = ?", (block.height,)):
             continue  # Its entry among the final blocks is lost, and gets repaired.
         chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.seal(block_id)])
+    for row in chain.rows(BLOCKS.select + "WHERE id IN (SELECT id FROM open_blocks)"):
+        if (block := block_of(row)).height > newest:  # The node may have voted for it.
+            held = [one for one in block.digests if chain.row("SELECT 1 FROM batches WHERE digest = ?", (one,))]
+            chain.insert(OPEN_BATCHES, [OPEN_BATCHES.seal(digest) for digest in held])
     # A damaged index may have kept a batch open that is final. The node would wait for ever to have it ordered.
     open_batches = {digest for [digest] in chain.rows("SELECT digest FROM open_batches")}
     open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}

@@ -1,7 +1,6 @@
 """The real-storage part of a run: the nodes' directories and settings, their faults, and the final audit.
 
-Damage stays recoverable: some honest archive keeps a good copy of each block, and some honest node a snapshot from
-which every pruned node can start.
+Damage stays recoverable: some honest archive keeps a good copy of each block.
 """
 
 from __future__ import annotations
@@ -33,7 +32,7 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.scenario import Fault, Scenario
 from p2pledger.lab.sim.storage_faults import CUT_PATHS, LOSES_CHAIN
 from p2pledger.lab.sim.stored_machine import StoredMachine
-from p2pledger.lab.sim.stored_rows import damage_pages, damage_row, read_snapshots, read_store
+from p2pledger.lab.sim.stored_rows import damage_pages, damage_row, read_store
 from p2pledger.lab.sim.system_calls import intercepted
 from p2pledger.lab.sim.volume import Volume
 from p2pledger.lab.sim.world import World
@@ -187,10 +186,7 @@ class RealStorage:
         if what == "snapshot":
             if not stored.snapshots or len(self._machines) == 1:
                 return False
-            height = chance.choice(list(stored.snapshots))
-            if not self._has_other_snapshot(height, machine):
-                return False
-            path = volume.directory / "snapshots" / f"{height:020d}.snapshot"
+            path = volume.directory / "snapshots" / f"{chance.choice(list(stored.snapshots)):020d}.snapshot"
             volume.flip(path, chance.randrange(path.stat().st_size), chance.randrange(8))
             return True
         heights = [height for height in stored.finals if self._has_other_copy(height, machine.name)]
@@ -219,16 +215,6 @@ class RealStorage:
         damaged = self._damaged[height]
         others = (self._machines[other] for other in self._archives if other != name and other not in damaged)
         return any(other.disk.final_height >= height for other in others)
-
-    def _has_other_snapshot(self, height: int, machine: StoredMachine) -> bool:
-        """Return whether the pruned nodes can start without this snapshot. A halted network writes no new one."""
-        honest = [each for each in self._machines.values() if each.is_honest]
-        first = max(each.first_height for each in honest)
-        return first <= 1 or any(
-            is_whole and first <= other < each.disk.final_height and (each, other) != (machine, height)
-            for each in honest
-            for other, is_whole in read_snapshots(each.volume).items()
-        )
 
     # The end
 

@@ -28,6 +28,7 @@ from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.serve import OpenNode, opened_node
 from p2pledger.engine.server.snapshots import Schedule
+from p2pledger.engine.server.startup_repair import NO_SNAPSHOT_HINT
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.disk import Disk
@@ -44,9 +45,8 @@ _FOUNDING_US: Final = 1_000
 _TRANSFER_US: Final = 200_000
 _RESTART_US: Final = 300_000
 _CAUGHT_UP_US: Final = 1_000_000
+_PATIENCE_US: Final = 60_000_000
 _SYNCS_OF_A_START: Final = 12
-_PATIENT_RESTARTS: Final = 3
-"""At this stop for pruned blocks, the operator follows the message and lets the node start from a snapshot."""
 _NOTES: Final = (("was interrupted", "interrupted write rolled back"), ("is rebuilt from", "chain.db rebuilt"))
 _ONLY_AFTER_DAMAGE: Final = (
     "later_vote_known",
@@ -154,7 +154,6 @@ class StoredMachine(Machine):
     """The error with which the process is ending; None if it was told to stop."""
     _is_transfer_due: bool = False
     _rebuilds: int = 0
-    _stops_without_blocks: int = 0
 
     def __post_init__(self) -> None:
         Machine.__post_init__(self)
@@ -329,8 +328,9 @@ class StoredMachine(Machine):
             self.volume.refusals = 0
             return "stop on full disk"
         if error.code == "blocks_pruned":  # The archive was out of reach, or this node is the only archive.
-            self._stops_without_blocks += 1
-            if self._stops_without_blocks == _PATIENT_RESTARTS:
+            wanted = self.disk.final_height + 1
+            others = (each for each in self.world.machines.values() if isinstance(each, StoredMachine))
+            if not any(each.first_height <= wanted <= each.disk.final_height for each in others):
                 self.remove_chain()
                 self.config = replace(self.config, from_snapshot=True)
             return "stop without blocks"
@@ -386,8 +386,18 @@ class StoredMachine(Machine):
                 self._reach(f"recovery: {path}")
         if (event, kind) == ("store_damaged", "file"):
             self._later(_RESTART_US, self._restart)
+        if event == "repair_waiting" and NO_SNAPSHOT_HINT in sentence:
+            self.world.after(_PATIENCE_US, partial(self._give_up_chain, self.incarnation))
         if event in _ONLY_AFTER_DAMAGE and self.is_honest and not self.damaged:
             self.world.evidence.breaches.append(("storage", self.name, f"{event}: {sentence}"))
+
+    def _give_up_chain(self, incarnation: int) -> None:
+        """Follow the advice of a start that still waits for a snapshot. A halted network writes no new one."""
+        if self.incarnation == incarnation and self.is_running and not self.is_up:
+            self._end_process()
+            self.remove_chain()
+            self._reach("recovery: blocks instead of a snapshot")
+            self.world.after(_RESTART_US, self.start)
 
     def _apply(self, peer: PeerLike, call: Callable[[], list[Effect]], *, in_turn: bool) -> None:
         Machine._apply(self, peer, call, in_turn=in_turn)

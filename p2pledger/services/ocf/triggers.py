@@ -50,7 +50,7 @@ def class_of_triggers(issuance: Item) -> str:
 
 
 def read_details(issuance: Item, classes: Mapping[str, Item], asset: Callable[[str], bytes]) -> tuple[str, str]:
-    """Return a record's ``terms`` and ``details``. In the latter, classes have the ids that an export gives them."""
+    """Return a record's ``terms`` and ``details``. The details name stock classes by their exported ids."""
     issuance.skip(*_kept(issuance.type))
     words = dict.fromkeys(word for trigger in _triggers(issuance) for word in _words(trigger))
     terms = clipped("; ".join(words), MAX_TERMS_BYTES)

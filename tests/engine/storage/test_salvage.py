@@ -15,7 +15,7 @@ from p2pledger.engine.storage.salvage import open_salvaging
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import OPEN_BATCHES
 from p2pledger.engine.storage.writer import Writer
-from tests.engine.storage.workload import NETWORK, NODE, Chain, make_batch, open_store
+from tests.engine.storage.workload import NETWORK, NODE, Chain, block_record, make_batch, make_block, open_store
 
 
 def filled(directory: Path) -> Chain:
@@ -59,6 +59,15 @@ def test_a_batch_whose_listing_is_lost_does_not_count_as_ordered(tmp_path):
         assert store.batch(lost.digest) is None
         assert all(store.batch(digest) for digest in (*final, listed.digest))
         assert list(store.verify()) == []
+
+
+def test_the_batch_of_an_open_block_is_listed_again(tmp_path):
+    batch, parent = make_batch(1_000, 10), filled(tmp_path).blocks[-1]
+    with open_store(tmp_path) as store:
+        store.commit([batch, block_record(make_block(11, 99, parent.id, (batch.digest,)))])
+    with rebuilt_after(tmp_path, "UPDATE open_batches SET digest = zeroblob(32)") as store:
+        assert len(store.load().batches) == 1
+        assert store.batch(batch.digest) is not None
 
 
 def test_a_final_entry_that_a_damaged_page_hides_is_damage_and_no_broken_invariant(tmp_path):

@@ -182,7 +182,7 @@ def _delete(books: Books, identifier: bytes, kinds: Iterable[type[PartRow]], lim
 
 
 def close_vote(books: Books, place: BlockContext, reference: bytes) -> int:
-    """Scheduled task: closes a vote, and deletes the next of its voters and proxies. The cost is their number."""
+    """Scheduled task: closes a vote, and deletes a page of its voters and proxies. The cost is their number."""
     row = require_vote(books, reference)
     count = _delete(books, reference, (Entitled, VotesFor, Proxy), _page(place))
     if count == _page(place):
