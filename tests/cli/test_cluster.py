@@ -77,7 +77,7 @@ def test_a_cluster_in_the_background_from_its_start_to_its_verification(p2pledge
             (("holdings", "broker-1", "--node", "VENUE-Z"), "Did you mean VENUE-"),
             (("cluster", "kill", "VENUEA"), "Did you mean VENUE-A?"),
             (("cluster", "logs", "VENUEA"), "Did you mean VENUE-A?"),
-            (("block", "show", 9_999), "not final in this store"),
+            (("block", "show", 9_999), "is not final here"),
         ):
             wrong = p2pledger(*arguments, *place)
             assert wrong.code == 2

@@ -259,8 +259,8 @@ def test_defaults_tuples_flags_and_indexed_values(desk, ledger, run):
     for words, says in (
         (("tag", "x", "rate=2"), "missing: sides"),
         (("tag", "价格价"), "it has 9 bytes, and the program takes at most 8"),
-        (("tag", "x", "BYE"), "any of BUY, SELL, HOLD"),
-        (("tag", "x", "8"), "any of BUY, SELL, HOLD"),
+        (("tag", "x", "BYE"), "one or more of BUY, SELL, HOLD"),
+        (("tag", "x", "8"), "one or more of BUY, SELL, HOLD"),
         (("tag", "x", "BUY", "0.00000000001"), "more than 10 decimals"),
         (("grid", "1,2,3,4,5,6,7,8,9"), "it has 9 items, and the program takes at most 8"),
     ):

@@ -89,7 +89,7 @@ def test_a_cluster_is_governed(p2pledger, indexed_place, tmp_path):
 
     refused = run("proposal", "make", "--set", "block_bytes=100", "--by", "CCDC", code=1).talk
     assert "below one batch" in refused
-    assert "refusals of propose" in refused
+    assert "'p2pledger docs operations propose' lists the preconditions and refusals" in refused
     upgrade = f'title = "x"\nchange = [{{ do = "activate_rules", version = {NEWEST_RULES + 1} }}]'
     assert "--unknown-rules" in run("proposal", "make", file(upgrade), "--by", "CCDC", code=2).talk
     ranked = 'title = "\\u202eRank"\nchange = [{ do = "set_voting_rule", question = "parameters", method = "ranked" }]'

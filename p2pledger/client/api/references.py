@@ -305,7 +305,7 @@ async def instruction_named(
     senders = [(line.id, f"by {names.name_of(line.by) or line.by.hex()[:16]}") for line in lines]
     if len(lines) == 1:
         if count > 1:
-            names.say(f"{text} names {count} instructions; this is {lines[0].id.hex()[:16]} {senders[0][1]}")
+            names.say(f"{text} matches {count} instructions; this is {lines[0].id.hex()[:16]} {senders[0][1]}")
         return await _retired_id(client, lines[0]) if lines[0] in (retired or ()) else lines[0].id
     if not lines:
         near = await _nearest(client, text, party, by)

@@ -80,8 +80,11 @@ def test_verify_names_a_damaged_snapshot_and_the_next_step(cluster: Path, monkey
     assert found.code == 1
     assert f"CCDC: snapshot {path.name} is damaged" in found.talk
     assert "next: Delete nothing" in found.talk
+    seat = stores.stored_nodes(cluster)["CCDC"]
+    monkeypatch.setattr(stores, "stored_nodes", lambda _: {"CCDC": seat, "FORK": seat})
+    monkeypatch.setattr(stores, "node_directory", lambda *_: node_directory(cluster, "CCDC"))
     monkeypatch.setattr(stores.Audit, "differs_at", lambda one, other: 7)
-    assert any("CCDC and" in each and "at height 7" in each for each in stores.audit_directory(cluster)[2])
+    assert "CCDC and FORK have different final blocks at height 7" in stores.audit_directory(cluster)[2]
 
 
 @pytest.mark.slow
