@@ -113,7 +113,8 @@ def parameters(thing: object) -> list[list[Any]] | None:
 
 def plain(default: object) -> str | None:
     """A default that is told by its value; None for any other, and where there is none."""
-    return repr(default) if default is None or isinstance(default, bool | int | float | str | bytes | tuple) else None
+    is_plain = default is None or isinstance(default, bool | int | float | str | bytes | tuple)
+    return repr(default).replace(repr(sys.executable), "sys.executable") if is_plain else None
 
 
 @cache
