@@ -149,7 +149,7 @@ class RealStorage:
                 volume.is_full, volume.has_no_room_for_snapshots = not fault.amount, True
             case "lying disk":
                 volume.lies, machine.is_honest, world.evidence.has_villains = True, False, True
-                del world.evidence.honest[machine.keypair.public_key]
+                world.evidence.honest.pop(machine.keypair.public_key, None)  # The same disk may lie twice.
             case "damaged row" | "damaged snapshot" | "damaged page" | "damaged vote":
                 what = fault.kind.removeprefix("damaged ")
                 has_struck = has_struck and "page" not in machine.damaged and self._damage(machine, what)
