@@ -10,6 +10,8 @@ remedy. Every other stop is a violation.
 
 from __future__ import annotations
 
+import errno
+import os
 import shutil
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
@@ -29,7 +31,7 @@ from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.serve import OpenNode, opened_node
 from p2pledger.engine.server.snapshots import Schedule
 from p2pledger.engine.server.startup_repair import NO_SNAPSHOT_HINT
-from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
+from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed, StorageFailed
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.evidence import Restart, StoreContents
@@ -324,7 +326,8 @@ class StoredMachine(Machine):
 
     def _apply_remedy(self, error: P2PLedgerError) -> str:
         """Do what the error asks of the operator, and return its name. Empty if the node should not have stopped."""
-        if isinstance(error, StorageFailed) and self.volume.refusals:
+        lacks_room = isinstance(error, SnapshotFailed) and error.why == os.strerror(errno.ENOSPC)  # In state sync.
+        if lacks_room or (isinstance(error, StorageFailed) and self.volume.refusals):
             self.volume.refusals = 0
             return "stop on full disk"
         if error.code == "blocks_pruned":  # The archive was out of reach, or this node is the only archive.
