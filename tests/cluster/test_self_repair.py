@@ -50,6 +50,12 @@ def damage(folder: Path, height: int, chance: random.Random) -> None:
             file.execute(f"UPDATE {table} SET {column} = ? WHERE {key} = ?", (bytes(changed), value))
 
 
+def stored_height(folder: Path) -> int:
+    """A final block is in the record log before it reaches chain.db."""
+    with closing(sqlite3.connect(folder / "chain.db", timeout=60)) as file:
+        return file.execute("SELECT coalesce(max(height), 0) FROM finals").fetchone()[0]
+
+
 def damage_all(folders: list[Path], heights: list[int], chance: random.Random) -> None:
     """Damage 1 % of each node's blocks, and one more block on all nodes but one. Used heights leave the list."""
     shared, spared = heights.pop(), chance.choice(folders)
@@ -154,7 +160,10 @@ async def test_validators_repair_each_other_in_a_closed_network(tmp_path: Path) 
             await trade(cluster, client, 1)
             with pytest.raises(RequestFailed, match="whole batches"):
                 await client.batch(bytes(32))
-            await trio.to_thread.run_sync(damage, folder := tmp_path / "nodes" / name, height, random.Random(1))
+            folder = tmp_path / "nodes" / name
+            await until(lambda: stored_height(folder) > height)
+            await trade(cluster, client, 1)  # At its next write, the node drops its copy in memory.
+            await trio.to_thread.run_sync(damage, folder, height, random.Random(1))
             with pytest.raises(RequestFailed, match="is damaged"):
                 await client.block(height)
         with trio.fail_after(PATIENCE_S):

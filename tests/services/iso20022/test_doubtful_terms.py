@@ -60,7 +60,7 @@ def test_two_identifiers_of_a_security_must_agree(office: Office) -> None:
 
     with office.settings(SECURITIES):
         assert [with_id(code)["code"] for code in ("600519", "019547", "UNKNOWN")] == ["DSEC", "", ""]
-        assert "TxDtls/FinInstrmId is not that" in cancelled("600519")["reason"]
+        assert "TxDtls/FinInstrmId does not match instruction" in cancelled("600519")["reason"]
         assert cancelled("019547")["outcome"] == "entered"
 
 
