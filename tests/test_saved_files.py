@@ -104,6 +104,7 @@ def test_a_file_says_the_same_whoever_saved_it(tmp_path: Path, kind: str) -> Non
 
 
 READ_THEMSELVES = {
+    "cli/operating/manual.py": "the pages of its own manual",
     "lab/bench/core.py": "/proc",
     "lab/bench/index_lag.py": "/proc",
     "lab/bench/machine.py": "/proc",

@@ -465,7 +465,7 @@ def test_blocks_that_come_by_luck_are_judged_by_who_knows_them() -> None:
 def test_under_pos_a_row_says_what_is_won_twice_however_small_blocks_are() -> None:
     row = luck_of([won_by_luck(0.4, THREE)], 100_000, 100.0)
     assert row["stale_share"] == pytest.approx(stale_share(((0.0, 1 / 3), (1.0, 1.0)), 400, 100), abs=1e-5)
-    assert "8.0% in the same slot" in row["why"]
+    assert "8.0% have one in the same slot" in row["why"]
 
 
 def test_a_run_that_is_not_correct_gives_no_figure() -> None:
