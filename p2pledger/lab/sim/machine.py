@@ -146,6 +146,7 @@ class Surroundings(Protocol):
     build: Builder
     trace: Trace
     evidence: Evidence
+    machines: dict[str, Machine]
     now_us: int
     timers: int
 
