@@ -8,7 +8,7 @@ from math import ceil, inf
 
 from p2pledger.engine.ledger.tables import Asset, AssetFlag, Holding
 from p2pledger.market.conditions.certificates import ClassRow, EntryRow
-from p2pledger.market.conditions.instruments import instrument_of, is_mirror
+from p2pledger.market.conditions.instruments import instrument_of, is_mirror, split_factor
 from p2pledger.market.conditions.options import GrantRow, grant_id, grant_of
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.reorganisations import Closure
@@ -64,7 +64,8 @@ def _limits(block):
     issuer, shares, options, limits = books.asset(act.asset).issuer, 0, 0, []
     for asset, row in books.rows(Asset, act.asset[:12]):
         if row.kind is AssetKind.SECURITY and same_party(books, row.issuer, issuer) and not is_mirror(books, asset):
-            unit, share_class = Fraction(1, 10**row.decimals), books.row(ClassRow, ClassRow.key(asset))
+            unit = Fraction(1, 10**row.decimals) / split_factor(books, asset)  # A split may have reached one register.
+            share_class = books.row(ClassRow, ClassRow.key(asset))
             shares += unit * sum(each.total for _, each in books.rows(Holding, asset))
             options += unit * share_class.options if share_class else 0
             described = instrument_of(books, asset)
