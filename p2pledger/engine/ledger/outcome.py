@@ -77,6 +77,8 @@ class DueDone:
 
 
 NOTHING_DUE: Final = DueDone(0)
+PERHAPS_DUE: Final = DueDone(1)
+"""For a snapshot's block that is empty and changed the state, either by tasks or only by routine bookkeeping."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,7 +11,7 @@ from typing import Any
 from p2pledger import core
 from p2pledger.engine.application import Application, or_default
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.outcome import NOTHING_DUE, DueDone, Outcome
+from p2pledger.engine.ledger.outcome import NOTHING_DUE, PERHAPS_DUE, Outcome
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.batches import limits_of
 from p2pledger.engine.node.chain import Chain
@@ -48,7 +48,7 @@ def replay(
         )
         receipts_root = core.receipts_root(ids, codes)
         if not block.digests and version.root() != block.header.parent_state_root:
-            due = DueDone(1)  # an empty block changed the state: the one that carries its roots may not be there yet
+            due = PERHAPS_DUE
     outcome = Outcome(version, b"", b"", version.root(), receipts_root, due=due)
     certified = None
     for next_height in range(height + 1, recovery.final_height + 1):

@@ -28,6 +28,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.simplex import Simplex
+from p2pledger.engine.ledger.outcome import PERHAPS_DUE
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Effect, Halt, Stage
@@ -190,6 +191,9 @@ class Voting(Family):
         self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
 
     def roots_wait(self) -> bool:
+        if self.tip.outcome is not None and self.tip.outcome.due is PERHAPS_DUE:
+            # The peers may know that no block is needed. Asking them once in a view lets an idle network stay silent.
+            return self.engine.votes and not self.engine.has_nullified
         return self.tip.due_height >= self.tip.block.height
 
     # --- batches --------------------------------------------------------------------------------------------------

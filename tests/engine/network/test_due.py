@@ -295,3 +295,45 @@ def test_the_block_after_due_work_comes_although_all_stopped_before_it(from_snap
     assert (newest.digests, newest.header.parent_state_root) == ((), root)
     network.run(REST_MS)
     assert network.is_quiet
+
+
+def restart_from_snapshot(network: SmallNetwork, number: int) -> None:
+    node = network.peers[number].node
+    recovery = replace(network.disks[number].recovery(), state=node.final_version, state_height=node.final_height)
+    network.restart(number, recovery=recovery)
+
+
+@pytest.mark.parametrize("restarted", [(0,), (1,), (2,), (3,), (0, 1), (1, 2), (2, 3), (0, 3)])
+def test_an_idle_network_stays_silent_after_a_start_from_a_snapshot_of_an_empty_block(restarted) -> None:
+    """The last block only forgets an expired transaction. In a snapshot it looks as if it had run tasks."""
+    network = network_of("simplex")
+    network.found()
+    network.run(REST_MS)
+    network.submit(0, network.transaction(offer(network, expires_ms=1), valid_for=1))  # It is refused.
+    network.run(REST_MS)
+    node = network.peers[0].node
+    assert not node.final_block.digests
+    assert node.final_block.header.parent_state_root != node.final_outcome.state_root
+    for number in restarted:
+        network.crash(number)
+        restart_from_snapshot(network, number)
+    network.run(REST_MS)
+    assert network.is_quiet
+    network.heard.clear()
+    place(network, offer(network, network.now_ms + DAY_MS))
+
+
+@pytest.mark.parametrize("down", range(4))
+def test_the_block_after_due_work_comes_from_snapshots_whichever_validator_stays_down(down) -> None:
+    network = network_of("simplex")
+    network.found()
+    place(network, offer(network, network.now_ms + 10_000))
+    while not all(offers_left(network, number) == 0 for number in range(4)):
+        network.run(1)
+    height, others = network.heights()[0], [number for number in range(4) if number != down]
+    for number in range(4):
+        network.crash(number)
+    for number in others:
+        restart_from_snapshot(network, number)
+    network.run(REST_MS)
+    assert [network.peers[number].final_height for number in others] == [height + 1] * 3

@@ -198,6 +198,12 @@ class Simplex(Engine):
         return self._work_since_ms is not None
 
     @property
+    def has_nullified(self) -> bool:
+        """Whether this validator has voted to nullify the current view."""
+        held = self._rounds.get(self._view)
+        return held is not None and VoteKind.NULLIFY in held.own
+
+    @property
     def has_ended(self) -> bool:
         """Whether the epoch's last block is final. This engine then stops voting, and ``succeed`` creates the next."""
         return self._ended
