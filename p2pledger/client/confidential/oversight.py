@@ -100,5 +100,6 @@ def seizures(
             orders.append(SeizeNote(*seized, spared, account, salt))
             left -= entry.amount - spared
     if left or not orders:
-        raise InvalidInput("the notes hold fewer units than the order would seize", code="insufficient_notes")
+        why = "they hold too few readable units, or a note with an unknown owner would have to be split"
+        raise InvalidInput("the amount cannot be seized from these notes", why=why, code="insufficient_notes")
     return orders

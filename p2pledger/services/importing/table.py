@@ -390,7 +390,7 @@ class TableReader:
                 how = "If the amount includes it, or it is paid apart, leave it out with --ignore"
                 raise BadCell(
                     self._layout.names[at][:60],
-                    f"this fee or interest may change the payment, and the file has no net amount. {how}",
+                    f"this fee, tax or interest may change the payment, and the file has no net amount. {how}",
                 )
         written, currency, power = self._amount(values, quantity)
         amount, side = _shifted(written, power), values["side"]

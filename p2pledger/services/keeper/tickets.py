@@ -54,7 +54,7 @@ def take(db: sqlite3.Connection, account: bytes, version: int, payer: bytes, *, 
     if row is None:
         why = "the receiver lodges tickets with 'p2pledger confidential lodge', and with each payment that it makes"
         raise KeeperRefused(
-            "the receiver has no unused ticket at the keeper, and a confidential payment needs one",
+            "the receiver has no ticket available to this payer, and a confidential payment needs one",
             why=why,
             code="no_ticket",
         )

@@ -97,7 +97,7 @@ CELLS = [
     # Which amount is paid
     ({"Net Amount": "990.11", "Commission": "10.00", "Price": "n/a"}, {"amount": "990.11"}),
     ({"Commission": "0.00", "Fees": "-"}, {}),
-    ({"Stückzinsen": "12.50"}, "Stückzinsen: this fee or interest may change the payment"),
+    ({"Stückzinsen": "12.50"}, "Stückzinsen: this fee, tax or interest may change the payment"),
     ({"Gross Amount": "970.00"}, "Gross Amount: Amount gives the amount too"),
     ({"Settle Ccy": "USD"}, "Settle Ccy: Ccy gives the currency too"),
     ({"FX Rate": "1.2"}, "FX Rate: trades have no such column"),

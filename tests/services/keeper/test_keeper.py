@@ -178,7 +178,7 @@ def test_payers_can_neither_take_the_tickets_for_income_nor_see_each_others(tmp_
         tickets.lodge(db, account, 1, [new_ticket(bytes(32), account) for _ in range(8)])
         taken = [tickets.take(db, account, 1, bytes([payer]), is_keeper=False) for payer in (1, 2, 3, 4, 1)]
         assert len(set(taken)) == 4
-        with pytest.raises(messages.KeeperRefused, match="no unused ticket"):
+        with pytest.raises(messages.KeeperRefused, match="no ticket available to this payer"):
             tickets.take(db, account, 1, b"\5", is_keeper=False)
         assert tickets.take(db, account, 1, b"\6", is_keeper=True) not in taken
 

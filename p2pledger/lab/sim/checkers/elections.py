@@ -140,7 +140,7 @@ class Stakes:
 
     def fault(self, header: Any, view: View) -> str | None:
         if header[13] not in view.stakes or view.stakes[header[13]][3] != header[7]:
-            return "names a stake that its producer does not own"
+            return "names a stake that does not exist, or has a different producer key"
         _, amount, since, _ = view.stakes[header[13]]
         age = amount * min(header[4] - since, self.cap)
         target = (ALL_HASHES // self._difficulty() - 1) * age
