@@ -5,10 +5,10 @@
 The release is built from the Git history. The results go to ``tests/released/recorded/COMMIT/``; commit them, add
 COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
 
-The parts ``surface``, ``clusters`` and ``markets`` work with every release. The scripts for ``chains`` and ``samples``
-run under the release, not under today's code. So they import the release's module paths and test helpers, and must
-not follow when these move. They are written for release 0.3.0, and are adapted to the next one when that is recorded.
-The scripts for 0.2.0 are this folder as of 0.3.0.
+The scripts for ``chains`` and ``samples`` run under the release, not under today's code. So they import the release's
+module paths and test helpers, and must not follow when these move. They are written for release 0.3.0, and are adapted
+to the next one when that is recorded. The scripts for 0.2.0 are this folder as of 0.3.0. The other parts work with
+every release.
 """
 
 import argparse
@@ -23,7 +23,7 @@ from tests.released.history import RECORDED, environment_of, program_of
 from tests.released.recorder.networks import record_clusters, record_markets
 
 HERE = Path(__file__).resolve().parent
-PARTS = ("surface", "clusters", "markets", "chains", "samples")
+PARTS = ("surface", "responses", "clusters", "markets", "chains", "samples")
 STORIES = (
     "tests/ledger",
     "tests/programs/test_templates.py",
@@ -65,11 +65,11 @@ def record_chains(program: Path, folder: Path, cases: Path | None) -> None:
         run(program, HERE / "choose.py", folder, *logs)
 
 
-def record_surface(program: Path, folder: Path) -> None:
+def record_description(part: str, program: Path, folder: Path) -> None:
     # Python can read the parameters of the reference core, but not those of the compiled one.
     environment = {**os.environ, "P2PLEDGER_CORE": "reference"}
-    described = subprocess.check_output([sys.executable, HERE.parent / "surface.py"], cwd=program, env=environment)
-    (folder / "surface.json.xz").write_bytes(lzma.compress(described))
+    described = subprocess.check_output([sys.executable, HERE.parent / f"{part}.py"], cwd=program, env=environment)
+    (folder / f"{part}.json.xz").write_bytes(lzma.compress(described))
 
 
 def main() -> None:
@@ -84,8 +84,8 @@ def main() -> None:
     folder.mkdir(parents=True, exist_ok=True)
     os.environ.update(environment_of(program))
     parts = options.only or PARTS
-    if "surface" in parts:
-        record_surface(program, folder)
+    for part in {"surface", "responses"}.intersection(parts):
+        record_description(part, program, folder)
     if "clusters" in parts:
         record_clusters(folder)
     if "markets" in parts:
