@@ -1,10 +1,11 @@
-"""The rule that a refusal names is stored with its receipt. Rewording one would fork a network on released rules.
+"""Receipts and rows store the texts of refusals. Rewording one would fork a network on released rules.
 
 ``stored_texts.txt`` lists their literal parts in release 0.3.0: ``python -m tests.released.test_stored_texts FOLDER``
 prints it for a checkout.
 """
 
 import ast
+import re
 import sys
 from pathlib import Path
 
@@ -12,21 +13,45 @@ import pytest
 
 import p2pledger
 
+PASSED_ON = re.compile(
+    r"/(vesting|conditions/published|contracts/(applicability|checks|day_counts|loans|observed|running|types))\.py$"
+)
+"""The modules whose errors a rule stores as its own text: ``judging_terms``, ``checked_path`` and others."""
 
-def nodes_of(package):
-    for path in sorted(package.rglob("*.py")):
-        if path.parent.name != "keeper":  # A keeper's own refusals reach no block.
-            yield from ast.walk(ast.parse(path.read_bytes()))
+
+def nodes_of(path):
+    return ast.walk(ast.parse(path.read_bytes()))
 
 
 def texts_in(nodes):
     return {each.value for each in nodes if isinstance(each, ast.Constant) and isinstance(each.value, str)}
 
 
+def stored_parts(path):
+    """Yield the expressions whose text is stored. Of an error that is passed on, the hint is not."""
+    passes_on = PASSED_ON.search(path.as_posix())
+    for node in nodes_of(path):
+        match node:
+            case ast.Call(func=ast.Name("Refused" | "_refused")):
+                yield node
+            case ast.keyword("rule", text):
+                yield text
+            case (
+                ast.Call(ast.Name("InvalidInput" | "ValueError"), [text, *_])
+                | ast.Call(ast.Name("Fault"), [_, text, *_])
+                | ast.Assign([ast.Name("what")], text)
+            ) if passes_on:
+                yield text
+
+
+def ledger_files(package):
+    files = {path.relative_to(package): path for path in package.rglob("*.py")}
+    return [path for name, path in files.items() if {"ledger", "market", "contracts"} & {*name.parts}]
+
+
 def rule_texts(package):
-    calls = (each for each in nodes_of(package) if isinstance(each, ast.Call))
-    refusals = (call for call in calls if getattr(call.func, "id", "") == "Refused")
-    return {text for text in texts_in(node for call in refusals for node in ast.walk(call)) if text.strip()}
+    parts = (part for path in ledger_files(package) for part in stored_parts(path))
+    return {text for part in parts for text in texts_in(ast.walk(part)) if text.strip()}
 
 
 @pytest.mark.slow
@@ -34,7 +59,7 @@ def test_no_stored_text_of_a_release_is_reworded():
     released = {line[1:-1] for line in (Path(__file__).parent / "stored_texts.txt").read_text().splitlines()}
     assert len(released) > 500
     package = Path(p2pledger.__file__).parent
-    assert released - texts_in(nodes_of(package / "market")) - texts_in(nodes_of(package / "engine/ledger")) == set()
+    assert released - texts_in(node for path in ledger_files(package) for node in nodes_of(path)) == set()
 
 
 if __name__ == "__main__":
