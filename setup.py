@@ -27,6 +27,8 @@ from setuptools.command.build_py import build_py
 
 CORE_SOURCE = "p2pledger/_core.pyx"
 NATIVE = "p2pledger/native"
+MANUAL = ("*.md", "docs/**/*.md", "examples/*.py", "deploy/*.service", "deploy/alerts.yaml", "deploy/dashboard.json")
+"""The pages, and the files that they tell a user to run or install."""
 
 require_core = os.environ.get("P2PLEDGER_REQUIRE_CORE", "0") not in ("", "0")
 sanitizers = os.environ.get("P2PLEDGER_SANITIZE", "")
@@ -122,7 +124,7 @@ class BuildWithManual(build_py):
             return
         manual = Path(self.build_lib, "p2pledger", "_manual")
         shutil.rmtree(manual, ignore_errors=True)
-        for page in *Path().glob("*.md"), *Path().glob("docs/**/*.md"):
+        for page in (file for pattern in MANUAL for file in Path().glob(pattern)):
             (manual / page).parent.mkdir(parents=True, exist_ok=True)
             shutil.copyfile(page, manual / page)
 

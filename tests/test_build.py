@@ -32,7 +32,7 @@ def copy_sources(target: Path, *, for_compiler: bool = True) -> Path:
     Where the C compiler is going to fail, Cython gets an empty module: translating the real one takes many seconds.
     """
     built = shutil.ignore_patterns("*.so", "_core.c", "__pycache__")
-    for name in ("p2pledger", "p2pledger-stubs", "docs"):
+    for name in ("p2pledger", "p2pledger-stubs", "docs", "examples", "deploy"):
         shutil.copytree(REPOSITORY / name, target / name, ignore=built)
     for name in ("pyproject.toml", "setup.py", "LICENSE"):
         shutil.copy(REPOSITORY / name, target)
@@ -142,6 +142,10 @@ def test_without_a_compiler_it_installs_and_says_that_it_runs_the_reference_core
     manual = Path(run(python, "-m", "p2pledger", "docs", "--path").strip())
     assert manual.is_relative_to(tmp_path / "environment")
     assert len(list(manual.rglob("*.md"))) == len(list(REPOSITORY.glob("docs/**/*.md")))
+    pages = "".join(page.read_text("utf-8") for page in manual.rglob("*.md") if page.parent.name != "internals")
+    linked = set(re.findall(r"\]\([./]+((?:examples|deploy)/[^)#]+)", pages))
+    assert "examples/chat.py" in linked
+    assert [name for name in linked if not (manual.parent / name).exists()] == []
 
 
 def test_from_a_wheel_the_examples_run_and_have_types(tmp_path: Path) -> None:

@@ -114,3 +114,18 @@ def test_an_unknown_or_ambiguous_name_is_refused(p2pledger: Command, typed: str,
     done = p2pledger("docs", *typed.split())
     assert (done.code, done.data) == (2, "")
     assert said in done.talk
+
+
+@pytest.mark.parametrize("page", ["protocol", "commands", "operations", "python", "local-cluster"])
+def test_a_printed_link_leads_to_its_own_page(p2pledger: Command, page: str) -> None:
+    """The protocol's index links to netting.md, which is also the name of a guide."""
+    file, link = find_page(page), re.compile(r"\]\(([^):#]+\.md)")
+    meant = [(file.parent / name).resolve() for name in link.findall(file.read_text(encoding="utf-8"))]
+    printed = dict(zip(link.findall(p2pledger("docs", page).data), meant, strict=True))
+    assert printed
+    assert {name: find_page(name) for name in printed} == printed
+
+
+@pytest.mark.parametrize("name", ["examples/chat.py", "deploy/p2pledger.service", "deploy/dashboard.json"])
+def test_a_file_that_the_pages_use_is_printed_unchanged(p2pledger: Command, name: str) -> None:
+    assert p2pledger("docs", name).data == (REPOSITORY / name).read_text(encoding="utf-8")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from os.path import normpath
 from pathlib import Path
 from typing import Annotated
 
@@ -28,14 +29,16 @@ def docs(
 ) -> None:
     """Print a page of the manual, or one of its sections, as Markdown.
 
-    The manual is installed with the package. A link in a page, such as ../reference/python.md#errors, or a path in
-    a docstring also serves as PAGE. The exit codes of all commands are under 'p2pledger docs commands exit codes'.
+    The manual is installed with the package, and includes the examples, systemd units, alerts and dashboard. A link
+    in a page, such as docs/reference/python.md#errors, or a path in a docstring also serves as PAGE. The exit codes
+    of all commands are under 'p2pledger docs commands exit codes'.
 
     \b
     Examples: p2pledger docs local-cluster | less
               p2pledger docs operations transfer
               p2pledger docs reason-codes insufficient_free
               p2pledger docs python Ledger.trade
+              p2pledger docs examples/chat.py > chat.py
               grep -ri "record date" "$(p2pledger docs --path)"
     """
     name, _, anchor = page.partition("#")
@@ -47,7 +50,15 @@ def docs(
     if path:
         print(file if page else file.parent)
     else:
-        print(re.sub(r"^<!--.*-->\n+", "", text, flags=re.MULTILINE).rstrip())
+        print((_for_terminal(text, file) if file.suffix == ".md" else text).rstrip())
+
+
+def _for_terminal(text: str, page: Path) -> str:
+    """Drop the comments, and make links start at the root: a relative one may also be the name of another page."""
+    folder = page.parent.relative_to(_root())
+    text = re.sub(r"^<!--.*-->\n+", "", text, flags=re.MULTILINE)
+    code_or_link = re.compile(r"^ *```(?s:.*?)^ *```$|\]\((?!\w+:)([^)#\s]+)", re.MULTILINE)
+    return code_or_link.sub(lambda found: f"]({normpath(folder / found[1])}" if found[1] else found[0], text)
 
 
 def _root() -> Path:
@@ -64,8 +75,8 @@ def find_page(name: str) -> Path:
     from difflib import get_close_matches
 
     root = _root()
-    files = [*root.glob("*.md"), *root.glob("docs/**/*.md")]
-    pages = {f"/{file.relative_to(root).with_suffix('').as_posix().lower()}": file for file in sorted(files)}
+    files = [file for pattern in ("*.md", "docs/**/*.md", "examples/*.*", "deploy/*.*") for file in root.glob(pattern)]
+    pages = {f"/{file.relative_to(root).as_posix().lower().removesuffix('.md')}": file for file in sorted(files)}
     wanted = "/" + re.sub(r"^(\.\.?/)+|\.md$|/$", "", name.lower())
     found = [key for key in pages if key.endswith((wanted, f"{wanted}/readme"))]
     depth = min((key.count("/") for key in found), default=0)
