@@ -9,10 +9,8 @@ import pytest
 from tests.released import responses
 from tests.released.history import RECORDED, RELEASED
 
-BUILT_ELSEWHERE = {
-    f"p2pledger.{name}/1" for name in ("tx", "market", "proof.verify", "verify.certificate", "verify.export")
-}
-"""The schemas whose fields come from a shared function, where ``command_fields`` does not see them."""
+MOVED = {"8b1b3a8": ("tx", "market", "proof.verify", "verify.certificate"), "e67925b": ("verify.export",)}
+"""The schemas of which the next release moved some fields to a shared function, out of ``command_fields``' sight."""
 
 
 def recorded(commit: str) -> dict:
@@ -31,13 +29,12 @@ def test_the_http_api_of_a_release_is_kept(commit: str, api: dict) -> None:
     assert list(responses.http_faults(before, api)) == []
 
 
-def test_the_json_fields_of_released_commands_are_kept() -> None:
-    now = responses.command_fields()
-    fields = {commit: recorded(commit)["command fields"] for commit in RELEASED}
-    before = {(schema, key) for each in fields.values() for schema, keys in each.items() for key in keys}
-    assert len(before) > 400
-    missing = {(schema, key) for schema, key in before if key not in now.get(schema, ())}
-    assert sorted(each for each in missing if each[0] not in BUILT_ELSEWHERE) == []
+@pytest.mark.parametrize("commit", RELEASED)
+def test_the_json_fields_of_released_commands_are_kept(commit: str) -> None:
+    before, now = recorded(commit)["command fields"], responses.command_fields()
+    kept = before.keys() - {f"p2pledger.{name}/1" for name in MOVED.get(commit, ())}
+    assert len(kept) > 20
+    assert [(schema, key) for schema in kept for key in before[schema] if key not in now.get(schema, ())] == []
 
 
 def test_a_breach_of_the_http_api_is_seen(api: dict) -> None:
