@@ -111,11 +111,13 @@ def cpu_model() -> str:
 
 def commit_of() -> str:
     """Return the git commit of the sources, with a plus sign if they are modified; empty if they are not in git."""
-    here = Path(__file__).resolve().parent
+    root = Path(__file__).resolve().parents[3]
+    if not (root / ".git").exists():  # Git would find the repository of a project that has installed this package.
+        return ""
     try:
         told = subprocess.run(
             ["git", "describe", "--always", "--dirty=+", "--abbrev=12", "--exclude=*"],
-            cwd=here, capture_output=True, text=True, check=False, timeout=10,
+            cwd=root, capture_output=True, text=True, check=False, timeout=10,
         )  # fmt: skip
     except (OSError, subprocess.TimeoutExpired):
         return ""
