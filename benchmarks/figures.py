@@ -68,8 +68,8 @@ class Size:
     rounds: int = 3
     latency_s: float = 8.0
     overload_s: float = 6.0
-    offers: tuple[int, ...] = (30_000, 60_000)
-    peer_offers: tuple[int, ...] = (1_500, 3_000, 6_000, 12_000)
+    offers: tuple[int, ...] = (30_000, 60_000, 120_000)
+    peer_offers: tuple[int, ...] = (1_500, 3_000, 6_000, 12_000, 24_000)
     market_s: float = 22.0
     market_rate: int = 1_000
     investors: int = 10_000
@@ -122,8 +122,9 @@ def throughput(system: str, runner: Runner, offers: Sequence[int], plan: Values)
         settled = runner({**plan, "arrivals": f"fixed:{rate}", "warmup_s": 1.0, "limit_s": 1.0})["committed_per_s"]
         best = max(best, settled)
         if settled < 0.9 * rate:
-            break
-    return {f"{system}: throughput": best}
+            return {f"{system}: throughput": best}
+    say(f"        {system} kept up with {offers[-1]:,} trades a second, so its capacity is not measured")
+    return {}
 
 
 def market(size: Size, plan: Values) -> Values:
@@ -238,16 +239,16 @@ def blocks_of(results: Results) -> dict[str, str]:
             ("measurement", "result"),
             ("median time to finality on four validators, at 100 trades a second",
              beside_peer("p50 at 100/s (ms)", "ms")),
-            ("trades a second under overload, signed beforehand", beside_peer("throughput", "")),
+            ("trades a second under overload, signed beforehand", text(f"{OURS}: throughput")),
             (f"median time to finality in a market's daily mix, at {size['market_rate']:,} transactions a second",
              text("market p50", "ms")),
             ("trades a second from one bulk call of the library", text("each_of")),
-            ("time until a FIX order is final on one validator", text("one FIX order (ms)", "ms")),
             ("transfers a second that one core verifies and executes", text("transfers verified and executed")),
             align="---",
         ),
         "machine": f"These tables are from one run of p2pledger {setup['version']} under {setup['python']}, "
-        f"on {machine}. Each figure is the median of {size['rounds']} alternating rounds.{gaps}",
+        f"on {machine}. Each figure is the median of {size['rounds']} alternating rounds "
+        f"({size['core_rounds']} for the core).{gaps}",
         "latency": table(
             ("", OURS, *([f"{PEER} {peer}", "ratio"] if peer else [])),
             *(compared(f"{p} at {rate} trades/s", f"{p} at {rate}/s (ms)") for rate in RATES for p in ("p50", "p99")),
@@ -312,7 +313,7 @@ def produce(options: argparse.Namespace) -> int:
         say(f"Other programs use {busy:.1f} cores, which will distort the figures.")
     options.out.mkdir(parents=True, exist_ok=True)
     machine = describe_machine(options.out)
-    setup = {name: getattr(machine, name) for name in ("cpu", "cores", "level", "python", "version")}
+    setup = {name: getattr(machine, name) for name in ("cpu", "cores", "level", "python", "version", "commit")}
     setup |= {"cometbft": peer, "postgres": bool(postgres), "size": json.loads(json.dumps(asdict(size)))}
     results, file = Results(setup), options.out / ("quick.json" if options.quick else "figures.json")
     if options.resume:

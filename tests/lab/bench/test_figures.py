@@ -62,3 +62,4 @@ def test_throughput_is_the_best_rate_up_to_the_first_overload(figures):
         "a", lambda plan: {"committed_per_s": settled[plan["arrivals"]]}, [100, 200, 400, 800], {}
     )
     assert found == {"a: throughput": 195}
+    assert figures.throughput("a", lambda plan: {"committed_per_s": 100}, [100], {}) == {}
