@@ -122,9 +122,11 @@ def add_ways(ways: Ways, before: Books, after: Books, acts: Sequence[Operation],
         agreement = after.row(AgreementRow, AgreementRow.key(identifier))
         assert agreement is not None
         terms, earlier = agreement.terms, before.row(AgreementRow, AgreementRow.key(identifier)) or agreement
-        received = (*earlier.received, *agreement.received)  # A close-out empties this list.
+        # A close-out empties the list of received margin, and new terms may follow it in the same block.
+        listed = (*earlier.terms.eligible, *terms.eligible, *earlier.received, *agreement.received)
+        collateral = [asset for row in rows if row.agreement == identifier for asset in row.collateral]
         for side in (terms.by, terms.other):
-            for asset in (terms.money, *(each.asset for each in (*terms.eligible, *received))):
+            for asset in (terms.money, *collateral, *(each.asset for each in listed)):
                 ways.set_aside(asset, side, Bucket.PLEDGED, U64_MAX, identifier)
                 ways.leave(asset, side, Bucket.PLEDGED, U64_MAX, identifier)
                 ways.gains.add((asset, side))
