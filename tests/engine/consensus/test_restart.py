@@ -135,3 +135,32 @@ def test_a_finalise_vote_is_worth_nothing_without_the_notarisation_under_it(is_h
         assert heights != {0}
     else:
         assert (heights, views) == ({0}, {1}), "an hour later they are still there"
+
+
+@pytest.mark.parametrize("has_notarised", [True, False])
+def test_a_validator_that_lost_a_certificate_helps_to_build_it_again(has_notarised: bool) -> None:
+    """A alone saw view 1 notarised, and voted in view 2. Then its disk lost the certificate, and D went silent.
+
+    The leader and B have voted to nullify view 1, which A may not. They can leave it only with A's notarise vote.
+    """
+    world = World(4)
+    a, leader, b, _ = world.seats
+    block = make_block(world.validators, 1, BlockRef.of(world.genesis.header))
+    header = block.header
+
+    def voted(seat: Seat, kind: VoteKind, view: int, name: bytes = ZERO_HASH) -> VoteRecord:
+        return VoteRecord(0, view, kind, name, make_vote(world.keypairs, seat.index, kind, view, name).encode())
+
+    a.disk += [voted(a, VoteKind.NOTARISE, 1, block.id)] if has_notarised else []
+    a.disk += [voted(a, VoteKind.FINALISE, 1, block.id), voted(a, VoteKind.NULLIFY, 2)]
+    for seat in (leader, b):
+        seat.disk += [BlockRecord(block.id, header.height, header.view, header.parent, block.encode())]
+        seat.disk += [voted(seat, VoteKind.NOTARISE, 1, block.id), voted(seat, VoteKind.NULLIFY, 1)]
+        seat.blocks[block.id] = block
+    up = (a, leader, b)
+    world.start(up)
+    world.submit(bytes([7]) * 32, up)
+    world.run(until_ms=120_000)
+    assert all_ordered(up)
+    assert min(seat.finals[-1].height for seat in up) > 0
+    assert [broken_promise(votes_on(seat.disk)) for seat in up] == [None] * 3

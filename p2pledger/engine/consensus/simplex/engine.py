@@ -364,7 +364,11 @@ class Simplex(Engine):
     # --- restart ----------------------------------------------------------------------------------------------------
 
     def _recover(self, recovered: Recovered) -> None:
-        """Restore this node's votes and certificates, and enter the highest view that they imply."""
+        """Restore this node's votes and certificates, and enter the view after the highest certificate.
+
+        It may have voted in later views, if a damaged disk has lost certificates. Those votes still bind it. It does
+        not resume there, because peers that never got the lost certificate may need its vote to build it again.
+        """
         final_view = recovered.final.view
         certificates = [certificate for certificate in recovered.certificates if certificate.epoch == self._epoch]
         for certificate in certificates:
@@ -391,8 +395,6 @@ class Simplex(Engine):
                 continue
             if self._signer is not None and vote.signer != self._signer:
                 continue
-            # A vote is only cast in the current view, or, to finalise, below it.
-            self._view = max(self._view, vote.view)
             held_round = self._rounds.at(vote.view)
             held_round.own[vote.kind] = vote
             if self._signer is not None:
