@@ -54,6 +54,7 @@ from p2pledger.engine.directory.config import KEY_FILE, NETWORK_FILE, manifest_t
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.engine.storage.errors import DirectoryInUse
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.activation import NEWEST_RULES
@@ -163,7 +164,12 @@ class Cluster:
     async def _start(self) -> None:
         refuse_foreign(self.directory)
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
-        self._lock = DirectoryLock(self.directory, "a running cluster")
+        try:
+            self._lock = DirectoryLock(self.directory, "a running cluster")
+        except DirectoryInUse as error:
+            if "a running cluster" in error.what:
+                error.hint = "Stop it with 'p2pledger cluster down', or choose another directory"
+            raise
         before = ClusterState.load(self.directory)
         if before is not None and (leftovers := before.leftovers):
             named = ", ".join(f"{node.name} (process {node.process.pid})" for node in leftovers if node.process)

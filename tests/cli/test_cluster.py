@@ -44,6 +44,7 @@ def test_a_cluster_in_the_background_from_its_start_to_its_verification(p2pledge
         assert twice.code == 2
         assert "in use by a running cluster" in twice.talk
         assert str(directory) in twice.talk
+        assert "'p2pledger cluster down'" in twice.talk
 
         # A trade, as people make it.
         first = p2pledger("tx", "transfer", "broker-1", "broker-2", SHARE, 100, "--json", *place)

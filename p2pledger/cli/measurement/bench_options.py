@@ -152,6 +152,8 @@ def tell(results: Results, as_json: bool, with_summary: bool = True) -> bool:
     print(results.note)
     if results.rows:
         print(_rows_text(results.rows))
+    if any(row.get("saturated") and row.get("p50_ms", 0) is None for row in results.rows):
+        say("A row has no latencies if the generator sent its load too late. Use an idle machine, or a lower rate.")
     for name, value in results.summary.items() if with_summary else ():
         if name == "stages":
             print(f"\nWhere the time of a trade goes:\n{_rows_text(value)}")

@@ -118,6 +118,12 @@ def test_a_generator_that_was_late_has_no_figures_of_the_ledger() -> None:
     assert (just["saturated"], just["p50_ms"]) == (False, 100.0)
 
 
+@pytest.mark.parametrize(("lag_p99_ms", "is_late"), [(5.0, False), (5.1, True)])
+def test_missing_latencies_are_explained(tmp_path: Path, capsys, lag_p99_ms: float, is_late: bool) -> None:
+    tell(results(tmp_path / "r", run("fixed:10", [100.0], lag_p99_ms=lag_p99_ms)), as_json=False)
+    assert ("Use an idle machine" in capsys.readouterr().err) == is_late
+
+
 def test_runs_that_were_wrong_are_in_no_plot(tmp_path: Path) -> None:
     wrong = page(results(tmp_path / "a", run("fixed:1", [10.0] * 9, faults=["supply"])))
     late = page(results(tmp_path / "b", run("fixed:1", [10.0] * 9, lag_p99_ms=50.0)))
