@@ -141,7 +141,7 @@ class LedgerBase:
     ) -> Outcome:
         """Settle a delivery versus payment atomically. ``price`` is the total, such as ``5012.50 CNY@ICBC``.
 
-        ``confidential`` settles in notes. Each party makes the same call with its own key, and waits for the other.
+        With ``confidential``, it settles in notes: each party makes this call with its key, and waits for the other.
         """
         given = {"seller": seller, "buyer": buyer, "security": security, "quantity": quantity, "price": price}
         if confidential:
