@@ -89,7 +89,7 @@ def _lacking(hint: Any, value: Any) -> str:
         return "" if isinstance(value, int) and 0 <= value <= U64_MAX else "a whole number"
     if hint is float:
         return "" if isinstance(value, int | float) and value == value else "a number"
-    words = {bytes: "bytes", str: "a text", bool: "True or False", Mapping: "a dict"}
+    words = {bytes: "bytes", str: "a string", bool: "True or False", Mapping: "a dict"}
     kind = get_origin(hint) or hint
     if isinstance(kind, type) and kind.__module__.startswith("p2pledger."):
         words[kind] = f"{kind.__module__}.{kind.__name__}"
