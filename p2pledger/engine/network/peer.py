@@ -461,6 +461,8 @@ class Peer:
             self._last_votes.opened(session)
         for certificate in node.newest_certificates():
             self.send(session, CertificateMessage(certificate.encode()))
+        if (vote := node.unresent_vote()) is not None:
+            self.send(session, VoteMessage(vote.encode()))
         for held in node.pool.open.values():
             if held.columns.maker == node.keypair.public_key:
                 self.send(session, BatchMessage(held.data), bulk=True)

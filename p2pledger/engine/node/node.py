@@ -66,7 +66,7 @@ from p2pledger.primitives.chain.records import BlockRecord, FinalRecord, Receipt
 from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.votes import Certificate
+from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.errors import PeerFault, SignerFailed
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.hashing import ZERO_HASH
@@ -254,6 +254,10 @@ class Node:
     def newest_certificates(self) -> tuple[Certificate, ...]:
         """Return the certificates that bring a newly connected peer to the engine's view."""
         return self._family.newest_certificates()
+
+    def unresent_vote(self) -> Vote | None:
+        """Return a vote that a newly connected peer may have missed, and that no timer resends."""
+        return self._family.unresent_vote() if isinstance(self._family, Voting) else None
 
     @property
     def dropped_lane_batches(self) -> int:

@@ -190,10 +190,18 @@ class Voting(Family):
         self._empty_pause_ms = min(_STEADY_MS, parameters.view_timeout_ms // 8)
         self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
 
+    @property
+    def _is_perhaps_due(self) -> bool:
+        return self.tip.outcome is not None and self.tip.outcome.due is PERHAPS_DUE
+
+    def unresent_vote(self) -> Vote | None:
+        """Return the vote that asks for a block that is perhaps needed. No timer resends it (``roots_wait``)."""
+        return self.engine.nullify_vote if self._is_perhaps_due else None
+
     def roots_wait(self) -> bool:
-        if self.tip.outcome is not None and self.tip.outcome.due is PERHAPS_DUE:
+        if self._is_perhaps_due:
             # The peers may know that no block is needed. Asking them once in a view lets an idle network stay silent.
-            return self.engine.votes and not self.engine.has_nullified
+            return self.engine.votes and self.engine.nullify_vote is None
         return self.tip.due_height >= self.tip.block.height
 
     # --- batches --------------------------------------------------------------------------------------------------

@@ -337,3 +337,24 @@ def test_the_block_after_due_work_comes_from_snapshots_whichever_validator_stays
         restart_from_snapshot(network, number)
     network.run(REST_MS)
     assert [network.peers[number].final_height for number in others] == [height + 1] * 3
+
+
+@pytest.mark.parametrize("down", range(4))
+def test_the_block_after_due_work_comes_from_snapshots_although_the_first_votes_reach_nobody(down) -> None:
+    network = network_of("simplex")
+    network.found()
+    place(network, offer(network, network.now_ms + 10_000))
+    while not all(offers_left(network, number) == 0 for number in range(4)):
+        network.run(1)
+    height, others = network.heights()[0], [number for number in range(4) if number != down]
+    for number in range(4):
+        network.crash(number)
+    for number in others:
+        restart_from_snapshot(network, number)
+        network.run(REST_MS)
+        network.crash(number)
+    for number in others:
+        restart_from_snapshot(network, number)
+    network.run(REST_MS)
+    assert min(network.peers[number].final_height for number in others) > height
+    assert network.is_quiet

@@ -198,10 +198,10 @@ class Simplex(Engine):
         return self._work_since_ms is not None
 
     @property
-    def has_nullified(self) -> bool:
-        """Whether this validator has voted to nullify the current view."""
+    def nullify_vote(self) -> Vote | None:
+        """This validator's vote to nullify the current view, if it has cast one."""
         held = self._rounds.get(self._view)
-        return held is not None and VoteKind.NULLIFY in held.own
+        return None if held is None or self._seat is None else held.own.get(VoteKind.NULLIFY)
 
     @property
     def has_ended(self) -> bool:
