@@ -164,3 +164,21 @@ def test_a_validator_that_lost_a_certificate_helps_to_build_it_again(has_notaris
     assert all_ordered(up)
     assert min(seat.finals[-1].height for seat in up) > 0
     assert [broken_promise(votes_on(seat.disk)) for seat in up] == [None] * 3
+
+
+@pytest.mark.parametrize("kinds", [(VoteKind.NULLIFY,), (VoteKind.NOTARISE,), (VoteKind.NOTARISE, VoteKind.FINALISE)])
+def test_a_sole_validator_replaces_lost_certificates_from_its_votes(kinds) -> None:
+    world = World(1)
+    [seat] = world.seats
+    block = make_block(world.validators, 1, BlockRef.of(world.genesis.header))
+    seat.blocks[block.id] = block
+    seat.disk.append(BlockRecord(block.id, 1, 1, block.header.parent, block.encode()))
+    for kind in kinds:
+        name = ZERO_HASH if kind is VoteKind.NULLIFY else block.id
+        seat.disk.append(VoteRecord(0, 1, kind, name, make_vote(world.keypairs, 0, kind, 1, name).encode()))
+    world.start()
+    world.submit(bytes([7]) * 32)
+    world.run(until_ms=120_000)
+    assert all_ordered(world.seats)
+    assert (seat.finals[1].id == block.id) == (VoteKind.NOTARISE in kinds)
+    assert broken_promise(votes_on(seat.disk)) is None

@@ -301,6 +301,10 @@ class Simplex(Engine):
     def start(self, now_ms: int) -> Sequence[Effect]:
         """Deliver the linked blocks, request missing ones, and resend the messages from before a restart."""
         self._now_ms = self._entered_ms = self._moved_ms = now_ms
+        # A validator that is a quorum by itself replaces lost certificates. The newest supersedes most others.
+        own = [vote for kind in VoteKind for vote in self._rounds.own_votes(kind)]
+        for vote in sorted(own, key=lambda vote: -vote.view):
+            self._count(vote.view, vote.kind, vote.block)
         if self._has_work():
             self._resend()
         if self._previous is not None:
