@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import math
 import os
 from dataclasses import replace
 from itertools import count
@@ -395,7 +396,7 @@ def test_a_node_that_is_rebuilt_from_a_snapshot_goes_on_where_it_was() -> None:
 def test_many_holders_are_paid_within_a_bounded_share_of_each_block() -> None:
     world = market()
     world.checked = False
-    count, expected_blocks = sized((5_000, 30), full=(100_000, 587))
+    count = sized(5_000, full=100_000)
     every = int(os.environ.get("P2PLEDGER_WITNESS_EVERY", sized("4", full="16")))
 
     def cost_of_next_block() -> int:
@@ -426,7 +427,7 @@ def test_many_holders_are_paid_within_a_bounded_share_of_each_block() -> None:
     while blocks < 1_000 and row_of(world, action).status is not ActionStatus.PAID:
         assert 0 < cost_of_next_block() < 1_024 + 4 * 128
         blocks += 1
-    assert blocks == expected_blocks, "a block records 512 holders, or pays 256"
+    assert blocks == math.ceil((count + 2) / 512 + (count + 2) / 256), "a block records 512 holders, or pays 256"
     assert gains(world, before) == {"alice": 15_500, "bob": 15_500}
     for holder, units in holders.items():
         assert world.books.holding(CASH, holder).total == units * 155 // 10
