@@ -165,6 +165,7 @@ async def test_trades_leave_no_trace_at_other_validators_and_survive_kills(tmp_p
                     if name == "CCDC":
                         async with client.at(height):  # Its index has the block too.
                             pass
+            for name in rivals:  # Only now, since the last ones would hear no quorum, and refuse to answer.
                 taken = [taps / str(node.process.pid) for node in cluster.ps() if node.name == name]
                 await cluster.stop(name)  # Its files are complete, and stand still.
                 pieces[name, "received"] = {path.read_bytes() for path in taken}
