@@ -4,8 +4,8 @@
     otherwise, simplex      a validator of the epoch that the batch names
     otherwise               whoever is in the genesis: validators, stakes, members
 
-A former validator's batch of an old epoch stays valid, since a final block may name it. A node keeps one only if it
-requested it.
+A former validator's batch of an old epoch stays valid, since a final block may name it. A node keeps a batch of an
+old epoch only if it requested it.
 """
 
 from __future__ import annotations

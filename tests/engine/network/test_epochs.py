@@ -160,3 +160,21 @@ def test_strangers_stay_strangers(network: ChangingNetwork) -> None:
     stranger = Keypair.from_seed(b"x" * 32)
     assert peer.admit(Identity(stranger.public_key, VALIDATOR, "")) is not None
     assert peer.admit(Identity(stranger.public_key, OBSERVER, "")) is not None
+
+
+@pytest.mark.parametrize("late", range(4))
+def test_an_idle_network_orders_what_a_node_accepted_while_it_was_epochs_behind(late) -> None:
+    network = SmallNetwork(genesis_of(parameters=Parameters(epoch_blocks=4)))
+    network.found()
+    network.crash(late)
+    while max(network.heights()) < network.heights()[late] + 16:
+        network.submit((late + 1) % 4, network.transfer())
+        network.run(5_000)
+    network.heard.clear()
+    height = max(network.heights())
+    network.restart(late)
+    network.submit(late, network.transfer(7))
+    network.run(60_000)
+    assert min(network.heights()) > height
+    assert list(network.settled().values()) == [bytes(4)]
+    assert network.is_quiet
