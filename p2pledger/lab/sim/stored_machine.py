@@ -111,7 +111,9 @@ class Acknowledged(Disk):
         """
         finals = {height: block for height, block in enumerate(self._finals, 1) if block and height > self._excused}
         votes = tuple(vote.data for vote in self._votes.values())
-        restart = Restart(name, finals, tuple(self._open_blocks), tuple(self._open_batches), votes, found, may_vote)
+        # A block that survived a crash unacknowledged may be written again after it has become final.
+        blocks = tuple(block for block in self._open_blocks if block not in self._finals)
+        restart = Restart(name, finals, blocks, tuple(self._open_batches), votes, found, may_vote)
         for height in range(len(self._finals) + 1, max(found.finals, default=0) + 1):
             self._finals.append(found.finals.get(height, b""))
             if height in found.receipts:
@@ -213,7 +215,8 @@ class StoredMachine(Machine):
         if self.incarnation != incarnation or not self.is_running:
             return
         found, store = read_store(self.volume), node.store
-        if "page" in self.damaged:
+        if "page" in self.damaged:  # A flipped bit can raise a row's height, which the node's index does not show.
+            found = replace(found, finals={at: name for at, name in found.finals.items() if at <= store.final_height})
             self.disk.excuse_chain(max(found.finals, default=0))
         restart = self.disk.restart(self.name, found, may_vote=store.knows_votes)
         if self.is_honest:
