@@ -79,7 +79,6 @@ def test_data_files_and_stubs_are_installed_with_the_package(tmp_path: Path) -> 
 def test_the_source_distribution_has_the_examples(tmp_path: Path) -> None:
     source = copy_sources(tmp_path, for_compiler=False)
     shutil.copy(REPOSITORY / "MANIFEST.in", source)
-    shutil.copytree(REPOSITORY / "examples", source / "examples")
     subprocess.run([sys.executable, "setup.py", "-q", "egg_info"], cwd=source, check=True, capture_output=True)
     listed = (source / "p2pledger.egg-info/SOURCES.txt").read_text().splitlines()
     assert {f"examples/{example.name}" for example in EXAMPLES} <= set(listed)
