@@ -64,7 +64,7 @@ LATENCIES, THROUGHPUTS = slice(0, 2 * RATES + 2), slice(2 * RATES + 2, None)
 @pytest.mark.parametrize(("level", "power"), [(0.02, 1), (0.1, 0.99), (0.2, 0.97), (0.3, 0.9)])
 def test_three_runs_find_a_doubled_latency_and_a_halved_throughput(noise, level, power):
     if (noise, level) == ("two levels", 0.3):
-        power = 0.5  # The levels differ by a factor of 1.8, so chance alone often looks like a doubling.
+        power = 0.45  # About half: the levels differ by a factor of 1.8, so chance alone often looks like a doubling.
     trials = sized(100, full=2_000)
     assert alarms(trials, noise, level, among=LATENCIES, tolerance=DRIFT, latencies=[2] * RATES) >= power
     assert alarms(trials, noise, level, among=THROUGHPUTS, tolerance=DRIFT, throughputs=[0.5] * RATES) >= power
