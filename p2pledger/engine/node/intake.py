@@ -184,20 +184,16 @@ class Intake:
                 self._out.put(StreamBatch(held.digest, held.data))
 
     def _renew(self, held: HeldBatch) -> bool:
-        """Replace a batch whose epoch is too old for peers to keep it by an own one. Return whether it was replaced.
+        """Replace an own batch whose epoch is too old for peers to keep it. Return whether it was replaced.
 
         A node makes such batches while it catches up. Only a leader that holds one could order it, and the leader of
-        an idle network does not change.
+        an idle network does not change. Another maker's batch stays, since its maker learns the outcomes by its digest.
         """
         columns, epoch = held.columns, self._family.validators.epoch
         is_old = columns.epoch < epoch and not self._makers.is_present(columns.epoch, epoch)
-        if not is_old or not self.makes_batches or self._chain.names(held.digest):
+        if not is_old or columns.maker != self._own_key or not self.makes_batches or self._chain.names(held.digest):
             return False
         transactions = list(map(columns.transaction, range(columns.count)))
-        if not transactions or BATCH_OVERHEAD_BYTES + sum(map(len, transactions)) > self._parameters.max_batch_bytes:
-            return False  # No honest node makes such a batch.
-        if columns.maker != self._own_key and not self.pool.has_room(self._own_key, held.size_bytes):
-            return False
         self.pool.drop(held.digest)
         self._own_open.discard(held.digest)
         self._make_batches(transactions, held.segments)

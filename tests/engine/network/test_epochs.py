@@ -4,17 +4,18 @@ from __future__ import annotations
 
 import pytest
 
+from p2pledger.engine.ledger.queries import remembered
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity
+from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity, SessionClosed
 from p2pledger.primitives.chain.messages import VoteMessage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import VoteRecord
-from p2pledger.primitives.chain.transactions import SetValidators, SignedTransaction, approval_message
+from p2pledger.primitives.chain.transactions import SetValidators, SignedTransaction, Transfer, approval_message
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
-from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
+from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SHARE, SmallNetwork, genesis_of
 
 EPOCH_BLOCKS = 6
 
@@ -178,3 +179,33 @@ def test_an_idle_network_orders_what_a_node_accepted_while_it_was_epochs_behind(
     assert min(network.heights()) > height
     assert list(network.settled().values()) == [bytes(4)]
     assert network.is_quiet
+
+
+def test_a_leaver_reports_the_true_outcome_of_a_batch_that_became_old_at_another_node() -> None:
+    parameters = Parameters(epoch_blocks=EPOCH_BLOCKS, drop_after_heights=100, drop_after_ms=10_000)
+    network = ChangingNetwork(genesis_of(4, parameters))
+    network.found()
+    network.seat(1, 2, 3, 4)
+    network.run(3)
+    apart = [(late, other) for late in (0, 4) for other in (1, 2, 3)]
+    network.cut = set(map(frozenset, apart))
+    valid_until = max(network.heights()) + 100
+    trade = network.transaction(Transfer(ACCOUNTS["A"], ACCOUNTS["B"], SHARE, 7), valid_for=100)
+    identifier = SignedTransaction.decode(trade).id
+    network.submit(0, trade)
+    network.run(30_000)
+    assert epochs(network) == [0, 2, 2, 2, 0]
+    network.cut.clear()
+    for late, other in apart:
+        for one, two in ((late, other), (other, late)):
+            network.step(one, SessionClosed(two))
+            network._open(one, two)
+    network.run(60_000)
+    for _ in range(4):
+        network.submit(1, network.transfer())
+        network.run(1_000)
+    assert remembered(network.peers[1].node.final_version, valid_until, identifier) is not None
+    while identifier not in network.settled() and max(network.heights()) < 300:
+        network.submit(1, network.transfer())
+        network.run(1_000)
+    assert network.settled()[identifier] == bytes(4)
