@@ -54,7 +54,11 @@ def _wrong(audit: StoreAudit, chain: dict[int, bytes], codes: dict[int, bytes], 
             yield f"its receipts of height {height} differ"
         if any(found.batches.get(name) != evidence.batches[name] for name in msgpack.unpackb(found.blocks[block])[1]):
             yield f"a batch of its block {height} differs"
-    yield from (f"its snapshot {height} is damaged" for height, is_whole in found.snapshots.items() if not is_whole)
+    damaged = [height for height, is_whole in found.snapshots.items() if not is_whole]
+    if [height for height in found.snapshots if height > found.anchor_height] == [last] and last not in damaged:
+        # Only the next block can prove the snapshot that is to replace the anchor.
+        damaged = [height for height in damaged if height != found.anchor_height]
+    yield from (f"its snapshot {height} is damaged" for height in damaged)
     if first > 1 and not (first <= found.anchor_height < last and found.anchor_height in found.snapshots):
         yield f"it has no snapshot for the blocks below height {first}"
     if first > max(1, found.joined_height) and last - first + 1 < (audit.keep_blocks or last):
