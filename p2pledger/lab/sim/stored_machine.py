@@ -214,9 +214,12 @@ class StoredMachine(Machine):
     def _go_up(self, node: OpenNode, incarnation: int, *, has_crashed: bool) -> None:
         if self.incarnation != incarnation or not self.is_running:
             return
-        found, store = read_store(self.volume), node.store
+        found, store = read_store(self.volume, has_damage="page" in self.damaged), node.store
         if "page" in self.damaged:  # A flipped bit can raise a row's height, which the node's index does not show.
-            found = replace(found, finals={at: name for at, name in found.finals.items() if at <= store.final_height})
+            finals = {at: name for at, name in found.finals.items() if at <= store.final_height}
+            if store.final_height and not finals:  # The start has not met the page that ends a scan.
+                finals[store.final_height] = node.peer.status().final_block
+            found = replace(found, finals=finals)
             self.disk.excuse_chain(max(found.finals, default=0))
         restart = self.disk.restart(self.name, found, may_vote=store.knows_votes)
         if self.is_honest:

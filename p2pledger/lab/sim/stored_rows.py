@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import random
 import sqlite3
-from contextlib import closing
+from contextlib import closing, suppress
 from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
@@ -41,8 +41,17 @@ def read_snapshots(volume: Volume) -> dict[int, bool]:
     return {height: sha256(data[:-32]).digest() == data[-32:] for height, data in files.items()}
 
 
-def read_store(volume: Volume) -> StoreContents:
-    """Return the rows of the databases as they are. The record log must have been transferred."""
+def read_store(volume: Volume, *, has_damage: bool = False) -> StoreContents:
+    """Return the rows of the databases as they are. The record log must have been transferred.
+
+    With ``has_damage``, a table of ``chain.db`` that cannot be scanned counts as empty.
+    """
+
+    def scan(sql: str) -> list[Any]:
+        with suppress(*([sqlite3.DatabaseError] if has_damage else [])):
+            return chain.execute(sql).fetchall()
+        return []
+
     directory = volume.directory
     with (
         volume.shielded(),
@@ -50,13 +59,13 @@ def read_store(volume: Volume) -> StoreContents:
         closing(sqlite3.connect(directory / "votes.db")) as votes,
     ):
         chain.text_factory = lambda data: data.decode(errors="replace")  # Damage can turn a blob into text.
-        meta = dict(chain.execute("SELECT name, value FROM meta")) | dict(votes.execute("SELECT name, value FROM meta"))
+        meta = dict(scan("SELECT name, value FROM meta")) | dict(votes.execute("SELECT name, value FROM meta"))
         return StoreContents(
-            finals=dict(chain.execute("SELECT height, block FROM finals")),
-            blocks=dict(chain.execute("SELECT id, data FROM blocks")),
-            batches=dict(chain.execute("SELECT digest, data FROM batches")),
-            receipts=dict(chain.execute("SELECT height, codes FROM receipts")),
-            certificates=tuple(data for [data] in chain.execute("SELECT data FROM certificates")),
+            finals=dict(scan("SELECT height, block FROM finals")),
+            blocks=dict(scan("SELECT id, data FROM blocks")),
+            batches=dict(scan("SELECT digest, data FROM batches")),
+            receipts=dict(scan("SELECT height, codes FROM receipts")),
+            certificates=tuple(data for [data] in scan("SELECT data FROM certificates")),
             votes=tuple(data for [data] in votes.execute("SELECT data FROM votes")),
             snapshots=read_snapshots(volume),
             anchor_height=_number(meta.get("anchor", b"")),
