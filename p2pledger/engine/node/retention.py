@@ -19,7 +19,7 @@ class Retention:
 
     @property
     def joined_height(self) -> int:
-        """The height of the snapshot that the node started from; 0 if it has seen every block."""
+        """The height below which the node may not know every batch, after state sync or a rebuild; otherwise 0."""
         return 0
 
     @property

@@ -2,7 +2,7 @@
 
     chain.db   meta base        height and parent of the oldest block, as in format 1
                meta anchor      the height of a proved snapshot from which the kept blocks lead to the newest state
-               meta joined      the height of the snapshot that the node started from, if it did
+               meta joined      the oldest block's height at a state sync or rebuild: earlier digests may be missing
                pruned_batches   the digests of deleted batches, so that no block orders one of them again
     votes.db   meta floor       the view below which votes are deleted; the node does not vote until it is final there
 

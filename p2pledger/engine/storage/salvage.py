@@ -208,9 +208,7 @@ def _readable_windows(old: Connection, table: Table) -> Iterator[list[tuple[Colu
 
 
 def _copy_pruned_digests(old: Connection, new: Connection) -> None:
-    """Copy the readable digests of pruned batches. Losing one is harmless: a node that starts from a snapshot has
-    none.
-    """
+    """Copy the readable digests of pruned batches."""
     if not old.row("SELECT 1 FROM sqlite_master WHERE name = 'pruned_batches'"):
         return
     with new.transaction():
@@ -237,6 +235,9 @@ def _make_consistent(chain: Connection) -> bool:
     first = pruning.number_in(chain, "base")
     if first > 1 or pruning.number_in(chain, "anchor"):
         pruning.set_anchor(chain, pruning.number_in(chain, "anchor") or first)
+    if first > 1:
+        # Digests of pruned batches may be lost. Like a node that joined here, it must not propose such a batch again.
+        chain.set_meta("joined", to_u64(first))
     [(newest,)] = chain.rows("SELECT max(height) FROM finals")
     chain.run("DELETE FROM receipts WHERE height > ?", (newest,))
     chain.run("DELETE FROM open_blocks WHERE id NOT IN (SELECT id FROM blocks) OR id IN (SELECT block FROM finals)")

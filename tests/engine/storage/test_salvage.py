@@ -92,6 +92,17 @@ def test_pruning_deletes_a_block_whose_final_entry_is_lost(tmp_path):
         assert list(store.verify()) == []
 
 
+@pytest.mark.parametrize("first", [1, 5])
+def test_a_rebuilt_store_does_not_claim_to_know_every_pruned_batch(tmp_path, first):
+    filled(tmp_path)
+    with open_store(tmp_path) as store:
+        if first > 1:
+            store.prune(first, first)
+        assert store.joined_height == 0
+    with rebuilt_after(tmp_path, "DROP TABLE IF EXISTS pruned_batches") as store:
+        assert store.joined_height == (first if first > 1 else 0)
+
+
 def test_a_damaged_schema_is_not_searched_row_by_row(tmp_path, monkeypatch):
     filled(tmp_path)
     path, statements, rows = tmp_path / "chain.db", [], Connection.rows
