@@ -324,7 +324,8 @@ def test_an_idle_network_stays_silent_after_a_start_from_a_snapshot_of_an_empty_
 
 
 @pytest.mark.parametrize("down", range(4))
-def test_the_block_after_due_work_comes_from_snapshots_whichever_validator_stays_down(down) -> None:
+@pytest.mark.parametrize("loses_votes", [False, True])
+def test_the_block_after_due_work_comes_from_snapshots_whichever_validator_stays_down(down, loses_votes) -> None:
     network = network_of("simplex")
     network.found()
     place(network, offer(network, network.now_ms + 10_000))
@@ -333,28 +334,13 @@ def test_the_block_after_due_work_comes_from_snapshots_whichever_validator_stays
     height, others = network.heights()[0], [number for number in range(4) if number != down]
     for number in range(4):
         network.crash(number)
-    for number in others:
-        restart_from_snapshot(network, number)
-    network.run(REST_MS)
-    assert [network.peers[number].final_height for number in others] == [height + 1] * 3
-
-
-@pytest.mark.parametrize("down", range(4))
-def test_the_block_after_due_work_comes_from_snapshots_although_the_first_votes_reach_nobody(down) -> None:
-    network = network_of("simplex")
-    network.found()
-    place(network, offer(network, network.now_ms + 10_000))
-    while not all(offers_left(network, number) == 0 for number in range(4)):
-        network.run(1)
-    height, others = network.heights()[0], [number for number in range(4) if number != down]
-    for number in range(4):
-        network.crash(number)
-    for number in others:
+    for number in others if loses_votes else ():  # Each runs alone first, so its vote reaches nobody.
         restart_from_snapshot(network, number)
         network.run(REST_MS)
         network.crash(number)
     for number in others:
         restart_from_snapshot(network, number)
     network.run(REST_MS)
-    assert min(network.peers[number].final_height for number in others) > height
+    heights = [network.peers[number].final_height for number in others]
+    assert min(heights) > height if loses_votes else heights == [height + 1] * 3
     assert network.is_quiet
