@@ -335,6 +335,12 @@ class SmallNetwork:
         for other in self._neighbours(number):
             self._open(other, number)
 
+    def reconnect(self, one: int, two: int) -> None:
+        """Replace the session between two running nodes."""
+        for number, other in ((one, two), (two, one)):
+            self.step(number, SessionClosed(other))
+            self._open(number, other)
+
     def transaction(self, *operations: Operation, payer: str = "A", valid_for: int = 1_000) -> bytes:
         height = max(peer.final_height for peer in self.peers)
         body = Transaction(

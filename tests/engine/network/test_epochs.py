@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.engine.ledger.queries import remembered
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity, SessionClosed
+from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity
 from p2pledger.primitives.chain.messages import VoteMessage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import VoteRecord
@@ -197,9 +197,7 @@ def test_a_leaver_reports_the_true_outcome_of_a_batch_that_became_old_at_another
     assert epochs(network) == [0, 2, 2, 2, 0]
     network.cut.clear()
     for late, other in apart:
-        for one, two in ((late, other), (other, late)):
-            network.step(one, SessionClosed(two))
-            network._open(one, two)
+        network.reconnect(late, other)
     network.run(60_000)
     for _ in range(4):
         network.submit(1, network.transfer())
