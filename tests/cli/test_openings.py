@@ -77,7 +77,7 @@ async def make_history(client, members):
     (await send(*pools, Open(CSDC, bytes(16), FIRST_POLICY))).check()
     registration = RegisterParty(CSDC, BUYER, "Buyer", "", "CN", (RoleNumber.INVESTOR,))
     public = (await send(registration, Transfer(SELLER, BUYER, CASH, 90_000))).check().id
-    while await client.final_height() <= client.genesis.parameters.epoch_blocks:  # The trade is in a later epoch.
+    while await client.final_height() <= 2 * client.genesis.parameters.epoch_blocks:  # Proofs begin with epoch 2.
         (await send(Transfer(SELLER, CSDC, CASH, 1))).check()
     entered = {}
     for asset, account, amount in ((BOND, SELLER, 100), (CASH, BUYER, 90_000)):
