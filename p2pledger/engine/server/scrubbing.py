@@ -282,6 +282,8 @@ class Scrubber:
                 self._check_rows(reader, pause)
                 if self.progress.next_height and is_enough():
                     return
+            if self.repairer is not None and self._store.anchor_height and not wanted_rebuild(self._store.directory):
+                self._prune_orphans(reader, pause)
             for damage in self.progress.findings:  # A peer may have come back during the pass.
                 if damage.kind != "snapshot":
                     self._settle(reader, *damage.item, pause)
@@ -309,6 +311,33 @@ class Scrubber:
             self._settle(reader, "turn", epoch, pause)
         self._rows = (table + 1, 0) if last is None else (table, last)
         pause()
+
+    def _prune_orphans(self, reader: Store, pause: Callable[[], None]) -> None:
+        """Delete the damaged batches that no kept block names: pruning leaves the batches of a damaged block behind.
+
+        An intact one stays, since its block may be one that a rebuild has lost, and that is about to return.
+        """
+        try:
+            orphans = reader.oldest_ordered_batches()
+            for height in range(self._store.first_height, reader.final_height + 1):
+                if not orphans:
+                    return
+                try:
+                    orphans.difference_update(_sound_block(reader, height).digests)
+                except P2PLedgerError:
+                    if self._store.keeps(height):
+                        return  # Any of them may belong to this block.
+                pause()
+            for digest in sorted(orphans):
+                try:
+                    reader.batch(digest)
+                except DamagedStore as error:
+                    if is_structural(error):
+                        raise
+                    self._store.prune_batch(digest)
+                pause()
+        except DamagedStore as error:
+            self._give_up_file(error)
 
     def _give_up_file(self, error: P2PLedgerError) -> None:
         if not wanted_rebuild(self._store.directory):

@@ -21,12 +21,21 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.chain.votes import VoteKind
 
-__all__ = ["allow_shrinking", "delete_blocks", "delete_votes", "number_in", "set_anchor"]
+__all__ = [
+    "allow_shrinking",
+    "delete_batch",
+    "delete_blocks",
+    "delete_votes",
+    "number_in",
+    "oldest_ordered_batches",
+    "set_anchor",
+]
 
 _SLICE_BLOCKS: Final = 64
 _SLICE_BYTES: Final = 2 * 1_048_576
 """The size at which a slice of deletions ends. Votes wait for the disk while it runs."""
 _SLICE_PAGES: Final = 2_048
+_OLDEST_BATCHES: Final = 1_024
 _INCREMENTAL: Final = 2
 _AT_HEIGHT: Final = "WHERE id = (SELECT block FROM finals WHERE height = ?)"
 
@@ -63,10 +72,7 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
                     "pruning needs it as the oldest block to keep",
                 )
             for digest in () if block is None else block.digests:
-                if not chain.has_meta(repeated_name(digest)):
-                    size_bytes += (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]
-                    chain.run("INSERT OR IGNORE INTO pruned_batches VALUES (?)", (digest,))
-                    chain.delete(BATCHES, [digest])
+                size_bytes += delete_batch(chain, digest)
             chain.run(f"DELETE FROM blocks {_AT_HEIGHT}", (height,))
             height, has_damage = height + 1, has_damage or block is None
         header = block.header
@@ -81,6 +87,22 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
         chain.set_meta("base", to_u64(header.height) + header.parent)
         _shrink(chain)
     return header.height, header.view
+
+
+def delete_batch(chain: Connection, digest: bytes) -> int:
+    """Keep only the digest of a pruned block's batch, in the caller's transaction. Return the bytes freed."""
+    if chain.has_meta(repeated_name(digest)):
+        return 0
+    size_bytes: int = (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]
+    chain.run("INSERT OR IGNORE INTO pruned_batches VALUES (?)", (digest,))
+    chain.delete(BATCHES, [digest])
+    return size_bytes
+
+
+def oldest_ordered_batches(chain: Connection) -> set[bytes]:
+    """Return the digests of the oldest stored batches that are not open."""
+    sql = "SELECT digest FROM batches WHERE digest NOT IN (SELECT digest FROM open_batches) ORDER BY rowid LIMIT ?"
+    return {digest for [digest] in chain.rows(sql, (_OLDEST_BATCHES,))}
 
 
 def _final_block(chain: Connection, height: int) -> Block | None:

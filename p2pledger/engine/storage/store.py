@@ -488,6 +488,15 @@ class Store:
                 self.anchor_height = anchor_height
             pruning.delete_votes(self._votes, view)
 
+    def oldest_ordered_batches(self) -> set[bytes]:
+        """Return the digests of the oldest batches that final blocks have ordered, whether kept or pruned."""
+        return pruning.oldest_ordered_batches(self._reader)
+
+    def prune_batch(self, digest: bytes) -> None:
+        """Delete an ordered batch. The caller has checked that no kept block names it."""
+        with self._writer.changing(), self._chain.transaction():
+            pruning.delete_batch(self._chain, digest)
+
     def allow_shrinking(self) -> None:
         """Let both files give freed space back from here on. The first call rewrites them; no node may run on them."""
         with self._writer.changing():

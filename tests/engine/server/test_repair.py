@@ -346,6 +346,40 @@ def test_pruning_passes_a_block_without_a_good_copy(tmp_path: Path) -> None:
     assert findings(config) == ()
 
 
+async def test_a_damaged_batch_of_a_pruned_damaged_block_is_deleted(tmp_path: Path, scrubs_at_once: None) -> None:
+    config = grown(tmp_path)
+    both, only_block, *_ = loaded_blocks(config)
+    rot_batch(config, both)
+    for block in (both, only_block):
+        rot_block(config, block)
+    assert prune_directory(config.directory, 15) > 50
+    assert len(findings(config)) == 1
+    stored = set(run(config, "SELECT digest FROM batches"))
+    async with started(config):
+        await until(lambda: events(config, "scrubbed"))
+    assert findings(config) == ()
+    assert stored - set(run(config, "SELECT digest FROM batches")) == {(both.digests[0],)}
+    with store_of(config) as store:
+        assert store.is_pruned(both.digests[0]), "no block may order it again"
+
+
+@pytest.mark.parametrize("hides_batch", [False, True])
+def test_a_damaged_batch_of_a_kept_block_is_not_deleted(tmp_path: Path, hides_batch: bool) -> None:
+    config = grown(tmp_path)
+    assert prune_directory(config.directory, 30)
+    kept = loaded_blocks(config)[1]
+    rot_batch(config, kept)
+    if hides_batch:
+        rot_block(config, kept)
+    stored = run(config, "SELECT digest, data FROM batches")
+    with store_of(config) as store:
+        scrubber = scrubbing.Scrubber(GENESIS, store)
+        scrubber.repairer = Repairer(GENESIS, store, SimpleNamespace(names=list))
+        scrubber.scrub(lambda: None)
+    assert ("block", kept.height) in [damage.item for damage in scrubber.progress.findings]
+    assert run(config, "SELECT digest, data FROM batches") == stored
+
+
 def leaf_pages(config: ServerConfig, name: str, file: str = "chain.db") -> Iterator[int]:
     """The children of the root of a table or index (SQLite's file format, section 1.6)."""
     [(root,)] = run(config, "SELECT rootpage FROM sqlite_master WHERE name = ?", name, file=file)
