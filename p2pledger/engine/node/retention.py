@@ -19,7 +19,7 @@ class Retention:
 
     @property
     def joined_height(self) -> int:
-        """The height below which the node may not know every batch, after state sync or a rebuild; otherwise 0."""
+        """The height below which the node may not know every batch, after state sync or damage; otherwise 0."""
         return 0
 
     @property

@@ -282,8 +282,6 @@ class Scrubber:
                 self._check_rows(reader, pause)
                 if self.progress.next_height and is_enough():
                     return
-            if self.repairer is not None and self._store.anchor_height and not wanted_rebuild(self._store.directory):
-                self._prune_orphans(reader, pause)
             for damage in self.progress.findings:  # A peer may have come back during the pass.
                 if damage.kind != "snapshot":
                     self._settle(reader, *damage.item, pause)
@@ -303,7 +301,9 @@ class Scrubber:
     def _check_rows(self, reader: Store, pause: Callable[[], None]) -> None:
         table, after = self._rows
         try:
-            last, epochs = reader.check_rows(INDEXED_TABLES[table], after)
+            last, epochs, digests = reader.check_rows(INDEXED_TABLES[table], after)
+            if digests and self.repairer is not None:
+                self._prune_orphans(reader, digests, pause)
         except DamagedStore as error:
             last, epochs = None, []
             self._give_up_file(error)
@@ -312,32 +312,19 @@ class Scrubber:
         self._rows = (table + 1, 0) if last is None else (table, last)
         pause()
 
-    def _prune_orphans(self, reader: Store, pause: Callable[[], None]) -> None:
-        """Delete the damaged batches that no kept block names: pruning leaves the batches of a damaged block behind.
-
-        An intact one stays, since its block may be one that a rebuild has lost, and that is about to return.
-        """
-        try:
-            orphans = reader.oldest_ordered_batches()
-            for height in range(self._store.first_height, reader.final_height + 1):
-                if not orphans:
-                    return
-                try:
-                    orphans.difference_update(_sound_block(reader, height).digests)
-                except P2PLedgerError:
-                    if self._store.keeps(height):
-                        return  # Any of them may belong to this block.
-                pause()
-            for digest in sorted(orphans):
-                try:
-                    reader.batch(digest)
-                except DamagedStore as error:
-                    if is_structural(error):
-                        raise
-                    self._store.prune_batch(digest)
-                pause()
-        except DamagedStore as error:
-            self._give_up_file(error)
+    def _prune_orphans(self, reader: Store, damaged: set[bytes], pause: Callable[[], None]) -> None:
+        """Delete the damaged batches that no kept block names. Pruning leaves the batches of a damaged block behind."""
+        for height in range(self._store.first_height, reader.final_height + 1):
+            try:
+                damaged.difference_update(_sound_block(reader, height).digests)
+            except P2PLedgerError:
+                if self._store.keeps(height):
+                    return  # Any of them may belong to this block.
+            if not damaged:
+                return
+            pause()
+        for digest in sorted(damaged):
+            self._store.prune_batch(digest)
 
     def _give_up_file(self, error: P2PLedgerError) -> None:
         if not wanted_rebuild(self._store.directory):

@@ -135,16 +135,18 @@ def drop_damaged_tail(chain: Connection, view: int) -> int:
     return dropped
 
 
-def check_rows(chain: Connection, table: Table, after: int) -> tuple[int | None, list[Sequence[Column]]]:
+def check_rows(
+    chain: Connection, table: Table, after: int, *, is_pruned: bool
+) -> tuple[int | None, list[Sequence[Column]]]:
     """Check some rows of an indexed table after a rowid. Return the last rowid (None at the end) and the damaged rows.
 
-    Each row starts with its rowid. For blocks and batches, only the keys are read. Raises DamagedStore if the index
-    lacks a row.
+    Each row starts with its rowid. For blocks and batches, only the keys are read, but a pruned store may hold batches
+    without a block. Raises DamagedStore if the index lacks a row.
     """
     keys = table.columns[: table.key_width]
     lookup = f"SELECT rowid FROM {table.name} WHERE {' AND '.join(f'{key} = one.{key}' for key in keys)}"
     found = f"rowid IS ({lookup}) AND EXISTS ({_FOUND_BY_BLOCK.get(table.name, 'SELECT 1')})"
-    has_contents = table not in (BATCHES, BLOCKS, FINALS)  # These are checked with their blocks.
+    has_contents = is_pruned if table is BATCHES else table not in (BLOCKS, FINALS)  # Checked with their blocks.
     columns = table.names if has_contents else ", ".join(keys)
     sql = f"SELECT {found}, rowid, {columns} FROM {table.name} AS one WHERE rowid > ? ORDER BY rowid LIMIT ?"
     damaged: list[Sequence[Column]] = []

@@ -2,7 +2,8 @@
 
     chain.db   meta base        height and parent of the oldest block, as in format 1
                meta anchor      the height of a proved snapshot from which the kept blocks lead to the newest state
-               meta joined      the oldest block's height at a state sync or rebuild: earlier digests may be missing
+               meta joined      the height below which digests may be missing: the oldest block's at a state sync, at
+                                a rebuild, or after a damaged block was pruned
                pruned_batches   the digests of deleted batches, so that no block orders one of them again
     votes.db   meta floor       the view below which votes are deleted; the node does not vote until it is final there
 
@@ -21,21 +22,12 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.chain.votes import VoteKind
 
-__all__ = [
-    "allow_shrinking",
-    "delete_batch",
-    "delete_blocks",
-    "delete_votes",
-    "number_in",
-    "oldest_ordered_batches",
-    "set_anchor",
-]
+__all__ = ["allow_shrinking", "delete_batch", "delete_blocks", "delete_votes", "number_in", "set_anchor"]
 
 _SLICE_BLOCKS: Final = 64
 _SLICE_BYTES: Final = 2 * 1_048_576
 """The size at which a slice of deletions ends. Votes wait for the disk while it runs."""
 _SLICE_PAGES: Final = 2_048
-_OLDEST_BATCHES: Final = 1_024
 _INCREMENTAL: Final = 2
 _AT_HEIGHT: Final = "WHERE id = (SELECT block FROM finals WHERE height = ?)"
 
@@ -72,7 +64,9 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
                     "pruning needs it as the oldest block to keep",
                 )
             for digest in () if block is None else block.digests:
-                size_bytes += delete_batch(chain, digest)
+                if not chain.has_meta(repeated_name(digest)):
+                    size_bytes += (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]
+                    delete_batch(chain, digest)
             chain.run(f"DELETE FROM blocks {_AT_HEIGHT}", (height,))
             height, has_damage = height + 1, has_damage or block is None
         header = block.header
@@ -80,6 +74,7 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
             chain.run(
                 "DELETE FROM blocks WHERE height < ? AND id NOT IN (SELECT id FROM open_blocks)", (to_u64(height),)
             )
+            chain.set_meta("joined", to_u64(height))
         chain.run("DELETE FROM finals WHERE height < ?", (header.height,))
         chain.run("DELETE FROM receipts WHERE height < ?", (header.height,))
         for kind in VoteKind:
@@ -89,20 +84,10 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
     return header.height, header.view
 
 
-def delete_batch(chain: Connection, digest: bytes) -> int:
-    """Keep only the digest of a pruned block's batch, in the caller's transaction. Return the bytes freed."""
-    if chain.has_meta(repeated_name(digest)):
-        return 0
-    size_bytes: int = (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]
+def delete_batch(chain: Connection, digest: bytes) -> None:
+    """Keep only the digest of a pruned block's batch. Inside the caller's transaction."""
     chain.run("INSERT OR IGNORE INTO pruned_batches VALUES (?)", (digest,))
     chain.delete(BATCHES, [digest])
-    return size_bytes
-
-
-def oldest_ordered_batches(chain: Connection) -> set[bytes]:
-    """Return the digests of the oldest stored batches that are not open."""
-    sql = "SELECT digest FROM batches WHERE digest NOT IN (SELECT digest FROM open_batches) ORDER BY rowid LIMIT ?"
-    return {digest for [digest] in chain.rows(sql, (_OLDEST_BATCHES,))}
 
 
 def _final_block(chain: Connection, height: int) -> Block | None:

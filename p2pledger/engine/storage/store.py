@@ -485,15 +485,11 @@ class Store:
         with self._writer.changing():
             with self._reader.lock:  # Nobody finds a row gone before he can learn that it is pruned.
                 self.first_height, view = pruning.delete_blocks(self._chain, below_height, anchor_height)
-                self.anchor_height = anchor_height
+                self.anchor_height, self.joined_height = anchor_height, pruning.number_in(self._chain, "joined")
             pruning.delete_votes(self._votes, view)
 
-    def oldest_ordered_batches(self) -> set[bytes]:
-        """Return the digests of the oldest batches that final blocks have ordered, whether kept or pruned."""
-        return pruning.oldest_ordered_batches(self._reader)
-
     def prune_batch(self, digest: bytes) -> None:
-        """Delete an ordered batch. The caller has checked that no kept block names it."""
+        """Delete a batch that is not open. The caller has checked that no kept block names it."""
         with self._writer.changing(), self._chain.transaction():
             pruning.delete_batch(self._chain, digest)
 
@@ -562,23 +558,26 @@ class Store:
             self._writer.rows.forget_all()
             return damaged_rows.drop_damaged_tail(self._chain, view)
 
-    def check_rows(self, table: Table, after: int) -> tuple[int | None, list[int]]:
+    def check_rows(self, table: Table, after: int) -> tuple[int | None, list[int], set[bytes]]:
         """Check some rows of an indexed table, and delete the damaged certificates that prove no final block.
 
-        Return the rowid to go on from (None at the end), and the epochs of damaged validator-set proofs. DamagedStore
-        if the file has to be rebuilt.
+        Return the rowid to go on from (None at the end), the epochs of damaged validator-set proofs, and in a pruned
+        store the digests of damaged batches that are not open. DamagedStore if the file has to be rebuilt.
         """
-        last, rows = damaged_rows.check_rows(self._reader, table, after)
-        epochs = []
+        last, rows = damaged_rows.check_rows(self._reader, table, after, is_pruned=bool(self.anchor_height))
+        epochs, digests = [], set()
         for number, *row in rows:
-            if table is META and (digits := str(row[0]).removeprefix("turn ")).isdecimal():
+            if table is BATCHES and isinstance(row[0], bytes):
+                if not self._reader.row("SELECT 1 FROM open_batches WHERE digest = ?", row[:1]):
+                    digests.add(row[0])
+            elif table is META and (digits := str(row[0]).removeprefix("turn ")).isdecimal():
                 epochs.append(int(digits))
             elif table is not CERTIFICATES:
                 raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{table.row_name(row)} has changed")
             elif row[0] != VoteKind.FINALISE or self.height_of(row[3]) is None:
                 with self._writer.changing(), self._chain.transaction():
                     self._chain.run("DELETE FROM certificates WHERE rowid = ? AND checksum = ?", (number, row[-1]))
-        return last, epochs
+        return last, epochs, digests
 
     def final_id(self, height: int) -> bytes | None:
         """Return a final block's id, from its own row or its child's; None if both are damaged or missing."""

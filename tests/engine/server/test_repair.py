@@ -28,7 +28,7 @@ from p2pledger.engine.storage.copies import checked_height
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.final_blocks import Finals
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.tables import turn_name
+from p2pledger.engine.storage.tables import META, repeated_name, turn_name
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.oversight.verification.stores import audit_store
 from p2pledger.primitives.chain.blocks import Block
@@ -346,12 +346,18 @@ def test_pruning_passes_a_block_without_a_good_copy(tmp_path: Path) -> None:
     assert findings(config) == ()
 
 
-async def test_a_damaged_batch_of_a_pruned_damaged_block_is_deleted(tmp_path: Path, scrubs_at_once: None) -> None:
+@pytest.mark.parametrize("is_repeated", [False, True])
+async def test_a_damaged_batch_of_a_pruned_block_is_deleted(
+    tmp_path: Path, scrubs_at_once: None, is_repeated: bool
+) -> None:
     config = grown(tmp_path)
     both, only_block, *_ = loaded_blocks(config)
     rot_batch(config, both)
-    for block in (both, only_block):
-        rot_block(config, block)
+    rot_block(config, only_block)
+    if is_repeated:
+        run(config, META.replace, *META.seal(repeated_name(both.digests[0]), b""))
+    else:
+        rot_block(config, both)
     assert prune_directory(config.directory, 15) > 50
     assert len(findings(config)) == 1
     stored = set(run(config, "SELECT digest FROM batches"))

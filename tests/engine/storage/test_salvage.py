@@ -103,6 +103,16 @@ def test_a_rebuilt_store_does_not_claim_to_know_every_pruned_batch(tmp_path, fir
         assert store.joined_height == (first if first > 1 else 0)
 
 
+def test_pruning_past_a_lost_block_does_not_claim_to_know_its_batches(tmp_path):
+    filled(tmp_path)
+    with rebuilt_after(tmp_path, "DELETE FROM blocks WHERE id = (SELECT block FROM finals WHERE height = 2)") as store:
+        assert store.joined_height == 0
+        store.prune(5, 5)
+        assert store.joined_height == 5
+    with open_store(tmp_path) as store:
+        assert store.joined_height == 5
+
+
 def test_a_damaged_schema_is_not_searched_row_by_row(tmp_path, monkeypatch):
     filled(tmp_path)
     path, statements, rows = tmp_path / "chain.db", [], Connection.rows
