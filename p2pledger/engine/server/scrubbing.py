@@ -325,6 +325,9 @@ class Scrubber:
             pause()
         for digest in sorted(damaged):
             self._store.prune_batch(digest)
+            self.progress = replace(self.progress, repaired=self.progress.repaired + 1)
+            sentence = f"batch {digest.hex()} of a pruned block was damaged, and is deleted"
+            self._log("warning", "repaired", (("kind", "batch"), ("height", 0), ("sentence", sentence)))
 
     def _give_up_file(self, error: P2PLedgerError) -> None:
         if not wanted_rebuild(self._store.directory):

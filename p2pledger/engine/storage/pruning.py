@@ -44,11 +44,11 @@ def set_anchor(chain: Connection, height: int) -> None:
     chain.set_meta("anchor", to_u64(height))
 
 
-def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> tuple[int, int]:
-    """Delete one slice of the oldest blocks with their records. Return the height and view of the oldest remaining one.
+def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> tuple[int, int, bool]:
+    """Delete one slice of the oldest blocks with their records.
 
-    A damaged block is deleted too, but its batches are unknown and stay. Raises DamagedStore if the block at
-    ``below_height`` is damaged.
+    Return the height and view of the oldest remaining one, and whether a deleted one was damaged. The batches of such a
+    block are unknown and stay. Raises DamagedStore if the block at ``below_height`` is damaged.
     """
     chain.rows("PRAGMA secure_delete = OFF")  # Some builds overwrite each freed page, which doubles the writes.
     with chain.transaction():
@@ -81,7 +81,7 @@ def delete_blocks(chain: Connection, below_height: int, anchor_height: int) -> t
             chain.run("DELETE FROM certificates WHERE kind = ? AND view < ?", (int(kind), to_u64(header.view)))
         chain.set_meta("base", to_u64(header.height) + header.parent)
         _shrink(chain)
-    return header.height, header.view
+    return header.height, header.view, has_damage
 
 
 def delete_batch(chain: Connection, digest: bytes) -> None:

@@ -484,8 +484,10 @@ class Store:
         assert below_height <= anchor_height < self.final_height
         with self._writer.changing():
             with self._reader.lock:  # Nobody finds a row gone before he can learn that it is pruned.
-                self.first_height, view = pruning.delete_blocks(self._chain, below_height, anchor_height)
-                self.anchor_height, self.joined_height = anchor_height, pruning.number_in(self._chain, "joined")
+                self.first_height, view, had_damage = pruning.delete_blocks(self._chain, below_height, anchor_height)
+                self.anchor_height = anchor_height
+                if had_damage:
+                    self.joined_height = self.first_height
             pruning.delete_votes(self._votes, view)
 
     def prune_batch(self, digest: bytes) -> None:

@@ -365,6 +365,8 @@ async def test_a_damaged_batch_of_a_pruned_block_is_deleted(
         await until(lambda: events(config, "scrubbed"))
     assert findings(config) == ()
     assert stored - set(run(config, "SELECT digest FROM batches")) == {(both.digests[0],)}
+    assert [line["kind"] for line in events(config, "repaired")] == ["batch"]
+    assert Progress.load(config.directory).repaired == 1
     with store_of(config) as store:
         assert store.is_pruned(both.digests[0]), "no block may order it again"
 
