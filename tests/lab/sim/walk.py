@@ -179,7 +179,8 @@ class Walk(Business):
             self.world.unseated.update(name for name in run.market.node_names if name not in weights)
 
     def ended(self, code: int) -> None:
-        if code == Reason.NOT_A_VOTER:  # A Byzantine validator may lose its seat before its vote for the links counts.
+        # A Byzantine validator may lose its seat before the vote for the links. Then its vote, or the last, is refused.
+        if code in (Reason.NOT_A_VOTER, Reason.PROPOSAL_CLOSED):
             self._lacks_links = True
         elif code and not self._is_founded:
             sentence = f"the founding of the market was refused: {Reason(code).title}"
