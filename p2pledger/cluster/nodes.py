@@ -82,6 +82,8 @@ class Nodes:
         self.faults = Faults()
         self.ahead_ms = 0
         """How far the clocks of all nodes are ahead of the machine's; negative if they are behind."""
+        self.advanced_ms = 0
+        """The part of ``ahead_ms`` that ``advance`` has added since the start or the last restore."""
         self.skipped_ms = 0, 0
         """The period (start, end) in ledger time that the clocks have skipped without an outage.
 
@@ -245,8 +247,11 @@ class Nodes:
         write_config(replace(config, peers=tuple(peers)))
         (node.directory / SERVE_PARTIES_FILE).touch()
         # Nobody would tell an external validator a new port.
-        await node.spawn(skew_ms=self.ahead_ms, keeps_port=bool(node.port and self.external()))
-        node.skip_time(*self.skipped_ms)  # The others may not have run all of its tasks yet.
+        await node.spawn(skew_ms=self.ahead_ms - self.advanced_ms, keeps_port=bool(node.port and self.external()))
+        # Tasks of the skipped period may be left. A node whose clock jumped first would take it for an outage.
+        node.skip_time(*self.skipped_ms)
+        if self.advanced_ms:
+            node.skew(self.ahead_ms)
 
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
         """Return why a node cannot become ready, or "" if it can. External validators count as running."""
@@ -354,6 +359,7 @@ class Nodes:
         # The period includes earlier jumps, whose tasks may not have run yet.
         self.skipped_ms = min(self.skipped_ms[0], now_ms) if has_quorum else now_ms + by_ms, now_ms + by_ms
         self.ahead_ms += by_ms
+        self.advanced_ms += by_ms
         for node in self:
             node.skip_time(*self.skipped_ms)
         self.tell_faults()

@@ -10,6 +10,7 @@ import trio
 import trio.testing
 
 from p2pledger import Cluster
+from p2pledger.cluster.node import Node as ClusterNode
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.skipped_time import MAX_BLOCKS, SkippedTime
@@ -137,7 +138,10 @@ async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction(
                 patch.setattr(Node, "may_produce", False)
                 advance()
                 await cluster.stop("CCDC")
-            await cluster.restart("CCDC")
+            with pytest.MonkeyPatch.context() as patch:  # The parent is slow to announce the skipped period.
+                announce = ClusterNode.skip_time
+                patch.setattr(ClusterNode, "skip_time", lambda *given: (time.sleep(1), announce(*given)))
+                await cluster.restart("CCDC")
         else:
             advance()
         assert (await ledger.transfer("broker-3", "broker-4", CASH, 1)).check().time_ms >= end_ms - 1_000
