@@ -106,8 +106,7 @@ class Worlds:
                     raise
                 nodes.gather_added()
                 await self._tell_clients(name)
-                nodes.ahead_ms, nodes.faults = world.ahead_ms, world.faults
-                nodes.advanced_ms, nodes.skipped_ms = 0, (0, 0)
+                nodes.ahead_ms, nodes.faults, nodes.skipped_ms = world.ahead_ms, world.faults, (0, 0)
                 await self._open(nodes)
         return found
 

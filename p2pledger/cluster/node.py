@@ -157,20 +157,23 @@ class Node(ABC):
         self.state = "killed"
         await self._close_pipes()
 
-    async def spawn(self, *, skew_ms: float = 0.0, keeps_port: bool = False) -> None:
+    async def spawn(
+        self, *, skew_ms: float = 0.0, skipped_ms: tuple[int, int] = (0, 0), keeps_port: bool = False
+    ) -> None:
         """Start the node from the configuration in ``directory``. It is listening once ``wait_listening`` returns.
 
-        Its clock starts with the given skew. A closed node is reopened. It keeps its port if that is free, as does any
-        node with ``keeps_port``.
+        Its clock starts with the given skew, and it runs the tasks that are left of the period ``skipped_ms``. A closed
+        node is reopened. It keeps its port if that is free, as does any node with ``keeps_port``.
         """
         # Nodes of earlier releases cannot start closed. A clock that is to be ahead can be set after the start.
         waits = self.is_closed or keeps_port or skew_ms < 0
         if not self.is_closed:
             await self._start(waits)
+        clock = {"skip_ms": skipped_ms, "skew_ms": skew_ms}  # One command: a jump alone would count as an outage.
         if waits:
-            self._order({"open": self.port if self.is_closed or keeps_port else 0, "skew_ms": skew_ms})
-        elif skew_ms:
-            self._order({"skew_ms": skew_ms})
+            self._order({"open": self.port if self.is_closed or keeps_port else 0, **clock})
+        elif skew_ms or any(skipped_ms):
+            self._order(clock)
         self.state, self.port, self.votes, self.failure = "starting", 0, None, ""
         self.is_paused = self.is_closed = False
 

@@ -82,8 +82,6 @@ class Nodes:
         self.faults = Faults()
         self.ahead_ms = 0
         """How far the clocks of all nodes are ahead of the machine's; negative if they are behind."""
-        self.advanced_ms = 0
-        """The part of ``ahead_ms`` that ``advance`` has added since the start or the last restore."""
         self.skipped_ms = 0, 0
         """The period (start, end) in ledger time that the clocks have skipped without an outage.
 
@@ -230,7 +228,7 @@ class Nodes:
         """Start one node. Raises BadConfiguration if its key or configuration is invalid, or it has a safety stop."""
         require_no_stop(node.directory)
         if node.is_closed:
-            await node.spawn(skew_ms=self.ahead_ms)
+            await node.spawn(skew_ms=self.ahead_ms, skipped_ms=self.skipped_ms)
             return
         load_node_key(self.directory, Validator(node.key, name=node.name))
         config = load_config(node.directory)
@@ -247,11 +245,8 @@ class Nodes:
         write_config(replace(config, peers=tuple(peers)))
         (node.directory / SERVE_PARTIES_FILE).touch()
         # Nobody would tell an external validator a new port.
-        await node.spawn(skew_ms=self.ahead_ms - self.advanced_ms, keeps_port=bool(node.port and self.external()))
-        # Tasks of the skipped period may be left. A node whose clock jumped first would take it for an outage.
-        node.skip_time(*self.skipped_ms)
-        if self.advanced_ms:
-            node.skew(self.ahead_ms)
+        keeps_port = bool(node.port and self.external())
+        await node.spawn(skew_ms=self.ahead_ms, skipped_ms=self.skipped_ms, keeps_port=keeps_port)
 
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
         """Return why a node cannot become ready, or "" if it can. External validators count as running."""
@@ -359,7 +354,6 @@ class Nodes:
         # The period includes earlier jumps, whose tasks may not have run yet.
         self.skipped_ms = min(self.skipped_ms[0], now_ms) if has_quorum else now_ms + by_ms, now_ms + by_ms
         self.ahead_ms += by_ms
-        self.advanced_ms += by_ms
         for node in self:
             node.skip_time(*self.skipped_ms)
         self.tell_faults()

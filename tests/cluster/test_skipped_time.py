@@ -106,7 +106,7 @@ async def test_a_node_that_finds_an_advance_and_a_transaction_waiting_takes_the_
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("validators", "interruption"), [(4, ""), (4, "snapshot"), (1, "restart")])
+@pytest.mark.parametrize(("validators", "interruption"), [(4, ""), (4, "snapshot"), (1, "closed"), (1, "restart")])
 async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction(validators, interruption):
     day = time.time_ns() // 1_000_000 // DAY_MS + 2
     hours = {"opening_minute": "08:00", "settlement_minute": "14:00", "cut_off_minute": "16:00", "late": "refuse"}
@@ -138,10 +138,16 @@ async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction(
                 patch.setattr(Node, "may_produce", False)
                 advance()
                 await cluster.stop("CCDC")
-            with pytest.MonkeyPatch.context() as patch:  # The parent is slow to announce the skipped period.
+            with pytest.MonkeyPatch.context() as patch:  # A second command would come too late.
                 announce = ClusterNode.skip_time
                 patch.setattr(ClusterNode, "skip_time", lambda *given: (time.sleep(1), announce(*given)))
                 await cluster.restart("CCDC")
+        elif interruption == "closed":
+            async with trio.open_nursery() as nursery:
+                nursery.start_soon(cluster.snapshot)
+                while not cluster.node("CCDC").is_closed:
+                    await trio.lowlevel.checkpoint()
+                advance()
         else:
             advance()
         assert (await ledger.transfer("broker-3", "broker-4", CASH, 1)).check().time_ms >= end_ms - 1_000

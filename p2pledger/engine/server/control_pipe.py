@@ -24,8 +24,8 @@ The node accepts, one JSON object a line:
     {"standing": true}                                       report where it stands, and whether anything is unfinished
     {"sessions": true}                                       report the nodes that are connected
     {"close": true}                                          let go of sockets and files, and wait
-    {"open": 40123, "skew_ms": 0}                            start from the files, at this port if it is free, with a
-                                                             clock that has this skew from its first moment
+    {"open": 40123, "skew_ms": 0, "skip_ms": [0, 0]}         start from the files, at this port if it is free, with this
+                                                             skew and skipped period from the first moment
 
 A node that repairs its store before it starts reports its port early, and takes ``peers`` at once.
 
@@ -41,7 +41,7 @@ import json
 import os
 import time
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from typing import Any, Final
 
@@ -107,6 +107,19 @@ async def run_by_orders(
         nursery.cancel_scope.cancel()
 
 
+@dataclass(frozen=True, slots=True)
+class _SkippingStart:
+    """Announces a skipped period to a server that has started, before it can make a block."""
+
+    status: trio.TaskStatus[RunningServer]
+    skipped_ms: tuple[int, int]
+
+    def started(self, value: Any = None) -> None:
+        if any(self.skipped_ms):
+            value.skip_time(*self.skipped_ms)
+        self.status.started(value)
+
+
 class _OrderedNode:
     """Runs successive servers on one node's files, each until the parent closes it."""
 
@@ -128,6 +141,7 @@ class _OrderedNode:
         """Set once the server has started. Commands wait until then."""
         self._first_skew_ms = 0.0
         """The clock skew with which the server started. Later skews are relative to it."""
+        self._first_skipped_ms = 0, 0
         self._unread = bytearray()
         self._deferred: bytearray | None = None
         """The commands received while the node repairs its store; None at other times."""
@@ -146,7 +160,7 @@ class _OrderedNode:
                     unix_time=self._unix_time,
                     echo=self._heard,
                     awaits_peers=self._orders is not None,
-                    task_status=task_status,
+                    task_status=_SkippingStart(task_status, self._first_skipped_ms),
                 )
                 nursery.cancel_scope.cancel()
 
@@ -238,6 +252,8 @@ class _OrderedNode:
                 config, port = self._config, int(order["open"])
                 self._served = replace(config, listen_port=_free(config.listen_host, port)) if port else config
                 self._first_skew_ms = float(order.get("skew_ms", 0))
+                start_ms, end_ms = map(int, order.get("skip_ms", (0, 0)))
+                self._first_skipped_ms = start_ms, end_ms
                 self.takes_orders = trio.Event()
                 self.opening.set()
             return
