@@ -37,6 +37,7 @@ from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.money import Money as MoneyRow
 from p2pledger.market.conditions.orders import orders_over
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -341,6 +342,11 @@ class Stage:
             due += postponed(Books(before))
         if due or ran:
             self.worked += Counter(item.kind for item in due) | Counter(ran)
+        if DueKind.PAY_HOLDERS in ran:  # A record date that waited for an earlier event may end and be paid at once.
+            waiting = (row for _, row in Books(before).rows(ActionRow) if row.status is ActionStatus.ANNOUNCED)
+            late = (row for row in waiting if not row.is_for_vote and max(row.record_ms, row.pay_ms) <= self.now_ms)
+            paid = {item.reference for item in due if item.kind in (DueKind.RECORD_HOLDERS, DueKind.PAY_HOLDERS)}
+            due += [DueItem(row.pay_ms, DueKind.PAY_HOLDERS, row.terms.id) for row in late if row.terms.id not in paid]
         old, self.spots = self.spots, spots_after(self.spots, changed)
         # The ways follow from the rows before a block. A reorganisation restates them, and its books are exact.
         if DueKind.REORGANISE not in ran:
