@@ -140,8 +140,8 @@ def check_rows(
 ) -> tuple[int | None, list[Sequence[Column]]]:
     """Check some rows of an indexed table after a rowid. Return the last rowid (None at the end) and the damaged rows.
 
-    Each row starts with its rowid. For blocks and batches, only the keys are read, but a pruned store may hold batches
-    without a block. Raises DamagedStore if the index lacks a row.
+    Each row starts with its rowid. For blocks and batches, only the keys are read. In a pruned store, batches are read
+    whole, since some may have no block. Raises DamagedStore if the index lacks a row.
     """
     keys = table.columns[: table.key_width]
     lookup = f"SELECT rowid FROM {table.name} WHERE {' AND '.join(f'{key} = one.{key}' for key in keys)}"
