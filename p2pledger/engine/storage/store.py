@@ -483,8 +483,8 @@ class Store:
         """Delete one slice of the blocks below a height, and their votes. The caller has proved the anchor."""
         assert below_height <= anchor_height < self.final_height
         with self._writer.changing():
-            with self._reader.lock:  # Nobody finds a row gone before he can learn that it is pruned.
-                self.first_height, view, had_damage = pruning.delete_blocks(self._chain, below_height, anchor_height)
+            with self._reader.lock:  # Nobody finds a row gone before learning that it is pruned.
+                self.first_height, view, had_damage = pruning.delete_slice(self._chain, below_height, anchor_height)
                 self.anchor_height = anchor_height
                 if had_damage:
                     self.joined_height = self.first_height

@@ -71,8 +71,8 @@ def sync_no_snapshot(patch: pytest.MonkeyPatch) -> None:
 
 
 def prune_past_anchor(patch: pytest.MonkeyPatch) -> None:
-    delete = pruning.delete_blocks
-    patch.setattr(pruning, "delete_blocks", lambda chain, below, anchor: delete(chain, anchor + 1, anchor))
+    delete = pruning.delete_slice
+    patch.setattr(pruning, "delete_slice", lambda chain, below, anchor: delete(chain, anchor + 1, anchor))
 
 
 @pytest.mark.slow
