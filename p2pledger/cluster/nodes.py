@@ -247,6 +247,7 @@ class Nodes:
         # Nobody would tell an external validator a new port.
         keeps_port = bool(node.port and self.external())
         await node.spawn(skew_ms=self.ahead_ms, skipped_ms=self.skipped_ms, keeps_port=keeps_port)
+        node.skip_time(*self.skipped_ms)  # Time may have advanced during the launch.
 
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
         """Return why a node cannot become ready, or "" if it can. External validators count as running."""

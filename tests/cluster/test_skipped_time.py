@@ -11,6 +11,7 @@ import trio.testing
 
 from p2pledger import Cluster
 from p2pledger.cluster.node import Node as ClusterNode
+from p2pledger.cluster.nodes import Nodes
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.skipped_time import MAX_BLOCKS, SkippedTime
@@ -106,7 +107,9 @@ async def test_a_node_that_finds_an_advance_and_a_transaction_waiting_takes_the_
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize(("validators", "interruption"), [(4, ""), (4, "snapshot"), (1, "closed"), (1, "restart")])
+@pytest.mark.parametrize(
+    ("validators", "interruption"), [(4, ""), (4, "snapshot"), (1, "closed"), (1, "restart"), (1, "launch")]
+)
 async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction(validators, interruption):
     day = time.time_ns() // 1_000_000 // DAY_MS + 2
     hours = {"opening_minute": "08:00", "settlement_minute": "14:00", "cut_off_minute": "16:00", "late": "refuse"}
@@ -141,6 +144,18 @@ async def test_each_skipped_cut_off_costs_a_penalty_before_the_next_transaction(
             with pytest.MonkeyPatch.context() as patch:  # A second command would come too late.
                 announce = ClusterNode.skip_time
                 patch.setattr(ClusterNode, "skip_time", lambda *given: (time.sleep(1), announce(*given)))
+                await cluster.restart("CCDC")
+        elif interruption == "launch":
+            spawn = ClusterNode.spawn
+
+            async def spawn_after_advance(node, **clock):
+                advance()
+                await spawn(node, **clock)
+
+            await cluster.stop("CCDC")
+            with pytest.MonkeyPatch.context() as patch:
+                patch.setattr(ClusterNode, "spawn", spawn_after_advance)
+                patch.setattr(Nodes, "in_quorum", lambda nodes: list(nodes))  # As if the other validators were running.
                 await cluster.restart("CCDC")
         elif interruption == "closed":
             async with trio.open_nursery() as nursery:
