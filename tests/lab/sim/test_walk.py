@@ -134,3 +134,15 @@ def test_the_books_know_a_wake_up_that_has_waited_for_gas(monkeypatch):
         programs, "add_ways", lambda *given: real(*given[:3], [one for one in given[3] if one.kind is DueKind.WAKE_UP])
     )
     assert "no way leads there" in findings(draw_scenario(1141))
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    "seed",
+    [
+        pytest.param(91670, id="a vote after the electorate has shrunk"),
+        pytest.param(94752, id="a late record date that is paid in the same block"),
+    ],
+)
+def test_a_rare_but_correct_result_is_not_a_finding(seed):
+    assert not findings(draw_scenario(seed))

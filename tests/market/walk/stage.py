@@ -343,7 +343,10 @@ class Stage:
         if due or ran:
             self.worked += Counter(item.kind for item in due) | Counter(ran)
         if DueKind.PAY_HOLDERS in ran:  # A record date that waited for an earlier event may end and be paid at once.
-            waiting = (row for _, row in Books(before).rows(ActionRow) if row.status is ActionStatus.ANNOUNCED)
+            unrecorded = ActionStatus.ANNOUNCED, ActionStatus.WITHDRAWN
+            recorded = {at for at, row in self.books.rows(ActionRow) if row.status not in unrecorded}
+            earlier = (row for at, row in Books(before).rows(ActionRow) if at in recorded)
+            waiting = (row for row in earlier if row.status is ActionStatus.ANNOUNCED)
             late = (row for row in waiting if not row.is_for_vote and max(row.record_ms, row.pay_ms) <= self.now_ms)
             paid = {item.reference for item in due if item.kind in (DueKind.RECORD_HOLDERS, DueKind.PAY_HOLDERS)}
             due += [DueItem(row.pay_ms, DueKind.PAY_HOLDERS, row.terms.id) for row in late if row.terms.id not in paid]
