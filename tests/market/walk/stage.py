@@ -343,11 +343,7 @@ class Stage:
         if due or ran:
             self.worked += Counter(item.kind for item in due) | Counter(ran)
         if DueKind.PAY_HOLDERS in ran:  # A record date that waited for an earlier event may end and be paid at once.
-            unrecorded = ActionStatus.ANNOUNCED, ActionStatus.WITHDRAWN
-            recorded = {at for at, row in self.books.rows(ActionRow) if row.status not in unrecorded}
-            earlier = (row for at, row in Books(before).rows(ActionRow) if at in recorded)
-            waiting = (row for row in earlier if row.status is ActionStatus.ANNOUNCED)
-            late = (row for row in waiting if not row.is_for_vote and max(row.record_ms, row.pay_ms) <= self.now_ms)
+            late = (row for at, row in Books(before).rows(ActionRow) if self._is_paid_at_once(at, row))
             paid = {item.reference for item in due if item.kind in (DueKind.RECORD_HOLDERS, DueKind.PAY_HOLDERS)}
             due += [DueItem(row.pay_ms, DueKind.PAY_HOLDERS, row.terms.id) for row in late if row.terms.id not in paid]
         old, self.spots = self.spots, spots_after(self.spots, changed)
@@ -360,6 +356,14 @@ class Stage:
             self._look_at_promises(before, acts)
         if self.blocks % (50 if self.is_fast else 20) == 0:
             self.add_up()
+
+    def _is_paid_at_once(self, at: bytes, was: ActionRow) -> bool:
+        """Whether an overdue action was recorded in the last block, and began to pay or drew the issuer's money."""
+        if was.status is not ActionStatus.ANNOUNCED or was.is_for_vote or max(was.record_ms, was.pay_ms) > self.now_ms:
+            return False
+        now = self.books.row(ActionRow, at)
+        has_drawn = now.status is ActionStatus.RECORDED and now.paid_in > was.paid_in
+        return has_drawn or now.status in (ActionStatus.PAYING, ActionStatus.PAID)
 
     def add_up(self) -> None:
         """Per asset and register, from rows alone."""

@@ -43,6 +43,7 @@ from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Holding, Lock, Table
 from p2pledger.market.conditions.corporate_actions import (
     ActionRow,
+    ActionStatus,
     Entitled,
     OpenAction,
     actions_of,
@@ -361,8 +362,9 @@ class _Walked:
         if now.total:
             self._owed_units_redeemed(row.terms.money, now.due - row.paid_in, row.terms.by, {*written, *holders})
         if row.terms.kind is actions.ActionKind.REDEMPTION:
-            for _, coupon in self.before.rows(ActionRow):
-                if coupon.is_drawn and coupon.terms.asset == row.terms.asset and coupon != row:
+            for at, coupon in self.before.rows(ActionRow):  # Those that it withdraws return their funding.
+                left = self.after.row(ActionRow, at)
+                if coupon.terms.asset == row.terms.asset and (left is None or left.status is ActionStatus.WITHDRAWN):
                     self.found.leave(coupon.terms.money, coupon.terms.by, PAID_IN, coupon.paid_in, coupon.terms.id)
             for account in set(holders):
                 self.found.leave(row.terms.asset, account, FREE, self.before.holding(row.terms.asset, account).free)
