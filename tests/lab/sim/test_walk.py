@@ -142,6 +142,7 @@ def test_the_books_know_a_wake_up_that_has_waited_for_gas(monkeypatch):
     [
         pytest.param(91670, id="a vote after the electorate has shrunk"),
         pytest.param(94752, id="a late record date that is paid in the same block"),
+        pytest.param(107574, id="a coupon that is announced and recorded beside a late contract"),
     ],
 )
 def test_a_rare_but_correct_result_is_not_a_finding(seed):

@@ -87,6 +87,8 @@ class Income:
     """By transformed trade: its legs for the record dates up to each time, and at last its present legs."""
     begun_earlier: set[bytes] = field(default_factory=set)
     """The reorganisations that began before rules version 6."""
+    recorded: set[bytes] = field(default_factory=set)
+    """The actions whose registers were taken. One that the books have stopped following must not start again."""
 
     def take_registers(
         self, time_ms: int, books: Books, has_ended: Callable[[ActionRow], bool], debts: Iterable[Obligation]
@@ -97,6 +99,7 @@ class Income:
             if action.holders is not None or not has_ended(row):
                 continue
             action.holders, action.unsettled_ms = Counter(), max(row.pay_ms, time_ms)
+            self.recorded.add(row.terms.id)
             if row.terms.kind is ActionKind.REDEMPTION:  # Its holders are those who surrender units.
                 continue
             action.holders.update({key[16:]: each.total for key, each in books.rows(Holding, row.terms.asset)})
@@ -200,7 +203,7 @@ class Income:
         for key, was, row in block.changed(ActionRow):
             if row is None or row.is_for_vote:  # The books keep a retired one, in case a trade has a claim on it.
                 continue
-            if was is None and row.terms.kind is not ActionKind.REORGANISATION:
+            if was is None and row.terms.kind is not ActionKind.REORGANISATION and key[1:33] not in self.recorded:
                 self.actions.setdefault(key[1:33], Distribution(row))
             if row.status is ActionStatus.WITHDRAWN:
                 self.actions.pop(key[1:33], None)
