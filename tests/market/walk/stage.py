@@ -349,7 +349,7 @@ class Stage:
         old, self.spots = self.spots, spots_after(self.spots, changed)
         # The ways follow from the rows before a block. A reorganisation restates them, and its books are exact.
         if DueKind.REORGANISE not in ran:
-            count, wrong = trespasses(before, self.version, old, self.spots, acts, due)
+            count, wrong = trespasses(before, self.version, old, self.spots, acts, due, self.rules_version)
             assert wrong == [], wrong
             self.moved += count
         if not self.is_fast:

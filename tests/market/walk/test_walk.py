@@ -62,7 +62,7 @@ def seen(stage: Stage, changes: dict[tuple[Table, bytes], bytes | None], *acts: 
     after = stage.version
     for (table, row_key), row in changes.items():
         after = altered(after, table, row_key, row)
-    return trespasses(stage.version, after, spots(stage.version), spots(after), acts, [])[1]
+    return trespasses(stage.version, after, spots(stage.version), spots(after), acts, [], stage.rules_version)[1]
 
 
 @pytest.mark.parametrize("engine", ENGINES)

@@ -162,6 +162,7 @@ def trespasses(
     new: Mapping[Spot, int],
     acts: Sequence[Act],
     due: Sequence[DueItem],
+    rules_version: int,
 ) -> tuple[int, list[str]]:
     """How many spots changed between two versions, of which these are the spots, and what of it happened on no way that
     there is, in sentences."""
@@ -171,7 +172,7 @@ def trespasses(
     changes = {spot: change for spot, change in changes.items() if change}
     if not changes:
         return 0, []
-    ways = _Walked(old, Books(before), Books(after), acts).ways(due)
+    ways = _Walked(old, Books(before), Books(after), acts, rules_version).ways(due)
     wrong = []
     held: Counter[tuple[bytes, bytes]] = Counter()
     for spot, change in changes.items():
@@ -200,6 +201,7 @@ class _Walked:
     before: Books
     after: Books
     acts: Sequence[Act]
+    rules_version: int
     found: Ways = field(default_factory=Ways)
     allocations: Counter[tuple[bytes, bytes, bytes]] = field(default_factory=Counter)
     """Units allocated earlier in this block, by omnibus account, asset and customer."""
@@ -362,14 +364,20 @@ class _Walked:
         if now.total:
             self._owed_units_redeemed(row.terms.money, now.due - row.paid_in, row.terms.by, {*written, *holders})
         if row.terms.kind is actions.ActionKind.REDEMPTION:
-            for at, coupon in self.before.rows(ActionRow):  # Those that it withdraws return their funding.
-                left = self.after.row(ActionRow, at)
-                if coupon.terms.asset == row.terms.asset and (left is None or left.status is ActionStatus.WITHDRAWN):
+            has_begun = now.status in (ActionStatus.PAYING, ActionStatus.PAID)
+            for _, coupon in self.before.rows(ActionRow) if has_begun else ():
+                # It withdraws the announced actions; before version 6, only those from the bond's terms.
+                is_withdrawn = coupon.status is ActionStatus.ANNOUNCED and (coupon.is_drawn or self.rules_version >= 6)
+                if is_withdrawn and coupon.terms.asset == row.terms.asset and self._has_ended_unpaid(coupon):
                     self.found.leave(coupon.terms.money, coupon.terms.by, PAID_IN, coupon.paid_in, coupon.terms.id)
             for account in set(holders):
                 self.found.leave(row.terms.asset, account, FREE, self.before.holding(row.terms.asset, account).free)
             # Units that came by a settlement of the same block are paid to who got them.
             self.found.gains |= {(row.terms.money, who) for asset, who in self.found.gains if asset == row.terms.asset}
+
+    def _has_ended_unpaid(self, action: ActionRow) -> bool:
+        now = self.after.row(ActionRow, ActionRow.key(action.terms.id))
+        return now is None or now.status is ActionStatus.WITHDRAWN
 
     def _owed_units_redeemed(self, asset: bytes, units: int, debtor: bytes, creditors: set[bytes]) -> None:
         """A new debt in a redeemed security becomes one in money, which may be collected in the same block."""

@@ -21,7 +21,7 @@ from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.features.contracts.rows import ContractRow
-from p2pledger.market.features.contracts.terms import calendar_of
+from p2pledger.market.features.contracts.terms import calendar_of, named_assets
 from p2pledger.market.features.netting.cycles import CycleRow, Net, Phase
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation
 from p2pledger.market.features.settlement.market_claims import LateLeg
@@ -151,7 +151,8 @@ class Income:
             terms, asset = action.row.terms, task.before.asset(action.row.terms.asset)
             if action.holders is None or action.row.record_ms <= due_ms or terms.kind is ActionKind.REDEMPTION:
                 continue
-            if contract.basis_ms or asset.flags & AssetFlag.MATURED:  # The books do not know its earlier units.
+            is_redeemed = asset.flags & AssetFlag.MATURED and terms.asset in named_assets(contract.decoded_terms())
+            if contract.basis_ms or is_redeemed:  # The books do not know its earlier units.
                 del self.actions[identifier]
             elif asset.kind is not AssetKind.MONEY:
                 claims = [(payer, contract.other(payer), units) for payer, what, units in owed if what == terms.asset]
