@@ -3,6 +3,7 @@
 import csv
 import re
 import shlex
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -202,7 +203,9 @@ def test_a_closed_network_discloses_only_public_facts(market: Market) -> None:
 def test_finality_under_proof_of_work_is_probabilistic() -> None:
     quick = {"finality_depth": 2, "slot_ms": 100, "initial_difficulty": 64}
     with Cluster(1, seed=7, index=True, processes=False, engine="pow", overrides=quick) as cluster:
-        disclosure = pfmi.disclose(cluster.directory)
+        deadline = time.monotonic() + 60  # A miner does not wait for its disk, which may still lack the assets.
+        while 8 in omitted(disclosure := pfmi.disclose(cluster.directory)):
+            assert time.monotonic() < deadline
     assert "Finality is probabilistic" in texts(disclosure, 8, risks=True)
     assert "half of the mining power" in texts(disclosure, 17, risks=True)
 
