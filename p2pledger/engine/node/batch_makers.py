@@ -11,6 +11,7 @@ old epoch only if it requested it.
 from __future__ import annotations
 
 from collections.abc import Callable
+from math import inf
 
 from p2pledger import core
 from p2pledger.engine.node.epochs import Epochs
@@ -43,6 +44,12 @@ class Makers:
             return self._is_public or validators.signer_of(key) is not None
 
         return may_make
+
+    def last_certain_epoch(self, final_height: int, present: Validators) -> float:
+        """Return the last epoch whose validators no vote or expulsion after this height can change."""
+        if self._is_public or self._epochs.is_endless:
+            return inf
+        return max(self._epochs.after(final_height) + 1, present.epoch)
 
     def is_present(self, epoch: int, now: int) -> bool:
         """Return whether a batch of this epoch is recent enough to be kept without having been requested."""

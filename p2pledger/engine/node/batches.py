@@ -90,6 +90,8 @@ class BadBatch:
 
     code: str
     sentence: str
+    epoch: int = 0
+    """The epoch whose validators the verdict depends on; 0 if it depends on none."""
 
 
 def likely_digest(data: bytes) -> bytes | None:
@@ -185,9 +187,8 @@ def _scanned(
     except core.MalformedBytes as error:
         return BadBatch(error.code, f"a batch is malformed at byte {error.offset}: {error.code}")
     if not may_make(columns.maker, columns.epoch):
-        return BadBatch(
-            "unknown_maker", f"key {columns.maker.hex()[:16]} is not allowed to make batches in epoch {columns.epoch}"
-        )
+        sentence = f"key {columns.maker.hex()[:16]} is not allowed to make batches in epoch {columns.epoch}"
+        return BadBatch("unknown_maker", sentence, columns.epoch)
     return columns
 
 

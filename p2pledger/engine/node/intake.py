@@ -507,7 +507,12 @@ class Intake:
             arrived.append(self._arrived.popleft())
             size_bytes += len(arrived[-1].data)
         self._is_checking = True
-        network_id, parameters, may_make = self._network_id, self._parameters, self.may_make
+        network_id, parameters, judge = self._network_id, self._parameters, self.may_make
+        certain_epoch = self._makers.last_certain_epoch(self._home.final_height, self._family.validators)
+        is_needed = any(batch.wanted and self._chain.needs(batch.digest) for batch in arrived)
+
+        def may_make(key: bytes, epoch: int) -> bool:  # Where the state cannot tell, the quorum's verdict stands.
+            return (is_needed and epoch > certain_epoch) or judge(key, epoch)
 
         def run() -> list[core.Columns | BadBatch]:
             datas, digests = [batch.data for batch in arrived], [batch.digest for batch in arrived]
@@ -516,16 +521,18 @@ class Intake:
         def done(results: list[core.Columns | BadBatch]) -> None:
             self._is_checking = False
             for batch, result in zip(arrived, results, strict=True):
-                self._checked(batch, result)
+                self._checked(batch, result, certain_epoch)
             self._check_next()
 
         # A transaction of two signatures takes some 500 bytes.
         self._out.compute_soon(run, done, cost_us=size_bytes // 250 * _SIGNATURE_US)
 
-    def _checked(self, batch: _Arrived, result: core.Columns | BadBatch) -> None:
+    def _checked(self, batch: _Arrived, result: core.Columns | BadBatch, certain_epoch: float) -> None:
         self._checking.remove(batch.digest)
         self._checking_bytes[batch.sender] -= len(batch.data)
-        if isinstance(result, BadBatch):
+        if result.epoch > certain_epoch and (isinstance(result, BadBatch) or not self._chain.needs(batch.digest)):
+            pass  # That epoch's validators may still change. Neither blame the sender, nor vote for the batch.
+        elif isinstance(result, BadBatch):
             self._out.offend(batch.sender, result.code, result.sentence)
         elif not batch.wanted and result.rules_version > self._rules_version and not self._chain.needs(result.digest):
             pass  # No block could order it yet. If it was only early, a block will name it.

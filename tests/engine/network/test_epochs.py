@@ -4,10 +4,14 @@ from __future__ import annotations
 
 import pytest
 
+from p2pledger import core
 from p2pledger.engine.ledger.queries import remembered
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity
-from p2pledger.primitives.chain.messages import VoteMessage
+from p2pledger.engine.node.batch_makers import Makers
+from p2pledger.engine.node.batches import likely_digest
+from p2pledger.primitives.chain.blocks import sign_batch
+from p2pledger.primitives.chain.messages import BatchMessage, VoteMessage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.chain.transactions import SetValidators, SignedTransaction, Transfer, approval_message
@@ -119,6 +123,46 @@ def test_a_node_that_slept_over_two_epochs_checks_each_piece_with_its_own_valida
     network.run(10_000)
     assert len(set(network.heights())) == 1
     assert not network.ended
+
+
+def batch_of(network: SmallNetwork, maker: int, epoch: int) -> bytes:
+    key, network_id = NODE_KEYS[maker], network.genesis.network_id
+    return sign_batch(core.encode_batch(network_id, key.public_key, epoch, 1, [network.transfer()]), key)
+
+
+@pytest.mark.parametrize(("epochs_ahead", "codes"), [(0, ["unknown_maker"]), (1, ["unknown_maker"]), (2, []), (9, [])])
+def test_a_peer_is_blamed_for_a_maker_only_if_the_validators_of_that_epoch_are_known(network, epochs_ahead, codes):
+    """Found by seed 115943: a node that lagged by three epochs disconnected a newly seated validator."""
+    network.receive(0, 1, BatchMessage(batch_of(network, 4, epochs(network)[0] + epochs_ahead)).encode())
+    network.run(100)
+    assert [ended.code for _, ended in network.ended] == codes
+    assert not network.peers[0].node.pool.open
+
+
+def order_batch_of_a_later_epoch(network: SmallNetwork, maker: int, credulous: range, monkeypatch) -> bool:
+    """Let some nodes keep such a batch, as those of release 0.3.0 may. Return whether it became final everywhere."""
+    batch = batch_of(network, maker, epochs(network)[0] + 5)
+    with monkeypatch.context() as patch:
+        patch.setattr(Makers, "judge", lambda *_: lambda *_: True)
+        patch.setattr(Makers, "is_present", lambda *_: True)
+        patch.setattr(Makers, "last_certain_epoch", lambda *_: 99)
+        for number in credulous:
+            network.receive(number, 3, BatchMessage(batch).encode())
+        network.run(1)
+    assert [number for number, peer in enumerate(network.peers) if peer.node.pool.open] == list(credulous)
+    network.run(20_000)
+    assert not network.ended
+    assert len(set(network.heights())) == 1
+    return all(likely_digest(batch) in peer.node.pool.recent for peer in network.peers)
+
+
+def test_nobody_votes_for_a_batch_whose_maker_may_still_lose_its_seat(network, monkeypatch):
+    assert not order_batch_of_a_later_epoch(network, 3, range(2), monkeypatch)
+    trade_is_settled(network, 2)
+
+
+def test_a_node_follows_a_quorum_that_has_ordered_such_a_batch(network, monkeypatch):
+    assert order_batch_of_a_later_epoch(network, 4, range(3), monkeypatch)
 
 
 def test_all_nodes_restart_in_a_later_epoch(network: ChangingNetwork) -> None:
