@@ -17,7 +17,6 @@ from p2pledger.cli import marks
 from p2pledger.cli.layout import ROOT, SECTIONS, Entry, entries_below, members_of
 from p2pledger.cli.options import JsonOption
 from p2pledger.cli.output import command, emit
-from p2pledger.cli.plain_values import convert_plain_values
 from p2pledger.cli.usage import Commands, narrowed
 
 
@@ -75,9 +74,6 @@ class Group(TyperGroup):
         if not (ctx.resilient_parsing or name.startswith("-") or self.get_command(ctx, name)):
             near = " or ".join(map(repr, self._nearest(name)))
             ctx.fail(f"No such command {name!r}." + (f" Did you mean {near}?" if near else ""))
-        if found := self.get_command(ctx, name):
-            for each in found, *getattr(found, "commands", {}).values():
-                convert_plain_values(each, ctx)
         return super().resolve_command(ctx, args)
 
     def _nearest(self, typo: str) -> list[str]:
@@ -106,10 +102,6 @@ class Group(TyperGroup):
 
 class Root(Commands, Group):
     """The top level, whose help fits one screen."""
-
-    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
-        convert_plain_values(self, ctx)
-        return super().parse_args(ctx, args)
 
     def format_help(self, ctx: Any, formatter: Any) -> None:
         self.format_usage(ctx, formatter)

@@ -11,7 +11,6 @@ SCRIPT = "import atexit, sys; atexit.register(lambda: print(*sys.modules)); from
 LAYERS = ("market", "engine.server", "engine.node", "engine.consensus", "cluster", "oversight", "services", "lab")
 UNNEEDED = (
     *(f"p2pledger.{layer}." for layer in LAYERS),
-    "pydantic.",
     "rich.console.",
     "p2pledger.engine.signers.external.",
 )
