@@ -7,7 +7,7 @@ line answers at once and an application loads only the modules that it uses. See
 from importlib import import_module
 from typing import TYPE_CHECKING
 
-from p2pledger import _moved
+from p2pledger._compat import imports as _imports
 from p2pledger.engine import application as _application
 
 if TYPE_CHECKING:
@@ -200,7 +200,7 @@ _HOMES = {
 }
 
 
-_moved.install()
+_imports.install()
 # The one place that joins the engine and the market.
 _application.set_default(lambda: import_module("p2pledger.market.application").MARKET)
 
@@ -209,7 +209,7 @@ if not TYPE_CHECKING:
 
     def __getattr__(name: str) -> object:
         if name not in _HOMES:
-            return _moved.moved_names(__name__)(name)
+            return _imports.moved_names(__name__)(name)
         module = import_module(_HOMES[name])
         value = module if module.__name__ == f"{__name__}.{name}" else getattr(module, name)
         globals()[name] = value

@@ -10,7 +10,8 @@ from importlib.util import find_spec
 
 import pytest
 
-from p2pledger._moved import MODULES, NAMES, present_path
+from p2pledger._compat.imports import present_path
+from p2pledger._compat.moved import MODULES, NAMES
 from p2pledger.primitives.chain.blocks import Block
 from tests.released.surface import RELEASED_MODULES
 from tests.test_layers import PACKAGE, imports, modules
@@ -72,7 +73,7 @@ def test_an_old_path_works_as_an_attribute_of_its_package() -> None:
     """A program could import one module and use another that came with it. Only present paths are imported here."""
     script = (
         "import importlib, operator, p2pledger\n"
-        "from p2pledger._moved import MODULES\n"
+        "from p2pledger._compat.moved import MODULES\n"
         "homes = {old: importlib.import_module(new) for old, new in MODULES.items()}\n"
         "for old, home in homes.items():\n"
         "    assert operator.attrgetter(old.removeprefix('p2pledger.'))(p2pledger) is home, old"

@@ -24,7 +24,7 @@ import pytest
 import typer
 
 import p2pledger
-from p2pledger._moved import present_path
+from p2pledger._compat.imports import present_path
 from p2pledger.cli.app import app
 from p2pledger.cli.layout import SECTIONS, entries_below, former_spellings
 from p2pledger.cli.output import ExitCode

@@ -11,7 +11,7 @@ Data go to stdout, messages to stderr. Exit codes:
 
 from typing import TYPE_CHECKING
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 
 __all__ = ["main"]
 

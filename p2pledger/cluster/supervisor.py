@@ -12,7 +12,7 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.client.access.control import SOCKET_FILE, read_line, socket_path
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.server.runner import STOP_SIGNALS, receive_signals

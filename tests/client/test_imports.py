@@ -11,8 +11,8 @@ from p2pledger.client.access.keyfiles import key_path
 from tests.cluster.institutions.market import market_in
 
 ALLOWED = (
+    "_compat",
     "_core",
-    "_moved",
     "_reference",
     "_wrapped",
     "aio",

@@ -64,7 +64,8 @@ def present_modules() -> list[str]:
 
 def moved_modules() -> Mapping[str, str]:
     """Old path -> present path. The first release has no such table, and the next two list each module."""
-    moved = getattr(import_module(PACKAGE), "_moved", None)
+    package = import_module(PACKAGE)
+    moved = package._compat.imports if hasattr(package, "_compat") else getattr(package, "_moved", None)
     if not hasattr(moved, "present_path"):
         return getattr(moved, "MODULES", {})
     present = set(present_modules())

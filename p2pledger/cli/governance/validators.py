@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.cli.governance.node_keys import tell_time_lock
 from p2pledger.cli.options import DEFAULT_DIRECTORY, Common, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table, wants_csv

@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Any, TypeVar
 
 import typer
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.cli.options import Common, Only
 from p2pledger.cli.output import counted, emit, say, short_id, wants_csv
 from p2pledger.cli.shared.names import known_names

@@ -20,7 +20,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 from typer.core import TyperGroup
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.cli.options import with_signature
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft

@@ -20,7 +20,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, in_force
 from p2pledger.primitives.chain.parameters import Parameters

@@ -19,7 +19,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from p2pledger import core
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK

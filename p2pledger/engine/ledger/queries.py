@@ -11,7 +11,7 @@ from collections.abc import Iterator, Sequence
 from heapq import heapreplace
 from typing import TYPE_CHECKING, Final
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import (
     Account,

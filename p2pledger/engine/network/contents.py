@@ -11,7 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from p2pledger import core
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import Access
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.blocks import Block

@@ -14,7 +14,7 @@ from traceback import walk_tb
 from typing import TYPE_CHECKING, Final
 
 from p2pledger import core
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import Access, Effort, NoAnswer, NotEntitled
 from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.proofs import prove, shown_by

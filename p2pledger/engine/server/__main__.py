@@ -3,7 +3,7 @@
 import gc
 import sys
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 
 if __name__ == "__main__":
     gc.disable()  # Nothing of what is imported is garbage. To look for some takes a fifth of the start.

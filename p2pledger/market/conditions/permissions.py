@@ -28,7 +28,7 @@ from itertools import compress, islice
 from operator import not_
 from typing import TYPE_CHECKING, ClassVar, Final, Self
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, decoded_row
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag, PartRow, Party, Table, TableRow, register_of

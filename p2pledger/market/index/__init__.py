@@ -17,7 +17,7 @@ executes them again with the same core, and stores their effects by account, by 
 
 from typing import TYPE_CHECKING
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)

@@ -41,7 +41,7 @@ from functools import cached_property
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import NotEntitled
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
 from p2pledger.engine.ledger.tables import Asset, Register, Table

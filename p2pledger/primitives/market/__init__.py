@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 
 __all__: list[str] = []  # ``moved_names`` adds the released name.
 

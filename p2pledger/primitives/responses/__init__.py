@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Annotated
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.directory import Directory, DirectoryLine, KeeperLine, Readers, Signers
 from p2pledger.primitives.responses.packing import MAX_RESPONSE_BYTES, pack, unpack

@@ -79,7 +79,7 @@ starts from one block that all its honest validators hold as final, like a netwo
 
 from typing import TYPE_CHECKING
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.consensus.simplex.engine import Simplex
 from p2pledger.engine.consensus.simplex.recovered import Recovered
 

@@ -62,7 +62,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.lab.bench.capacity.budget import Budget
 from p2pledger.lab.bench.capacity.lottery_search import luck_of, search_by_luck
 from p2pledger.lab.bench.capacity.rotation_search import search_by_turn

@@ -26,7 +26,7 @@ from __future__ import annotations
 import random
 from typing import TYPE_CHECKING, Final
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.lab.sim.byzantine.base import Villain
 from p2pledger.lab.sim.byzantine.equivocator import Equivocator
 from p2pledger.lab.sim.byzantine.forgers import Forger, Impersonator, Replayer, StaleVoter

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from p2pledger._moved import moved_names
+from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import NOBODY, Account, AccountFlag, Asset, AssetFlag, Table

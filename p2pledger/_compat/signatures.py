@@ -1,4 +1,4 @@
-"""Keeps the released signatures of names that now take the catalogue. ``_moved.py`` serves their old paths."""
+"""Keeps the released signatures of names that now take the catalogue. ``moved.py`` lists their old paths."""
 
 from functools import partial
 from types import MappingProxyType

@@ -1,33 +1,13 @@
-"""Keeps the import paths and ``python -m`` entry points of released versions working.
+"""The tables of released modules and names that have moved. ``imports.py`` serves them.
 
-An old path gives the same object as the present one. It is resolved at its first use, so it causes no import cycle.
-
-* ``MODULES`` lists the modules and packages that moved. A package takes its modules along, except those with an entry
-  of their own. ``install`` adds the import hook for them.
-* ``NAMES`` lists single names that left a module.
-
-A module that lost a name, or a package that lost a module, needs one line for access by attribute::
-
-    __getattr__ = moved_names(__name__)
-
-No new module or package may take an old path: the hook would hide it. The package itself uses present paths only.
-``tests/test_moved.py`` checks all of this. Type checkers do not run the hook, so ``p2pledger-stubs/`` shows them the
-old paths that the manual has used.
+A package takes its modules along, except those with an entry of their own.
 """
 
-from __future__ import annotations
-
-import os
-import sys
-from collections.abc import Callable, Mapping, Sequence
-from importlib import import_module
-from importlib.machinery import ModuleSpec, PathFinder
-from types import CodeType, MappingProxyType, ModuleType
+from collections.abc import Mapping
+from types import MappingProxyType
 from typing import Final
 
-__all__ = ["MODULES", "NAMES", "install", "moved_names", "present_path"]
-
-_BY_PACKAGE: Final = {
+BY_PACKAGE: Final = {
     "p2pledger": {
         "api": "client.api",
         "bench": "lab.bench",
@@ -405,11 +385,11 @@ _BY_PACKAGE: Final = {
 """Old package -> {old module in it -> its present path below p2pledger}."""
 
 MODULES: Final[Mapping[str, str]] = MappingProxyType(
-    {f"{package}.{old}": f"p2pledger.{new}" for package, moved in _BY_PACKAGE.items() for old, new in moved.items()}
+    {f"{package}.{old}": f"p2pledger.{new}" for package, moved in BY_PACKAGE.items() for old, new in moved.items()}
 )
 """Old module -> present module."""
 
-_DISSOLVED: Final = frozenset({"p2pledger.ledger.market.dealings"})
+DISSOLVED: Final = frozenset({"p2pledger.ledger.market.dealings"})
 """Packages whose modules went to several places. Each imports as an empty package."""
 
 NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
@@ -465,7 +445,7 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         "p2pledger.market.features.netting.views": {
             "is_funded_net": "p2pledger.market.features.settlement.shortfalls:is_funded_net"
         },
-        "p2pledger.market.features.orders.invariants": {"check_escrows": "p2pledger._released:check_escrows"},
+        "p2pledger.market.features.orders.invariants": {"check_escrows": "p2pledger._compat.signatures:check_escrows"},
         "p2pledger.market.conditions.corporate_actions": {
             "end_record_days": "p2pledger.market.features.corporate_actions.record_dates:end_record_days"
         },
@@ -480,13 +460,13 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
         "p2pledger.engine.ledger.rule": {"Place": "p2pledger.engine.ledger.rule:BlockContext"},
         "p2pledger.engine.server.__main__": {"main": "p2pledger.engine.server.process:main"},
         "p2pledger.market.features.orders.seizure": {
-            "take_all": "p2pledger._released:take_all",
+            "take_all": "p2pledger._compat.signatures:take_all",
         },
         "p2pledger.market.features.orders.rules": {
-            "RULES": "p2pledger._released:ORDER_RULES",
+            "RULES": "p2pledger._compat.signatures:ORDER_RULES",
         },
         "p2pledger.market.features.escrow.invariants": {
-            "check_escrows": "p2pledger._released:check_escrows",
+            "check_escrows": "p2pledger._compat.signatures:check_escrows",
         },
         "p2pledger.engine.ledger.capacity": {
             "DueBudget": "p2pledger.market.execution.due_budget:DueBudget",
@@ -525,94 +505,3 @@ NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
     }
 )
 """Present module -> {name that it has lost -> its present "module:name"}."""
-
-
-def present_path(module: str) -> str:
-    """Return the current import path of a module, given its path in any release."""
-    package = module
-    while package:
-        if package in MODULES:
-            return MODULES[package] + module.removeprefix(package)
-        package = package.rpartition(".")[0]
-    return module
-
-
-class _MovedModules:
-    """Finder and loader for the old paths. Its base classes are left out, since importlib.abc is slow to import."""
-
-    def find_spec(
-        self, fullname: str, path: Sequence[str] | None = None, target: ModuleType | None = None
-    ) -> ModuleSpec | None:
-        if fullname in _DISSOLVED:
-            return ModuleSpec(fullname, self, is_package=True)  # type: ignore[arg-type]
-        if present_path(fullname) == fullname or (present := _spec_of(present_path(fullname))) is None:
-            return None
-        spec = ModuleSpec(fullname, self, origin=present.origin)  # type: ignore[arg-type]
-        spec.submodule_search_locations = present.submodule_search_locations
-        return spec
-
-    def create_module(self, spec: ModuleSpec) -> ModuleType:
-        """Return a placeholder module that forwards every name. Another thread may import it before it is replaced."""
-        placeholder = ModuleType(spec.name)
-        if spec.name in _DISSOLVED:
-            vars(placeholder)["__getattr__"] = moved_names(spec.name)
-            return placeholder
-        present = import_module(present_path(spec.name))
-        if spec.submodule_search_locations is not None and "__getattr__" not in vars(present):
-            vars(present)["__getattr__"] = moved_names(present.__name__)
-        vars(placeholder)["__getattr__"] = lambda name: getattr(present, name)
-        return placeholder
-
-    def exec_module(self, module: ModuleType) -> None:
-        if module.__name__ not in _DISSOLVED:  # The import returns this entry, so both paths give one module.
-            sys.modules[module.__name__] = sys.modules[present_path(module.__name__)]
-
-    def get_code(self, fullname: str) -> CodeType | None:
-        """Return the code that ``python -m`` runs."""
-        present = present_path(fullname)
-        return _spec_of(present).loader.get_code(present)  # type: ignore[union-attr,no-any-return]
-
-    def get_data(self, path: str) -> bytes:
-        """Return a file of a package, for ``pkgutil.get_data``."""
-        with open(path, "rb") as file:
-            return file.read()
-
-
-def _spec_of(module: str) -> ModuleSpec | None:
-    """Find a module of this package without importing its parents.
-
-    Importing them could deadlock, because a finder holds the global import lock.
-    """
-    folder = os.path.join(os.path.dirname(__file__), *module.split(".")[1:-1])
-    return PathFinder.find_spec(module, [folder])
-
-
-def install() -> None:
-    """Make the old paths in ``MODULES`` importable. The package root calls this once."""
-    if not any(isinstance(finder, _MovedModules) for finder in sys.meta_path):
-        # First, or Python would find the files of a moved package and load them again under their old names.
-        sys.meta_path.insert(0, _MovedModules())
-
-
-def moved_names(module: str) -> Callable[[str], object]:
-    """Return the ``__getattr__`` that resolves names or submodules that have moved out of ``module``.
-
-    A package's own modules are imported on first access too: earlier releases loaded most of them at once.
-    """
-    homes = NAMES.get(module, {})
-    if module in sys.modules and (exported := vars(sys.modules[module]).get("__all__")) is not None:
-        exported += [name for name in homes if name not in exported and not name.startswith("_")]
-
-    def find(name: str) -> object:
-        if name in homes:
-            home, _, now_called = homes[name].partition(":")
-            return getattr(import_module(home), now_called)
-        for package in _BY_PACKAGE:  # A package that moved itself is listed under its old path.
-            old = f"{package}.{name}"
-            if (old in MODULES or old in _DISSOLVED) and module in (package, present_path(package)):
-                return import_module(old)
-        if name.isidentifier() and not name.startswith("_") and _spec_of(f"{module}.{name}") is not None:
-            return import_module(f"{module}.{name}")
-        raise AttributeError(f"module {module!r} has no attribute {name!r}")
-
-    return find
