@@ -29,6 +29,7 @@ from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_
 from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.network.effects import Dial, DialFailed, Effect, Event, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 
@@ -38,8 +39,7 @@ _ENTRY_BYTES: Final = 8
 """The approximate encoding overhead of one message."""
 _PATIENCE_MS: Final = 10_000
 """How long a neighbour may take for a payload. Backpressure can delay an honest one by seconds."""
-_MIN_PAUSE_MS: Final = 100
-_MAX_PAUSE_MS: Final = 3_000
+_BACKOFF_MS: Final = Backoff(100, 3_000)
 _QUIET_FAILURES: Final = 4
 """The number of consecutive failed dials before a warning. Nodes that start together need a few attempts."""
 
@@ -261,14 +261,14 @@ class Mesh:
             self.links.disconnect(key, "stopped", "this node has dropped the connection to the peer")
             return
         target.key, target.failure, target.is_dialling = key, "", False
-        target.due_ms, target.failures = now_ms + _MIN_PAUSE_MS, 0
+        target.due_ms, target.failures = now_ms + _BACKOFF_MS.first, 0
 
     def _dial_failed(self, event: DialFailed, now_ms: int) -> None:
         target = self.targets.get((event.host, event.port))
         if target is None:
             return
         target.failure, target.is_dialling = event.code, False
-        target.due_ms = now_ms + min(_MIN_PAUSE_MS << min(target.failures, 8), _MAX_PAUSE_MS)
+        target.due_ms = now_ms + _BACKOFF_MS.nth(target.failures)
         target.failures += 1
         if event.code == "duplicate_session":
             # The peer has called too. Crossing calls may both fail, so the greater key then lets the other call first.

@@ -33,6 +33,7 @@ from hashlib import sha256
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
@@ -55,8 +56,7 @@ _HORIZON_MS: Final = 30 * _DAY_MS
 _FAILURES_OF_STRANGER: Final = 3
 _FAILURES_OF_FRIEND: Final = 10
 _FRIEND_FOR_MS: Final = 7 * _DAY_MS
-_FIRST_BACKOFF_MS: Final = 10_000
-_LAST_BACKOFF_MS: Final = 60 * _MINUTE_MS
+_BACKOFF_MS: Final = Backoff(10_000, 60 * _MINUTE_MS)
 _CHOICES: Final = 64
 """The maximum number of random draws in search of a suitable address."""
 _VERSION: Final = 1
@@ -159,7 +159,7 @@ class Entry:
         """Return whether the backoff has passed. It doubles with each failed dial, from ten seconds up to an hour."""
         if not self.failures:
             return True
-        backoff_ms = min(_FIRST_BACKOFF_MS << min(self.failures - 1, 16), _LAST_BACKOFF_MS)
+        backoff_ms = _BACKOFF_MS.nth(self.failures - 1)
         return not 0 <= now_ms - self.called_ms < backoff_ms  # An earlier run may have stored a time in the future.
 
 

@@ -29,20 +29,18 @@ from typing import Final
 
 from p2pledger.engine.network.addressbook import AddressBook, Endpoint, Entry
 from p2pledger.engine.network.effects import Dial
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.messages import MAX_ADDRESSES, Addresses, WantAddresses
 from p2pledger.primitives.errors import PeerFault
 
 __all__ = ["Discovery", "Known"]
 
-_LOOK_MS: Final = 1_000
-_LAST_LOOK_MS: Final = 30_000
+_POLL_BACKOFF_MS: Final = Backoff(1_000, 30_000)
 _TEST_EVERY_MS: Final = 120_000
-_FIRST_ASK_MS: Final = 2_000
-_LAST_ASK_MS: Final = 600_000
+_REQUEST_BACKOFF_MS: Final = Backoff(2_000, 600_000)
 _ANSWER_EVERY_MS: Final = 1_000
 _ANSWER_WITHIN_MS: Final = 60_000
-_SEED_AGAIN_MS: Final = 5_000
-_LAST_SEED_AGAIN_MS: Final = 300_000
+_SEED_BACKOFF_MS: Final = Backoff(5_000, 300_000)
 _BANNED_MS: Final = 3_600_000
 _MOST_BANNED: Final = 1_024
 _MOST_CALLS: Final = 8
@@ -75,7 +73,7 @@ class Known:
     """The connection's remote address. For an inbound session its port is meaningless."""
     ask_at_ms: int
     asked_ms: int = -1
-    ask_after_ms: int = _FIRST_ASK_MS
+    ask_after_ms: int = _REQUEST_BACKOFF_MS.first
     answered_ms: int | None = None
 
 
@@ -105,7 +103,7 @@ class Discovery:
         self._anchors = list(book.anchors)
         self._banned: dict[Endpoint, int] = {}
         self._look_at_ms = 0
-        self._look_after_ms = _LOOK_MS
+        self._look_after_ms = _POLL_BACKOFF_MS.first
         self._test_at_ms = 0
         self.due_ms = 0
         """The time of the next call of ``look``."""
@@ -139,8 +137,8 @@ class Discovery:
         self._calls.pop(called, None)
         self.changes += 1
         if called in self._seeds:
-            again_ms = self._seeds[called][1] or _SEED_AGAIN_MS
-            self._seeds[called] = (now_ms + again_ms, min(2 * again_ms, _LAST_SEED_AGAIN_MS))
+            again_ms = self._seeds[called][1] or _SEED_BACKOFF_MS.first
+            self._seeds[called] = (now_ms + again_ms, _SEED_BACKOFF_MS.after(again_ms))
         endpoint = Endpoint.of(*called)
         if endpoint is not None:
             if code in _FOREIGN:
@@ -206,15 +204,15 @@ class Discovery:
             if known.is_dialled and now_ms >= known.ask_at_ms:
                 asks.append((key, WantAddresses(self.port)))
                 known.asked_ms = now_ms
-                known.ask_at_ms = now_ms + (known.ask_after_ms if self._lacks else _LAST_ASK_MS)
-                known.ask_after_ms = min(2 * known.ask_after_ms, _LAST_ASK_MS)
+                known.ask_at_ms = now_ms + (known.ask_after_ms if self._lacks else _REQUEST_BACKOFF_MS.limit)
+                known.ask_after_ms = _REQUEST_BACKOFF_MS.after(known.ask_after_ms)
         if now_ms >= self._look_at_ms:
             self._call(dials, now_ms)
-            self._look_after_ms = _LOOK_MS if dials else min(2 * self._look_after_ms, _LAST_LOOK_MS)
+            self._look_after_ms = _POLL_BACKOFF_MS.first if dials else _POLL_BACKOFF_MS.after(self._look_after_ms)
             if not self._lacks:
                 self._look_after_ms = _TEST_EVERY_MS
             # Two that call each other in the same moment refuse each other: they must not do so in step.
-            self._look_at_ms = now_ms + self._look_after_ms + self.book.chance(_LOOK_MS)
+            self._look_at_ms = now_ms + self._look_after_ms + self.book.chance(_POLL_BACKOFF_MS.first)
         if now_ms >= self._test_at_ms:
             if self._test_at_ms:
                 self._test(dials, now_ms)
@@ -236,8 +234,8 @@ class Discovery:
         return max(self._quota - chosen, self._degree - len(self._sessions), 0)
 
     def _look_soon(self, now_ms: int) -> None:
-        self._look_after_ms = _LOOK_MS
-        self._look_at_ms = min(self._look_at_ms, now_ms + self.book.chance(_LOOK_MS))
+        self._look_after_ms = _POLL_BACKOFF_MS.first
+        self._look_at_ms = min(self._look_at_ms, now_ms + self.book.chance(_POLL_BACKOFF_MS.first))
         self._set_due()
 
     def _call(self, dials: list[Dial], now_ms: int) -> None:

@@ -45,6 +45,7 @@ from p2pledger.engine.node.mempool import Candidate, Checked, check_transactions
 from p2pledger.engine.node.priority import FastLane
 from p2pledger.engine.node.retention import retention_of
 from p2pledger.engine.node.submissions import Desk
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord
 from p2pledger.primitives.chain.work import costs_in
@@ -55,10 +56,8 @@ __all__ = ["Intake"]
 
 _SIGNATURE_US: Final = 10
 """The estimated cost of verifying a signature, in microseconds."""
-_STALL_MS: Final = 1_000
-"""The time without a final block after which held batches are resent, in case other nodes lack them."""
-_STALL_CAP_MS: Final = 30_000
-"""The longest wait before batches are streamed again. The wait doubles while nothing becomes final."""
+_STALL_BACKOFF_MS: Final = Backoff(1_000, 30_000)
+"""The times without a final block after which held batches are resent, in case other nodes lack them."""
 _STREAMED_AGAIN: Final = 16
 _STREAMED_BY_ALL: Final = 64
 """The most batches that all validators together resend at once during a stall. Each gets an equal share."""
@@ -126,7 +125,7 @@ class Intake:
         """By sender, the bytes of its batches that are being checked."""
         self._moved_ms = 0
         """When a block last became final, or a batch entered the empty pool."""
-        self._stall_ms = _STALL_MS
+        self._stall_ms = _STALL_BACKOFF_MS.first
         for data in recovery.batches:  # They were checked before they were written.
             columns = core.scan_batch(data, self._network_id, limits_of(self._parameters))
             if columns.digest not in self.pool.open:
@@ -173,7 +172,7 @@ class Intake:
         if not self._may_stall() or self._out.now_ms < self._moved_ms + self._stall_ms:
             return
         self._moved_ms = self._out.now_ms
-        self._stall_ms = min(2 * self._stall_ms, _STALL_CAP_MS)
+        self._stall_ms = _STALL_BACKOFF_MS.after(self._stall_ms)
         if self._family.is_ordering:
             return
         passed_over = self._family.under_way() | self._early()
@@ -578,7 +577,7 @@ class Intake:
         block, outcome = entry.block, entry.outcome
         assert outcome is not None
         self._moved_ms = self._out.now_ms
-        self._stall_ms = _STALL_MS
+        self._stall_ms = _STALL_BACKOFF_MS.first
         self._own_open -= entry.digests
         at, again = 0, self._chain.executed_again(entry.digests)
         for held in self.pool.finalise(block.height, block.digests):

@@ -23,6 +23,7 @@ from p2pledger.engine.network.transport import (
     open_session,
 )
 from p2pledger.engine.rpc.background import require_trio
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Query, Submit, Submitted, decode_message
 from p2pledger.primitives.deferred import dataclass
@@ -42,8 +43,7 @@ _HINTS: Final = {
 
 _MOST_NAME_BYTES: Final = 64
 """The maximum length of a session's name, in bytes."""
-_LEAST_PAUSE_S: Final = 0.05
-_MOST_PAUSE_S: Final = 1.0
+_BACKOFF_S: Final = Backoff(0.05, 1.0)
 """The longest pause between two rounds in which no node could be reached."""
 _WAKE_S: Final = 10.0
 """How long a call searches for a node after ``Connection.rest``."""
@@ -423,10 +423,10 @@ class Connection:
 
 async def _repeat(attempt: Callable[[], Awaitable[bool]]) -> None:
     """Repeat an attempt until it succeeds, with growing pauses."""
-    pause_s = _LEAST_PAUSE_S
+    pause_s = _BACKOFF_S.first
     while not await attempt():
         await trio.sleep(pause_s)
-        pause_s = min(2 * pause_s, _MOST_PAUSE_S)
+        pause_s = _BACKOFF_S.after(pause_s)
 
 
 def loss_of(session: Session) -> ConnectionLost:

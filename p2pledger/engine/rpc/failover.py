@@ -22,6 +22,7 @@ from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Place, Question, TimedOut
 from p2pledger.engine.rpc.staleness import accept, is_allowed
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, Submitted
 from p2pledger.primitives.codec import Value
@@ -42,8 +43,8 @@ _SEARCH_S: Final = 5.0
 _STAGGER_S: Final = 0.1
 """The delay between dialling one node and the next, in a search for an up-to-date node."""
 _SEARCH_PAUSE_S: Final = 1.0
-_MIN_PAUSE_S: Final = 0.01
-_MAX_PAUSE_S: Final = 0.25
+_STALE_BACKOFF_S: Final = Backoff(0.01, 0.25)
+_RECONNECT_BACKOFF_S: Final = Backoff(0.02, _SEARCH_PAUSE_S)
 _LEARN_EVERY_S: Final = 60.0
 _MAX_LOSSES: Final = 3
 """The maximum number of reconnections for one read, since a node may accept each session and then drop it."""
@@ -105,7 +106,7 @@ class Failover(Connection):
 
     async def _read(self, kind: str, arguments: tuple[Value, ...]) -> _Answer:
         """Return the answer of a current node. Raises ``StaleAnswer`` outside of ``allow_stale`` if there is none."""
-        began_s, pause_s, losses = trio.current_time(), _MIN_PAUSE_S, 0
+        began_s, pause_s, losses = trio.current_time(), _STALE_BACKOFF_S.first, 0
         while True:
             moves, seen = self._moves, self.seen_height
             try:
@@ -131,7 +132,7 @@ class Failover(Connection):
                     accept(mark)
                     return answer
             await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+            pause_s = _STALE_BACKOFF_S.after(pause_s)
 
     async def _read_once(self, kind: str, arguments: tuple[Value, ...], seen: int) -> tuple[_Answer, Staleness | None]:
         await self._wake()
@@ -270,14 +271,14 @@ async def answered(
     """
     for client in clients:
         client.check_loop()
-    pause_s = _MIN_PAUSE_S
+    pause_s = 0.0
     with trio.move_on_after(timeout_s):
         while True:
             try:
                 return await ask()
             except ConnectionLost:
                 if not all([await client._renew() for client in clients]):
-                    await trio.sleep(pause_s := min(2 * pause_s, _SEARCH_PAUSE_S))
+                    await trio.sleep(pause_s := _RECONNECT_BACKOFF_S.after(pause_s))
     why = " | ".join(filter(None, (client.why_late for client in clients)))
     hint = "The transaction is final: do not send it again" if has_sent else "Try again: nothing was sent"
     raise TimedOut(f"no node answered within {timeout_s:g} s", why=why, hint=hint)

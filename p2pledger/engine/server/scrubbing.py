@@ -42,6 +42,7 @@ from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.engine.storage.tables import CHAIN_FILE
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
@@ -53,8 +54,8 @@ FIRST_PASS_S: Final = 30.0
 REPAIR_HINT: Final = "Check the disk, and keep the files; 'p2pledger docs storage' says where to find a good copy"
 _BETWEEN_PASSES_S: Final = 6 * 3_600.0
 _AFTER_UNLISTED_S: Final = 600.0
-_FIRST_RETRY_S: Final = 1.0
 _RECHECK_S: Final = 60.0
+_BACKOFF_S: Final = Backoff(1.0, _RECHECK_S)
 _LOOK_S: Final = 1.0
 """The interval between polls for damage reports from other threads and processes."""
 _SLICE_S: Final = 0.001
@@ -213,7 +214,7 @@ class Scrubber:
 
         now_s = trio.current_time()
         due_s = now_s + (0 if self._store.is_rebuilt else FIRST_PASS_S)
-        recheck_s, retry_s = now_s, _FIRST_RETRY_S
+        recheck_s, retry_s = now_s, _BACKOFF_S.first
         while True:
             now_s, known = trio.current_time(), len(self.progress.findings)
             is_due, is_recheck_due = now_s >= due_s, bool(known) and now_s >= recheck_s
@@ -230,7 +231,7 @@ class Scrubber:
                 due_s = max(due_s, trio.current_time() + _RECHECK_S)
                 journal.write("error", "scrub_failed", (("sentence", str(error)),))
             if is_recheck_due or not known:
-                retry_s = min(2 * retry_s, _RECHECK_S) if known else _FIRST_RETRY_S
+                retry_s = _BACKOFF_S.after(retry_s) if known else _BACKOFF_S.first
                 recheck_s = trio.current_time() + retry_s
             await self._wait(max(0.0, min(due_s - trio.current_time(), _LOOK_S)))
 

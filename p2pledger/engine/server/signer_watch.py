@@ -23,6 +23,7 @@ from p2pledger.engine.signers import session_keys
 from p2pledger.engine.signers.external import PROMPT_TIMEOUT_S, ExternalSigner
 from p2pledger.engine.signers.hardware import Pkcs11Key
 from p2pledger.engine.storage.files import write_durably
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Delegation, Keypair
@@ -31,8 +32,8 @@ _DEADLINE_S: Final = 1.0
 _START_S: Final = 5.0
 """How long a starting node waits for its signer."""
 _TEST_EVERY_S: Final = 5.0
-_FIRST_PAUSE_S: Final = 0.5
-"""The pause between a failure and the next test. It doubles up to ``_TEST_EVERY_S`` until two tests in a row pass."""
+_BACKOFF_S: Final = Backoff(0.5, _TEST_EVERY_S)
+"""The pauses between a failure and the next test. They grow until two tests in a row pass."""
 _RENEW_AGAIN_S: Final = 3_600.0
 _TEST_MESSAGE: Final = HELLO_TAG + bytes(32)
 """The message signed in tests. It has the handshake's tag, which every signer allows, but opens no session."""
@@ -92,7 +93,7 @@ class WatchedSigner(Keypair):
 
     async def watch(self, returned: Callable[[], None]) -> None:
         """Test the signer until cancelled, and call ``returned`` after each absence."""
-        pause_s = _FIRST_PAUSE_S
+        pause_s = _BACKOFF_S.first
         while True:
             self._failed = trio.Event()
             if not self.trouble:
@@ -100,10 +101,10 @@ class WatchedSigner(Keypair):
                     await self._failed.wait()
             if not self.trouble:
                 if await self._test():
-                    pause_s = _FIRST_PAUSE_S
+                    pause_s = _BACKOFF_S.first
             else:
                 await trio.sleep(pause_s)
-                pause_s = min(2 * pause_s, _TEST_EVERY_S)
+                pause_s = _BACKOFF_S.after(pause_s)
                 if await self._test():
                     returned()
 

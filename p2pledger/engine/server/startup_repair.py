@@ -25,14 +25,14 @@ from p2pledger.engine.server.repair import NoGoodCopy, Repairer
 from p2pledger.engine.server.repair_sources import Sources
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, Query, decode_message
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 
-_FIRST_PAUSE_S: Final = 0.25
-_LAST_PAUSE_S: Final = 8.0
+_BACKOFF_S: Final = Backoff(0.25, 8.0)
 _TELL_AFTER_S: Final = 5.0
 """The delay before a waiting repair is reported, since the peers may be starting too."""
 _TELL_EVERY_S: Final = 60.0
@@ -70,7 +70,7 @@ async def repair_at_start(
         journal.write("info", "repair_listening", (("host", config.listen_host), ("port", port)))
 
     async def repair() -> None:
-        pause_s, tell_s = _FIRST_PAUSE_S, trio.current_time() + _TELL_AFTER_S
+        pause_s, tell_s = _BACKOFF_S.first, trio.current_time() + _TELL_AFTER_S
         while True:
             try:
                 async with sources.opened():
@@ -83,7 +83,7 @@ async def repair_at_start(
                     hint = f"{_HINT}. {NO_SNAPSHOT_HINT}" if cause.code == "no_snapshot" else _HINT
                     journal.write("error", "repair_waiting", (("sentence", f"{lack}. {hint}"),))
             await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _LAST_PAUSE_S)
+            pause_s = _BACKOFF_S.after(pause_s)
 
     validators = await trio.to_thread.run_sync(_newest_validators, genesis, store)
 

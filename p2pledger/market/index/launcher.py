@@ -13,13 +13,13 @@ from p2pledger.engine.application import BlockSignal
 from p2pledger.engine.directory.config import KEY_FILE
 from p2pledger.engine.server.children import end_child, module_command, open_child
 from p2pledger.engine.signers.encrypted import environment_for
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.text.parsers import parse_json
 
 __all__ = ["keep_index"]
 
-_FIRST_PAUSE_S: Final = 0.5
-_LAST_PAUSE_S: Final = 60.0
-"""The longest pause before a restart. Pauses double until a process has run for this long."""
+_BACKOFF_S: Final = Backoff(0.5, 60.0)
+"""The pauses before a restart. They grow until a process has run for longer than their limit."""
 _PATIENCE_S: Final = 2.0
 """How long to wait for the index process to exit."""
 
@@ -34,16 +34,16 @@ async def keep_index(
 
     A failure of the index never stops the node. Without ``blocks``, the index polls for new ones.
     """
-    pause_s = _FIRST_PAUSE_S
+    pause_s = _BACKOFF_S.first
     while True:
         begun_s = trio.current_time()
         sentence = await _run(directory, listens, log, blocks)
         log("error", "index_ended", (("sentence", sentence),))
-        if trio.current_time() - begun_s > _LAST_PAUSE_S:
-            pause_s = _FIRST_PAUSE_S
+        if trio.current_time() - begun_s > _BACKOFF_S.limit:
+            pause_s = _BACKOFF_S.first
         await listens(0)
         await trio.sleep(pause_s)
-        pause_s = min(2 * pause_s, _LAST_PAUSE_S)
+        pause_s = _BACKOFF_S.after(pause_s)
 
 
 async def _run(directory: Path, listens: Callable[[int], Awaitable[None]], log: Log, blocks: BlockSignal | None) -> str:

@@ -21,6 +21,7 @@ from p2pledger.oversight.data.destination import Destination, StoreUnavailable
 from p2pledger.oversight.data.rounds import Reached, Rounds, Written
 from p2pledger.oversight.data.source import Selection
 from p2pledger.oversight.data.tables import TABLES, DataTable, table_named
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ if TYPE_CHECKING:
 __all__ = ["Reached", "Waiting", "Written", "follow"]
 
 _POLL_S: Final = 1.0
-_MAX_RETRY_S: Final = 60.0
+_BACKOFF_S: Final = Backoff(_POLL_S, 60.0)
 _START_S: Final = 10.0
 """The time allowed for a node that has just started to create its index."""
 _STOP_S: Final = 10.0
@@ -120,7 +121,7 @@ def follow(
                 yield Waiting(error.code, str(error), retry_s)
                 if stop.wait(retry_s):
                     return
-                retry_s = min(2 * retry_s, _MAX_RETRY_S)
+                retry_s = _BACKOFF_S.after(retry_s)
                 continue
             if is_stopping or (last is not None and rounds.height >= last):
                 return
@@ -129,7 +130,7 @@ def follow(
                 stop.wait(_POLL_S)
             else:
                 stop.wait(min(pause_s, threading.TIMEOUT_MAX))
-                pause_s = min(2 * pause_s, every_s)
+                pause_s = Backoff(_POLL_S, every_s).after(pause_s)
 
 
 def _tables(names: Sequence[str], filters: Selection) -> list[DataTable]:

@@ -41,6 +41,7 @@ from p2pledger.client.confidential.wallet import Wallet, change_ticket
 from p2pledger.engine.ledger.rule import Refused, require_asset
 from p2pledger.market.conditions.concerns import account_flags, is_concerned
 from p2pledger.market.features.confidential.openings import OVERDUE_MS
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.chain.versions import Gate
@@ -59,9 +60,8 @@ from p2pledger.services.keeper.register import IN_NOTES, IN_PUBLIC, PASSED_ON, p
 from p2pledger.services.keeper.signing import Keeper
 
 _LOG: Final = logging.getLogger("p2pledger.keeper")
-_FIRST_RETRY_S: Final = 2.0
-_MAX_RETRY_S: Final = 120.0
-"""The longest pause after a failure. A refused transaction costs its fee too."""
+_BACKOFF_S: Final = Backoff(2.0, 120.0)
+"""The pauses after failures. A refused transaction costs its fee too."""
 _HELD_AT: Final = "made_ms < ?2 AND (spent_ms IS NULL OR spent_ms >= ?2)"
 
 
@@ -115,7 +115,7 @@ class Distributor:
     @property
     def failing_steps(self) -> int:
         """The collections, distributions and redemptions whose last attempt has failed, and that are still tried."""
-        return sum(trio.current_time() < retry_at + _MAX_RETRY_S for retry_at, _ in self._retries.values())
+        return sum(trio.current_time() < retry_at + _BACKOFF_S.limit for retry_at, _ in self._retries.values())
 
     async def run_once(self) -> None:
         """Run all steps that are ready."""
@@ -145,7 +145,7 @@ class Distributor:
             await step()
         except P2PLedgerError as error:
             _LOG.warning("the income of %s waits: %s", asset_text(asset), error)
-            pause_s = min(max(2 * pause_s, _FIRST_RETRY_S), _MAX_RETRY_S)
+            pause_s = _BACKOFF_S.after(pause_s)
             self._retries[asset + subject] = trio.current_time() + pause_s, pause_s
         else:
             self._retries.pop(asset + subject, None)

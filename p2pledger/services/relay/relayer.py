@@ -38,6 +38,7 @@ from p2pledger.engine.rpc.fetch import fetch_certified
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, label_set, ledger_faults, serving
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.codec import encode
@@ -76,6 +77,7 @@ _MIN_PAUSE_S: Final = 0.05
 _MAX_PAUSE_S: Final = 2.0
 _MAX_REFUSED_PAUSE_S: Final = 60.0
 """The longest pause after the ledger refuses the relayer's transactions. Each refused transaction costs a fee."""
+_EXPIRY_BACKOFF_S: Final = Backoff(1.0, _MAX_REFUSED_PAUSE_S)
 _KINDS: Final = ("votes", "refusals", "validator sets", "checkpoints", "forks")
 _LOST_RACE: Final = (Reason.REPLAYED_PROOF, Reason.ALREADY_VOTED)
 
@@ -225,7 +227,7 @@ class _Direction:
                 self._warn(f"{error.code}: {error}")
             self._link_due_s = -inf
             await trio.sleep(pause_s)
-            pause_s = min(max(2 * pause_s, _MIN_PAUSE_S), max_pause_s)
+            pause_s = Backoff(_MIN_PAUSE_S, max_pause_s).after(pause_s)
 
     async def _round(self) -> dict[Client, int]:
         """Run one round of relaying. Return, by client, the height after which a new block calls for another round."""
@@ -248,7 +250,7 @@ class _Direction:
             await self._refuse_expired([line for line, vote in zip(lines, votes, strict=True) if not vote])
             failed = [outcome for outcome in self._refusals[count:] if outcome.code not in _LOST_RACE]
             del self._refusals[count:]
-            self._expiry_pause_s = min(2 * self._expiry_pause_s or 1, _MAX_REFUSED_PAUSE_S) if failed else 0
+            self._expiry_pause_s = _EXPIRY_BACKOFF_S.after(self._expiry_pause_s) if failed else 0
             self._expiry_due_s = trio.current_time() + self._expiry_pause_s
             if failed:
                 _log.warning("%s: an expired trade was not refused: %s", self._source.name, Refused(failed[0]))

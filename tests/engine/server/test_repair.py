@@ -31,6 +31,7 @@ from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import META, repeated_name, turn_name
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.oversight.verification.stores import audit_store
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
@@ -70,7 +71,7 @@ def scrubs_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
 @pytest.fixture(autouse=True)
 def retries_soon(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scrubbing, "_LOOK_S", 0.05)
-    monkeypatch.setattr(scrubbing, "_FIRST_RETRY_S", 0.1)
+    monkeypatch.setattr(scrubbing, "_BACKOFF_S", Backoff(0.1, 60.0))
 
 
 def run(config: ServerConfig, sql: str, *values: object, file: str = "chain.db") -> list[Any]:

@@ -27,6 +27,7 @@ from p2pledger.lab.sim.market import CASH, Market, Order
 from p2pledger.lab.sim.world import Machine, World
 from p2pledger.market.features.validators.elastic import PERIOD_MS
 from p2pledger.market.overview.views import view
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency, Capacity
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
@@ -198,7 +199,8 @@ class Network:
 
 @pytest.fixture
 def network(monkeypatch: pytest.MonkeyPatch) -> Network:
-    monkeypatch.setattr(intake, "_STALL_MS", 10_000 * INTERVAL_S)  # Such slow blocks would have batches sent again.
+    # Such slow blocks would have batches sent again.
+    monkeypatch.setattr(intake, "_STALL_BACKOFF_MS", Backoff(10_000 * INTERVAL_S, 30_000))
     made = Network()
     made.vote(ELASTIC)
     return made

@@ -43,6 +43,7 @@ from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Counters, Ending, Session
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 __all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "LinkOf", "Sessions"]
@@ -52,10 +53,8 @@ LinkOf = Callable[[Identity], Link | None]
 
 _COURTESY_S: Final = 1.0
 """How long the node with the greater key waits for the other node to dial."""
-_FIRST_RETRY_S: Final = 0.1
-"""The pause after the first failed dial. It doubles with each further failure."""
-_LAST_RETRY_S: Final = 3.0
-"""The longest pause between two attempts to dial a peer."""
+_BACKOFF_S: Final = Backoff(0.1, 3.0)
+"""The pauses between attempts to dial a peer."""
 _SHUNNED: Final = ("shunned", "this node is configured to block that peer")
 """The code and the message with which a shunned node is refused."""
 MAX_HANDSHAKES: Final = 64
@@ -286,7 +285,7 @@ class Sessions:
                 raw = await listener.accept()
             except OSError as error:  # No file descriptor left, most likely: those that close will give some back.
                 self._log("error", "accept_failed", (("sentence", str(error)),))
-                await trio.sleep(_FIRST_RETRY_S)
+                await trio.sleep(_BACKOFF_S.first)
                 continue
             self._pending += 1
             self._nursery.start_soon(self._answer, raw)
@@ -310,7 +309,7 @@ class Sessions:
         self._room.unpark_all()
 
     async def _dial(self, key: bytes, called: _Called) -> None:
-        retry_s, last_code = _FIRST_RETRY_S, ""
+        retry_s, last_code = _BACKOFF_S.first, ""
         while not self._is_stopping:
             changed, address = called.changed, called.address
             if address is None or key in self._shunned:
@@ -326,7 +325,7 @@ class Sessions:
             try:
                 raw = await connect(address)
                 await self._converse(raw, is_server=False, expected_key=key, called=address)
-                retry_s, last_code = _FIRST_RETRY_S, ""
+                retry_s, last_code = _BACKOFF_S.first, ""
             except CannotConnect as error:
                 # Once for each row of failures: a peer that is down for a day fills no log.
                 if last_code != error.code:
@@ -336,7 +335,7 @@ class Sessions:
                 last_code = error.code
             with trio.move_on_after(retry_s):
                 await changed.wait()
-            retry_s = _FIRST_RETRY_S if changed.is_set() else min(2 * retry_s, _LAST_RETRY_S)
+            retry_s = _BACKOFF_S.first if changed.is_set() else _BACKOFF_S.after(retry_s)
 
     def dial(self, host: str, port: int) -> None:
         """Dial an address once, accepting any key. ``deliver`` gets SessionOpened, with ``called``, or DialFailed."""

@@ -13,6 +13,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.services.fix.gateway.market import Market
 from p2pledger.services.fix.gateway.records import packed, unpacked
 from p2pledger.services.fix.gateway.reports import mass_cancel_report
@@ -22,8 +23,7 @@ from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.message import ROUTING_TAGS, Message, Value
 from p2pledger.services.fix.tags import Tag
 
-_MIN_PAUSE_S: Final = 0.25
-_MAX_PAUSE_S: Final = 5.0
+_BACKOFF_S: Final = Backoff(0.25, 5.0)
 _PAUSE_PER_ORDER_S: Final = 0.01
 """The pause per open order before retrying cancellations that the ledger refused, as in a locked call.
 
@@ -77,12 +77,12 @@ class MassCancel:
         """Retry cancelling the orders of a disconnected session until none is open."""
         tenant, session = self._tenant, self._session
         while True:
-            pause_s = _MIN_PAUSE_S
+            pause_s = _BACKOFF_S.first
             while numbers := tenant.abandoned_orders(session):
                 await trio.sleep(max(pause_s, len(numbers) * _PAUSE_PER_ORDER_S))
                 tenant.to_cancel[session][:] = tenant.abandoned_orders(session)
                 tenant.notify(session)
-                pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+                pause_s = _BACKOFF_S.after(pause_s)
             await tenant.has_abandoned(session)
 
     def _cancel_abandoned(self, order: Order) -> None:

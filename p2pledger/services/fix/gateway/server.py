@@ -27,6 +27,7 @@ from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, N
 from p2pledger.client.api.index import index_of
 from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, label_set, ledger_faults, serving
 from p2pledger.engine.storage.errors import StorageFailed
+from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.services.fix.acceptor import Acceptor, listen, server_tls
@@ -43,8 +44,7 @@ from p2pledger.services.fix.gateway.tenant import Tenant
 from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.store import Store
 
-_MIN_PAUSE_S: Final = 0.1
-_MAX_PAUSE_S: Final = 5.0
+_BACKOFF_S: Final = Backoff(0.1, 5.0)
 _SHUTDOWN_S: Final = 10.0
 """The time allowed at shutdown for cancel on disconnect. The next start finishes any remaining cancellations."""
 _STARTS_AT_ONCE: Final = 8
@@ -172,7 +172,7 @@ class _Runner:
         """Wait until cancel on disconnect has removed its orders from the books."""
         for name in self.tenant.abandoned_before if self.failure is None else ():
             while self.tenant.abandoned_orders(name):  # noqa: ASYNC110 - orders also end without a request
-                await trio.sleep(_MIN_PAUSE_S)
+                await trio.sleep(_BACKOFF_S.first)
 
     async def run(self, starting: trio.Semaphore) -> None:
         with self.scope:
@@ -198,7 +198,7 @@ class _Runner:
                     _log.error("%s", error)
                 self.failure = error
                 self.has_tried.set()
-            await trio.sleep(_MAX_PAUSE_S)
+            await trio.sleep(_BACKOFF_S.limit)
 
     async def _prepare(self, client: Client) -> tuple[Market, set[bytes]]:
         """Check the configuration against the ledger, and return the tenant's market and the accounts to follow.
@@ -238,7 +238,7 @@ class _Runner:
 
 async def _persist(work: Callable[[], Awaitable[None]], client: Client, where: str) -> None:
     """Run ``work`` again whenever the ledger or the signer fails. All its progress is in the store."""
-    pause_s, reported = _MIN_PAUSE_S, ""
+    pause_s, reported = _BACKOFF_S.first, ""
     while True:
         began_s = trio.current_time()
         try:
@@ -246,13 +246,13 @@ async def _persist(work: Callable[[], Awaitable[None]], client: Client, where: s
         except StorageFailed:
             raise
         except P2PLedgerError as error:
-            if trio.current_time() - began_s > 4 * _MAX_PAUSE_S:
-                pause_s, reported = _MIN_PAUSE_S, ""
+            if trio.current_time() - began_s > 4 * _BACKOFF_S.limit:
+                pause_s, reported = _BACKOFF_S.first, ""
             if reported != str(error):
                 reported = str(error)
                 _log.warning("%s waits for the ledger: %s", where, error)
             await trio.sleep(pause_s)
-            pause_s = min(2 * pause_s, _MAX_PAUSE_S)
+            pause_s = _BACKOFF_S.after(pause_s)
             if isinstance(error, ConnectionLost):
                 await client.reconnect()
 
