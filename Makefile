@@ -135,9 +135,9 @@ sanitized-core: $(TOOLS_STAMP)
 # Left out: the reference core and the emulated kernels (slow), which are not built with sanitizers. PYTEST_ARGS="-m ''" runs them.
 sanitize: sanitized-core
 	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
-	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/market/test_bulk_*.py -q \
-	    tests/market/test_{credit,indexes,retired_instructions}.py tests/market/netting/test_{cycles,on_credit}.py \
-	    tests/market/history/test_in_core.py \
+	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/market/execution/test_bulk_*.py -q \
+	    tests/market/features/{settlement/test_credit,indexes/test_indexes,retention/test_retired_instructions}.py \
+	    tests/market/features/netting/test_{cycles,on_credit}.py tests/market/history/test_in_core.py \
 	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not slow' $(PYTEST_ARGS) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
 

@@ -78,7 +78,7 @@ from p2pledger.primitives.names import register_code
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.market.authority import by_authority
-from tests.market.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, listed, name_of
+from tests.market.features.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, listed, name_of
 from tests.market.guarded_world import ALICE, BOB, CAROL, FROZEN, PERMISSIONED, RULED, batch, guarded_world, next_header
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, OTHER_CASH, World, account
 from tests.market.trading import calendar

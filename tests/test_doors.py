@@ -19,7 +19,7 @@ ALLOWED = {
     "client/replica/test_start.py": 4,  # These two hold races open inside a node.
     "cluster/test_skipped_time.py": 1,
     "market/interplay/test_event_order.py": 1,  # It injects a fault into a record date.
-    "market/interplay/test_split_reads_all_history.py": 1,  # These two observe the rows that followers read.
+    "market/interplay/test_rows_read_by_split.py": 1,  # These two observe the rows that followers read.
     "market/test_asset_indexes.py": 2,
     "market/walk/books/auditor.py": 3,  # It observes each task, and the state before it.
     "market/twins/test_twins.py": 1,  # It injects a fault into the prices of options.

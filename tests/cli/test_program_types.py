@@ -22,7 +22,7 @@ from p2pledger.client.programs.values import plain_value, value_text
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.primitives.errors import InvalidInput
-from tests.market.programs import assembly as asm
+from tests.market.features.programs import assembly as asm
 from tests.services.web.conftest import served
 
 pytestmark = pytest.mark.slow

@@ -16,12 +16,12 @@ from p2pledger.primitives.market.programs import CallProgram, DeployProgram
 from p2pledger.primitives.market.reorganisations import Elect, ReorganisationKind
 from p2pledger.primitives.market.restrictions import AcceptSale, ExerciseFirstRefusal, OfferSale, RestrictTransfers
 from p2pledger.primitives.names import AssetKind, asset_id
-from tests.market.confidential import notes
+from tests.market.features.confidential import notes
+from tests.market.features.corporate_actions.reorganising import outturn, price, terms_of
+from tests.market.features.offerings import raising
+from tests.market.features.programs import assembly
+from tests.market.features.programs.test_calls import PURSE, allow
 from tests.market.market_world import CASH, DAY_MS, account
-from tests.market.offerings import raising
-from tests.market.programs import assembly
-from tests.market.programs.test_calls import PURSE, allow
-from tests.market.reorganising import outturn, price, terms_of
 
 ISSUER, CAROL = account("issuer"), account("carol")
 COMMON, PREFERRED = asset_id("US5949181045@CSDC"), asset_id("US0231351067@CSDC")

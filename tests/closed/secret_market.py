@@ -30,8 +30,8 @@ from p2pledger.primitives.text.rates import read_rate
 from tests.closed.secret_company import COMMON, plant_company, plant_pool, plant_program
 from tests.closed.secret_notes import plant_notes
 from tests.closed.secret_trade import plant_trade
+from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, SHARE, account
-from tests.market.netting.house import NET
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at
 from tests.oversight.data.trading_days import CAROL, SSE, made, trading_days

@@ -2,8 +2,8 @@
 
 from p2pledger.primitives.market.cross_ledger import CrossLeg, CrossTerms, LedgerPart
 from p2pledger.primitives.market.governance import CastVote, Propose
-from tests.market.cross_ledger.ledgers import unlinked
-from tests.market.governance.council import YES, option
+from tests.market.features.cross_ledger.ledgers import unlinked
+from tests.market.features.governance.council import YES, option
 from tests.market.market_world import BOND, DAY_MS, account
 
 

@@ -30,8 +30,8 @@ from tests.core import builders as b
 from tests.core import form_values, proving
 from tests.core.curve import columns, flags, pool, signed
 from tests.market.crowd import crowded
-from tests.market.exchange import venue
-from tests.market.exchange.venue import BOOK, SSE, ask, bid, cancel
+from tests.market.features.exchange import venue
+from tests.market.features.exchange.venue import BOOK, SSE, ask, bid, cancel
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded
 from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, offer
 from tests.market.trading import settle as settle_now

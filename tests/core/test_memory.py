@@ -20,7 +20,7 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermissio
 from tests.core import builders as b
 from tests.core.fuzz import holders, trading
 from tests.core.test_execute import GOLD, A, B, C, simple, world
-from tests.market import test_bulk_daily as daily
+from tests.market.execution import test_bulk_daily as daily
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded, key
 from tests.market.trading import dvp, instruct, offer
 

@@ -13,9 +13,9 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
 from tests.market.authority import by_authority, release
-from tests.market.exchange.venue import BOOK, FEN, SSE, cancel, listed
+from tests.market.features.exchange.venue import BOOK, FEN, SSE, cancel, listed
+from tests.market.features.netting import house
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
-from tests.market.netting import house
 from tests.market.trading import HOUR_MS, affirm, instruct, lock, offer, salt, settle
 
 NAMES = ("alice", "bob", "carol", "broker")

@@ -18,17 +18,17 @@ from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.repos import ChangeRepoRate, MoveRepoMargin, RepoKind, RollRepo
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.rates import read_rate
-from tests.market import test_bonds as bonds
-from tests.market import test_contracts as contracts
-from tests.market import test_fails as fails
-from tests.market import test_payments as payments
-from tests.market import test_repos as repos
-from tests.market import test_servicing as servicing
+from tests.market.features.contracts import test_contracts as contracts
+from tests.market.features.corporate_actions import test_bonds as bonds
+from tests.market.features.corporate_actions import test_servicing as servicing
+from tests.market.features.corporate_actions.test_servicing import announced, fund
+from tests.market.features.netting import house
+from tests.market.features.payments import test_payments as payments
+from tests.market.features.payments.test_payments import short  # noqa: F401
+from tests.market.features.repo import test_repos as repos
+from tests.market.features.repo.test_repos import world  # noqa: F401
+from tests.market.features.settlement import test_fails as fails
 from tests.market.market_world import BOND, CASH, OTHER_CASH, account, founded
-from tests.market.netting import house
-from tests.market.test_payments import short  # noqa: F401
-from tests.market.test_repos import world  # noqa: F401
-from tests.market.test_servicing import announced, fund
 from tests.market.trading import TODAY, at, calendar, dvp, matched
 
 

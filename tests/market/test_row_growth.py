@@ -18,8 +18,8 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermissio
 from p2pledger.primitives.schema.forms import reader_of, since
 from tests.core.fuzz import instructed, trading
 from tests.market import credit_world
+from tests.market.features.netting import house
 from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded
-from tests.market.netting import house
 from tests.market.small_market import altered, copy_into
 from tests.market.trading import dvp, salt
 

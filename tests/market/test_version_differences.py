@@ -41,10 +41,10 @@ from p2pledger.primitives.schema.field_types import Account, Amount
 from p2pledger.primitives.schema.forms import Operation, since
 from tests.core.test_schema_growth import teach_the_reference
 from tests.engine.ledger.test_capacity import change
-from tests.market.governance.council import council, proposal
+from tests.market.features.contracts.test_contracts import agreed, begun, loan, row_of, run
+from tests.market.features.governance.council import council, proposal
 from tests.market.market_world import BOND, CASH, LIMITS, account, founded
 from tests.market.small_market import copy_into, header
-from tests.market.test_contracts import agreed, begun, loan, row_of, run
 from tests.market.trading import TODAY, at, salt
 
 LATER = max(Gate, key=lambda gate: gate.since)

@@ -707,7 +707,7 @@ static int name_rule(struct p2l_trading *trading, size_t transaction, const stru
 /* Python refuses a leg of a pool's account, but the core of rules version 5 accepted it. So the result of such a transaction
  * depends on who decides it, and before GATE_POOLS_HAVE_NO_LEGS this path must decide exactly those that that core did. It knew no
  * allocations or crossings, none of the refusals that begin a rule, and flagged signers only in dealings.
- * tests/market/test_bulk_pool_legs.py has its results. */
+ * tests/market/execution/test_bulk_pool_legs.py has its results. */
 static int was_for_python(const struct execution *execution, const struct step *step, uint32_t operation_count)
 {
     const struct window *window = &execution->window;

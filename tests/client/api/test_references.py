@@ -21,9 +21,9 @@ from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import NAMES, Names, operation_of
 from p2pledger.primitives.responses.queries import ViewAnswer
-from tests.market import test_view_pages
+from tests.market.features.netting.house import house
 from tests.market.market_world import BOND, CASH, account
-from tests.market.netting.house import house
+from tests.market.reading import test_view_pages
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, dvp, instruct
 

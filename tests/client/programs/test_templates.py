@@ -17,8 +17,8 @@ from p2pledger.primitives.market.programs import CallProgram, SweepProgram
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from tests.market.authority import by_authority, release
+from tests.market.features.corporate_actions.reorganising import MANDATORY, reorganise, with_outturns
 from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account, founded
-from tests.market.reorganising import MANDATORY, reorganise, with_outturns
 
 NAMES = Names({name: account(name) for name in ROLES}, {CASH: 2})
 CNY, UNDERLYING = asset_text(CASH), asset_text(SHARE)

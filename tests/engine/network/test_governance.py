@@ -20,7 +20,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.small_network import CLIENT_KEY, MEMBERS, NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
 from tests.engine.network.test_rules import rules_known
-from tests.market.governance.council import proposal
+from tests.market.features.governance.council import proposal
 
 NOTE = to.SetBylaw("note", "a text")
 NEW_KEY = NODE_KEYS[6].public_key

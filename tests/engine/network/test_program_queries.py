@@ -14,7 +14,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.programs import DeployProgram
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, CLIENT_SESSION, MEMBERS, SmallNetwork, genesis_of
-from tests.market.programs import assembly as asm
+from tests.market.features.programs import assembly as asm
 
 ENDLESS = DeployProgram(ACCOUNTS["BANK"], bytes(16), "Loop", asm.assemble("again: @again JUMP"), 200_000)
 

@@ -215,7 +215,7 @@ def expected(type_, name):
         return "no change"
     if name not in APPLIED[type_]:
         return "refused"
-    # The ledger applies these (tests/market/test_contracts.py). A swap's calendar is that of its legs.
+    # The ledger applies these (features/contracts/test_contracts.py). A swap's calendar is that of its legs.
     return "no change" if name in LATE_PAYMENT or (name == "calendar" and type_ in ("SWAPS", "CAPFL")) else "applied"
 
 

@@ -11,10 +11,10 @@ from p2pledger.market.contracts.types import FAMILIES, contract_of, lint
 from p2pledger.primitives.errors import InvalidInput
 from tests.market.contracts.samples import BOND, terms
 from tests.market.contracts.test_applicability import payments
+from tests.market.features.contracts.test_contracts import MONEY, agreed, begun, loan, run
+from tests.market.features.corporate_actions.test_bonds import bond
+from tests.market.features.corporate_actions.test_servicing import market
 from tests.market.market_world import CASH, founded
-from tests.market.test_bonds import bond
-from tests.market.test_contracts import MONEY, agreed, begun, loan, run
-from tests.market.test_servicing import market
 
 ZEROS = {
     name: 0

@@ -28,10 +28,10 @@ from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import register_code
 from tests.market import market_world
-from tests.market.exchange.flow import Flow, HugeFlow, TroubledFlow
+from tests.market.features.exchange.flow import Flow, HugeFlow, TroubledFlow
+from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
 from tests.market.mixture import NAMES, SIGNERS, Mixture, funded
-from tests.market.netting.house import NET
 from tests.market.trading import TODAY, affirm, dvp, instruct, leg, salt, settle
 from tests.sizes import sized
 

@@ -19,7 +19,7 @@ from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.trading import TimeInForce
-from tests.market.exchange.venue import ask, bid, cancel, outcome_of
+from tests.market.features.exchange.venue import ask, bid, cancel, outcome_of
 from tests.market.guarded_world import (
     ALICE,
     BOB,

@@ -27,8 +27,8 @@ from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.repos import AgreeRepoTerms, Eligible, EndRepo, OpenRepo, RepoKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.rates import read_rate
+from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH
-from tests.market.netting.house import NET
 from tests.market.small_market import account, key
 from tests.market.trading import TODAY, at, dvp
 from tests.oversight.data.trading_days import ALICE, BOB, CAROL, TradingDays, made, trading_days

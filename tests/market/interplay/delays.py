@@ -6,8 +6,8 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import requ
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.faults import RetryTask
+from tests.market.features.orders.test_stop import stopped
 from tests.market.market_world import CASH, DAY_MS, account
-from tests.market.test_stop import stopped
 from tests.market.trading import salt
 
 DELAYS = ("none", "stop", "outage")

@@ -6,10 +6,19 @@ from p2pledger.market.features.offerings.rows import Electing
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.offerings import LeaveCampaign, Verdict, VoteInCampaign
 from p2pledger.primitives.market.reorganisations import Elect
+from tests.market.features.corporate_actions.reorganising import (
+    NEW_SHARE,
+    Kind,
+    announce,
+    carry_out,
+    outturn,
+    reorganise,
+    terms_of,
+    with_outturns,
+)
+from tests.market.features.offerings.raising import ALICE, BOB, CAROL, ISSUER, advance, campaign, line, opened, results
+from tests.market.features.offerings.test_campaigns import funded
 from tests.market.market_world import BOND, CASH, SHARE, founded
-from tests.market.offerings.raising import ALICE, BOB, CAROL, ISSUER, advance, campaign, line, opened, results
-from tests.market.offerings.test_campaigns import funded
-from tests.market.reorganising import NEW_SHARE, Kind, announce, carry_out, outturn, reorganise, terms_of, with_outturns
 from tests.market.trading import salt
 
 ELECTIONS = {

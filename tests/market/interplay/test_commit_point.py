@@ -18,13 +18,21 @@ from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.restrictions import ConsentToDrag
 from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
 from tests.market.authority import by_authority, release
-from tests.market.cap_table.company import view
+from tests.market.features.cap_table.company import view
+from tests.market.features.corporate_actions.reorganising import (
+    NEW_SHARE,
+    Kind,
+    announce,
+    carry_out,
+    outturn,
+    terms_of,
+    with_outturns,
+)
+from tests.market.features.offerings import raising
+from tests.market.features.restrictions import company
 from tests.market.interplay.resting import ALICE, BOB, CAROL, KINDS, announced, business_of, resting
 from tests.market.interplay.test_holder_rule_of_outturn import QUALIFIED
 from tests.market.market_world import CASH, SHARE, account, founded, with_money
-from tests.market.offerings import raising
-from tests.market.reorganising import NEW_SHARE, Kind, announce, carry_out, outturn, terms_of, with_outturns
-from tests.market.restrictions import company
 from tests.market.trading import TODAY, at, offer
 
 ISSUER, DAVE = account("issuer"), account("dave")

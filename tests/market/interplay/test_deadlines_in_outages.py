@@ -9,12 +9,12 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, GrantOptions, ImportedHolding, IssueImported
 from p2pledger.primitives.market.reorganisations import Elect
-from tests.market.cap_table import test_history as imports
-from tests.market.cap_table.company import ALICE, BOB, ISSUER, PREFERRED, company, table
+from tests.market.features.cap_table import test_history as imports
+from tests.market.features.cap_table.company import ALICE, BOB, ISSUER, PREFERRED, company, table
+from tests.market.features.corporate_actions.reorganising import NEW_SHARE, Kind, announce, outturn, terms_of
 from tests.market.interplay.delays import Faults, delay, funded, run_to
 from tests.market.interplay.test_event_order import CONVERSION, market
 from tests.market.market_world import BOND, CASH, SHARE
-from tests.market.reorganising import NEW_SHARE, Kind, announce, outturn, terms_of
 from tests.market.trading import TODAY, at
 
 GRANT = GrantOptions(SHARE, "EC-1", BOB, 100, 25 * 10**6, CASH, expiry_day=TODAY + 2)

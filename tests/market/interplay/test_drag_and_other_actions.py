@@ -12,10 +12,8 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.restrictions import ConsentToDrag
-from tests.market.interplay.test_commit_point import quarantine
-from tests.market.market_world import BOND, CASH, SHARE
-from tests.market.reorganising import Kind, announce, carry_out, outturn, terms_of
-from tests.market.restrictions.company import (
+from tests.market.features.corporate_actions.reorganising import Kind, announce, carry_out, outturn, terms_of
+from tests.market.features.restrictions.company import (
     ALICE,
     ISSUER,
     drag,
@@ -26,7 +24,9 @@ from tests.market.restrictions.company import (
     shares,
     unrestricted,
 )
-from tests.market.restrictions.test_founder import take_over
+from tests.market.features.restrictions.test_founder import take_over
+from tests.market.interplay.test_commit_point import quarantine
+from tests.market.market_world import BOND, CASH, SHARE
 from tests.market.trading import TODAY, at, salt
 
 SPLIT = terms_of(Kind.SPLIT, outturn(SHARE, 2))

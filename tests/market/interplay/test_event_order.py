@@ -19,14 +19,23 @@ from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market import encumbered, test_bonds
-from tests.market import test_ballots as ballots
-from tests.market.cap_table import company as cap_table
+from tests.market.features.ballots import test_ballots as ballots
+from tests.market.features.cap_table import company as cap_table
+from tests.market.features.corporate_actions import encumbered, test_bonds
+from tests.market.features.corporate_actions.reorganising import (
+    MANDATORY,
+    NEW_SHARE,
+    Kind,
+    announce,
+    outturn,
+    price,
+    terms_of,
+    with_outturns,
+)
+from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.orders.test_stop import stopped
 from tests.market.interplay.delays import DELAYS, Faults, delay, funded, retry_all, run_to
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, price, terms_of, with_outturns
-from tests.market.test_obligations import owed
-from tests.market.test_stop import stopped
 from tests.market.trading import TODAY, at, instruct, salt
 
 ALICE, BOB, CAROL, ISSUER = map(account, ("alice", "bob", "carol", "issuer"))

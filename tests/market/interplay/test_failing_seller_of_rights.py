@@ -14,13 +14,20 @@ from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.names import asset_text
-from tests.market.encumbered import price
+from tests.market.features.corporate_actions.encumbered import price
+from tests.market.features.corporate_actions.reorganising import (
+    MANDATORY,
+    NEW_SHARE,
+    announce,
+    outturn,
+    reorganise,
+    with_outturns,
+)
+from tests.market.features.corporate_actions.test_reorganised_business import forward, payment, repo
+from tests.market.features.netting import house
+from tests.market.features.obligations.test_obligations import owed
 from tests.market.interplay.delays import DELAYS, delay
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.netting import house
-from tests.market.reorganising import MANDATORY, NEW_SHARE, announce, outturn, reorganise, with_outturns
-from tests.market.test_obligations import owed
-from tests.market.test_reorganised_business import forward, payment, repo
 from tests.market.trading import TODAY, at, leg, matched
 
 RIGHTS = SHARE

@@ -10,13 +10,21 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import Elect
-from tests.market import test_bonds
 from tests.market.authority import by_authority
+from tests.market.features.corporate_actions import test_bonds
+from tests.market.features.corporate_actions.reorganising import (
+    MANDATORY,
+    NEW_SHARE,
+    Kind,
+    announce,
+    outturn,
+    terms_of,
+    with_outturns,
+)
+from tests.market.features.orders.test_stop import REGULATORS
 from tests.market.interplay.delays import DELAYS, Faults, delay, funded, retry_all, run_to
 from tests.market.interplay.test_event_order import CONVERSION, COUPONS
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, terms_of, with_outturns
-from tests.market.test_stop import REGULATORS
 from tests.market.trading import TODAY, at
 
 ALICE, BOB, DAVE, ISSUER = map(account, ("alice", "bob", "dave", "issuer"))

@@ -1,7 +1,7 @@
 """A share spins off another that only qualified investors may acquire, while it is on repo, pledged or sold.
 
 Nobody has chosen the outturn, so it reaches everybody with a claim on the old units, whatever its holder rules.
-``test_outturns_as_a_loophole.py`` has the exception: a successor that a trade or a forward merely promises.
+``test_holder_rule_exemption_of_outturns.py`` has the exception: a successor that a trade or a forward merely promises.
 """
 
 import pytest
@@ -18,14 +18,23 @@ from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market import test_fails as fails
-from tests.market.encumbered import AUDITOR, loan, price
+from tests.market.features.corporate_actions.encumbered import AUDITOR, loan, price
+from tests.market.features.corporate_actions.reorganising import (
+    MANDATORY,
+    NEW_SHARE,
+    Kind,
+    announce,
+    outturn,
+    reorganise,
+    terms_of,
+    with_outturns,
+)
+from tests.market.features.corporate_actions.test_reorganised_business import forward, payment
+from tests.market.features.netting import house
+from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.settlement import test_fails as fails
 from tests.market.interplay.delays import DELAYS, delay, funded, run_to
 from tests.market.market_world import CASH, SHARE, account, founded
-from tests.market.netting import house
-from tests.market.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, reorganise, terms_of, with_outturns
-from tests.market.test_obligations import owed
-from tests.market.test_reorganised_business import forward, payment
 from tests.market.trading import TODAY, at, leg, matched, salt, state
 
 ALICE, BOB, DAVE, CSDC = map(account, ("alice", "bob", "dave", "csdc"))

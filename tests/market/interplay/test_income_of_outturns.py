@@ -5,11 +5,19 @@ import pytest
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.repos import IncomeTo, OpenRepo, RepoKind
-from tests.market.encumbered import price
+from tests.market.features.corporate_actions.encumbered import price
+from tests.market.features.corporate_actions.reorganising import (
+    NEW_SHARE,
+    Kind,
+    announce,
+    outturn,
+    reorganise,
+    terms_of,
+    with_outturns,
+)
+from tests.market.features.corporate_actions.test_reorganised_business import AGREEMENT, forward, repo
+from tests.market.features.obligations.test_obligations import owed
 from tests.market.market_world import CASH, SHARE, account, founded
-from tests.market.reorganising import NEW_SHARE, Kind, announce, outturn, reorganise, terms_of, with_outturns
-from tests.market.test_obligations import owed
-from tests.market.test_reorganised_business import AGREEMENT, forward, repo
 from tests.market.trading import TODAY, at, salt
 
 ALICE, BOB, CAROL, DAVE, ISSUER = map(account, ("alice", "bob", "carol", "dave", "issuer"))

@@ -10,11 +10,19 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, SetShareClass
 from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
 from p2pledger.primitives.responses.views import Tasks
-from tests.market.cap_table.company import BOB, GRANT, ISSUER, company, table, vesting, view
+from tests.market.features.cap_table.company import BOB, GRANT, ISSUER, company, table, vesting, view
+from tests.market.features.corporate_actions.reorganising import (
+    NEW_SHARE,
+    Kind,
+    announce,
+    carry_out,
+    outturn,
+    terms_of,
+    with_outturns,
+)
 from tests.market.interplay.delays import Faults, delay, run_to
 from tests.market.interplay.test_commit_point import keep_only
 from tests.market.market_world import CASH, DAY_MS, SHARE
-from tests.market.reorganising import NEW_SHARE, Kind, announce, carry_out, outturn, terms_of, with_outturns
 
 HOUR_MS = DAY_MS // 24
 CASH_MERGER, SHARE_MERGER = terms_of(Kind.MERGER, outturn(CASH, 10)), terms_of(Kind.MERGER, outturn(NEW_SHARE, 2))

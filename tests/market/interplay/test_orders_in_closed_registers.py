@@ -19,13 +19,21 @@ from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.faults import CancelTask
 from p2pledger.primitives.market.orders import Appeal, Power
 from p2pledger.primitives.market.reorganisations import Elect
-from tests.market import test_ballots as ballots
 from tests.market.authority import by_authority, release
+from tests.market.features.ballots import test_ballots as ballots
+from tests.market.features.corporate_actions.reorganising import (
+    NEW_SHARE,
+    Kind,
+    announce,
+    carry_out,
+    outturn,
+    price,
+    terms_of,
+)
+from tests.market.features.orders.test_stop import REGULATORS, stopped
 from tests.market.interplay.delays import Faults, funded, run_to
 from tests.market.interplay.test_event_order import cash, gains, market
 from tests.market.market_world import BOND, CASH, SHARE, account
-from tests.market.reorganising import NEW_SHARE, Kind, announce, carry_out, outturn, price, terms_of
-from tests.market.test_stop import REGULATORS, stopped
 from tests.market.trading import TODAY, at
 
 ALICE, BOB, CAROL, DAVE, ISSUER = map(account, ("alice", "bob", "carol", "dave", "issuer"))

@@ -12,7 +12,17 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.names import asset_text
-from tests.market.encumbered import loan, price
+from tests.market.features.corporate_actions.encumbered import loan, price
+from tests.market.features.corporate_actions.reorganising import (
+    NEW_SHARE,
+    Kind,
+    announce,
+    outturn,
+    reorganise,
+    terms_of,
+    with_outturns,
+)
+from tests.market.features.corporate_actions.test_reorganised_business import forward, payment, repo
 from tests.market.interplay.test_event_order import tasks
 from tests.market.interplay.test_failing_seller_of_rights import (
     ALICE,
@@ -29,8 +39,6 @@ from tests.market.interplay.test_failing_seller_of_rights import (
     trade,
 )
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.reorganising import NEW_SHARE, Kind, announce, outturn, reorganise, terms_of, with_outturns
-from tests.market.test_reorganised_business import forward, payment, repo
 from tests.market.trading import TODAY, leg, matched
 
 FREE = terms_of(Kind.EXERCISE, outturn(NEW_SHARE, 1, 2))

@@ -10,11 +10,11 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.market.actions import FundAction
 from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.restrictions import ConsentToDrag
+from tests.market.features.corporate_actions.reorganising import carry_out
+from tests.market.features.restrictions import company
 from tests.market.interplay.resting import ALICE, BOB, CAROL, KINDS, announced, business_of, resting
 from tests.market.interplay.test_commit_point import keep_only
 from tests.market.market_world import CASH, SHARE, account, with_money
-from tests.market.reorganising import carry_out
-from tests.market.restrictions import company
 from tests.sizes import sized
 
 FUNDED = [Step.WAIT, Step.CHECK, Step.VET_ELECTIONS, Step.COUNT_ELECTIONS, Step.FUND]

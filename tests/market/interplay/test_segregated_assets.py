@@ -21,13 +21,13 @@ from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.rscoin import RscoinRedemption
 from tests.client.confidential.cheap import cheap_leg
 from tests.market.authority import by_authority, release
-from tests.market.confidential import notes
-from tests.market.confidential.test_market import announced, pool, tasks
+from tests.market.features.confidential import notes
+from tests.market.features.confidential.test_market import announced, pool, tasks
+from tests.market.features.corporate_actions.reorganising import NEW_SHARE
+from tests.market.features.programs.assembly import call, deploy, deployment, functions, pay
+from tests.market.features.programs.test_calls import PURSE, allow, purse
+from tests.market.features.rscoin import test_rules as rscoin
 from tests.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHARE, account, founded, with_money
-from tests.market.programs.assembly import call, deploy, deployment, functions, pay
-from tests.market.programs.test_calls import PURSE, allow, purse
-from tests.market.reorganising import NEW_SHARE
-from tests.market.rscoin import test_rules as rscoin
 
 ALICE, BOB, DAVE, BROKER, CSDC = map(account, ("alice", "bob", "dave", "broker", "csdc"))
 BANK, CMBC, ICBC, ISSUER = map(account, ("pboc", "cmbc", "icbc", "issuer"))

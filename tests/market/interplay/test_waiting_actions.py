@@ -22,11 +22,7 @@ from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import BookPhase, PhaseChange
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.authority import by_authority, release
-from tests.market.exchange import venue
-from tests.market.interplay.delays import Faults, run_to
-from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.netting import house
-from tests.market.reorganising import (
+from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
     Kind,
@@ -36,7 +32,11 @@ from tests.market.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.test_stop import REGULATORS, stopped
+from tests.market.features.exchange import venue
+from tests.market.features.netting import house
+from tests.market.features.orders.test_stop import REGULATORS, stopped
+from tests.market.interplay.delays import Faults, run_to
+from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar, instruct, lock, salt
 
 ALICE, BOB, DAVE = map(account, ("alice", "bob", "dave"))

@@ -45,8 +45,8 @@ from p2pledger.primitives.market.trading import (
 from p2pledger.primitives.names import asset_text, register_code
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
+from tests.market.features.programs import assembly
 from tests.market.market_world import HOUR_MS, account
-from tests.market.programs import assembly
 from tests.market.trading import affirm, instruct, leg, lock
 from tests.market.twins.deal import WIND_DOWN, Deal, Input, described
 from tests.market.twins.market import (

@@ -15,8 +15,8 @@ from p2pledger.primitives.market import confidential as pools
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.confidential import LegOperation, net_units, pool_account, pooled_asset
 from p2pledger.primitives.market.instruments import SetHolderRules
-from tests.market.confidential import notes
-from tests.market.confidential.notes import REGULATORS, notes_of
+from tests.market.features.confidential import notes
+from tests.market.features.confidential.notes import REGULATORS, notes_of
 from tests.market.market_world import BOND, CASH, account
 from tests.market.walk.obligations import may_hold, obstructed
 

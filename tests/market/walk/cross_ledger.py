@@ -28,7 +28,7 @@ from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market import cross_ledger as operations
 from p2pledger.primitives.market.cross_ledger import CrossLeg, CrossTerms, LedgerPart, TradeVote
 from p2pledger.primitives.market.governance import Propose
-from tests.market.cross_ledger.ledgers import certified, seat
+from tests.market.features.cross_ledger.ledgers import certified, seat
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account
 
 FOREIGN = {sha256(name.encode()).digest(): name for name in ("east", "west")}

@@ -11,7 +11,7 @@ from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote, Decree, PortAccount, PortHolding, Propose, WithdrawProposal
 from p2pledger.primitives.market.parties import Allocate, RoleNumber
 from p2pledger.primitives.names import account_of_key
-from tests.market.governance.council import option
+from tests.market.features.governance.council import option
 from tests.market.market_world import BOND, DAY_MS, account
 from tests.market.small_market import key
 from tests.market.walk.stage import NODES, opened

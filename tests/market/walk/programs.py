@@ -17,9 +17,9 @@ from p2pledger.primitives.market.programs import (
 )
 from p2pledger.primitives.market.recovery import OrderRecovery
 from p2pledger.primitives.policies import Policy
+from tests.market.features.programs import assembly as asm
+from tests.market.features.programs.assembly import argument, word
 from tests.market.market_world import BOND, CASH, DAY_MS, ROLES, SHARE, account
-from tests.market.programs import assembly as asm
-from tests.market.programs.assembly import argument, word
 
 _BALANCE = f"{argument(0)} CALLER XOR"
 _ASSET, _AMOUNT = argument(0), argument(1)

@@ -43,8 +43,8 @@ from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind, stake_id
 from p2pledger.primitives.schema.forms import Operation, operation_name
+from tests.market.features.corporate_actions.reorganising import VOLUNTARY
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
-from tests.market.reorganising import VOLUNTARY
 from tests.market.trading import dvp, instruct, offer
 from tests.market.walk import confidential as pool_draws
 from tests.market.walk import cross_ledger as cross_ledger_draws

@@ -17,8 +17,8 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Fund
 from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
+from tests.market.features.corporate_actions.reorganising import outturn, price
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account
-from tests.market.reorganising import outturn, price
 from tests.market.walk.restrictions import PRIVATE
 
 ISSUER = account("issuer")

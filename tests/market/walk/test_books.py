@@ -22,9 +22,9 @@ from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
+from tests.market.features.contracts.test_contracts import agreed, begun
+from tests.market.features.contracts.test_contracts import loan as loan_terms
 from tests.market.market_world import BASE_CASH, CASH, DAY_MS, account, founded
-from tests.market.test_contracts import agreed, begun
-from tests.market.test_contracts import loan as loan_terms
 from tests.market.trading import TODAY, at, calendar
 from tests.market.walk.books.contracts import Contracts
 from tests.market.walk.books.records import Block, Task

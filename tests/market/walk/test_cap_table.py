@@ -17,8 +17,8 @@ from p2pledger.primitives.market.cap_table import (
     VestRecord,
 )
 from p2pledger.primitives.market.orders import Order, Power, StopMarket
+from tests.market.features.corporate_actions.reorganising import MANDATORY, Kind, outturn, terms_of
 from tests.market.market_world import CASH, DAY_MS, HOUR_MS, SHARE, account
-from tests.market.reorganising import MANDATORY, Kind, outturn, terms_of
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker, cached_rows

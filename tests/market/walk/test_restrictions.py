@@ -12,7 +12,7 @@ from p2pledger.primitives.market.restrictions import (
 )
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.text.dates import DAY_MS
-from tests.market.reorganising import Kind, outturn, terms_of
+from tests.market.features.corporate_actions.reorganising import Kind, outturn, terms_of
 from tests.market.walk.restrictions import PRIVATE
 from tests.market.walk.room import KINDS, SeededDice
 from tests.market.walk.tally import Tally

@@ -30,7 +30,9 @@ from p2pledger.primitives.market.repos import RollRepo
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import without_cause_details
 from p2pledger.primitives.text.dates import day_text
-from tests.market import test_contracts, test_repos, test_servicing
+from tests.market.features.contracts import test_contracts
+from tests.market.features.corporate_actions import test_servicing
+from tests.market.features.repo import test_repos
 from tests.market.index.contents import rewrite_as_legacy
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key

@@ -18,8 +18,8 @@ from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold, Settle
 from p2pledger.primitives.names import asset_text
+from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, account
-from tests.market.netting.house import NET
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, dvp
 from tests.oversight.data.test_business import pick, read

@@ -18,11 +18,11 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Set
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
-from tests.market import test_contracts
 from tests.market.authority import by_authority
+from tests.market.features.contracts import test_contracts
+from tests.market.features.corporate_actions.reorganising import outturn, terms_of
+from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, SHARE, account
-from tests.market.netting.house import NET
-from tests.market.reorganising import outturn, terms_of
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, dvp, leg, state
 from tests.oversight.data.test_business import pick, read

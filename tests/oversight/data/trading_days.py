@@ -36,8 +36,8 @@ from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.closing import KEEPERS
+from tests.market.features.netting.house import NET, terms
 from tests.market.market_world import BOND, CASH, ROLES, SHARE, World, account, genesis
-from tests.market.netting.house import NET, terms
 from tests.market.small_market import header, key
 from tests.market.trading import TODAY, at, calendar, dvp, instruct, leg
 

@@ -18,7 +18,7 @@ from p2pledger.market.index.reader import PastState
 from p2pledger.market.index.store import Index
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.trail.trees import Trees
-from tests.market.netting.house import NET
+from tests.market.features.netting.house import NET
 from tests.market.trading import TODAY, at, dvp
 from tests.oversight.data.trading_days import made, trading_days
 

@@ -27,11 +27,14 @@ from p2pledger.primitives.market.orders import Appeal
 from p2pledger.primitives.market.parties import Effect, RoleNumber
 from p2pledger.primitives.market.rscoin import EndRscoin
 from p2pledger.primitives.text.dates import time_text
-from tests.market import test_fails as fails
 from tests.market.closing import close
-from tests.market.confidential.notes import pooled
-from tests.market.cross_ledger.ledgers import linked, sale
-from tests.market.governance.council import council, enact
+from tests.market.features.confidential.notes import pooled
+from tests.market.features.cross_ledger.ledgers import linked, sale
+from tests.market.features.governance.council import council, enact
+from tests.market.features.instruments.test_mirrors import DIGEST, TODAY, mirrored
+from tests.market.features.orders.test_stop import REGULATORS, release, stopped
+from tests.market.features.rscoin.test_rules import period
+from tests.market.features.settlement import test_fails as fails
 from tests.market.market_world import (
     BASE_CASH,
     BOND,
@@ -44,10 +47,7 @@ from tests.market.market_world import (
     genesis,
     with_money,
 )
-from tests.market.rscoin.test_rules import period
 from tests.market.small_market import altered, key
-from tests.market.test_mirrors import DIGEST, TODAY, mirrored
-from tests.market.test_stop import REGULATORS, release, stopped
 
 
 def stated(world, number):

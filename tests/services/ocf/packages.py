@@ -16,7 +16,7 @@ from p2pledger.services.ocf.package import Package, files_of, read_package, writ
 from p2pledger.services.ocf.recorder import Identities
 from p2pledger.services.ocf.replay import Replay
 from p2pledger.services.ocf.translation import translate
-from tests.market.cap_table.company import ISSUER, define, journal, table
+from tests.market.features.cap_table.company import ISSUER, define, journal, table
 from tests.market.market_world import DAY_MS, START_MS, account, founded
 
 TODAY = START_MS // DAY_MS

@@ -21,7 +21,7 @@ from p2pledger.primitives.market.cap_table import (
 from p2pledger.primitives.market.orders import StopMarket
 from p2pledger.primitives.market.vesting import monthly
 from p2pledger.primitives.text.dates import day_text
-from tests.market.cap_table.company import (
+from tests.market.features.cap_table.company import (
     ALICE,
     BOB,
     CAROL,
@@ -36,11 +36,18 @@ from tests.market.cap_table.company import (
     records,
     table,
 )
-from tests.market.cap_table.test_grants import MILESTONES
-from tests.market.cap_table.test_leavers import WITH_WINDOWS
-from tests.market.cap_table.test_records import SAFE, WARRANT, founders_vesting
+from tests.market.features.cap_table.test_grants import MILESTONES
+from tests.market.features.cap_table.test_leavers import WITH_WINDOWS
+from tests.market.features.cap_table.test_records import SAFE, WARRANT, founders_vesting
+from tests.market.features.corporate_actions.reorganising import (
+    MANDATORY,
+    NEW_SHARE,
+    announce,
+    carry_out,
+    reorganise,
+    with_outturns,
+)
 from tests.market.market_world import DAY_MS, HOUR_MS, SHARE, account
-from tests.market.reorganising import MANDATORY, NEW_SHARE, announce, carry_out, reorganise, with_outturns
 from tests.services.ocf.packages import TODAY, Imported, documents, exported, lantern, replay, summary
 from tests.services.ocf.start_up import start_up
 

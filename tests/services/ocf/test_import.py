@@ -13,7 +13,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.cap_table import Vesting
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.services.ocf.package import MANIFEST, read_package
-from tests.market.cap_table.company import ISSUER, journal, table, vesting
+from tests.market.features.cap_table.company import ISSUER, journal, table, vesting
 from tests.services.ocf.packages import Imported, cancel, grant, lantern, ratio, replay, stock, summary, transaction
 
 

@@ -5,7 +5,7 @@ import pytest
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.cap_table import Vesting
 from p2pledger.primitives.text.dates import day_text
-from tests.market.cap_table.company import ISSUER, records, table
+from tests.market.features.cap_table.company import ISSUER, records, table
 from tests.services.ocf.packages import (
     TODAY,
     Imported,

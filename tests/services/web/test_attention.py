@@ -17,26 +17,22 @@ from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Ti
 from p2pledger.services.web import attention, ladder, members, read_context, repos
 from p2pledger.services.web.read_context import Look
 from p2pledger.services.web.records import json_of
-from tests.market import (
-    test_bonds,
-    test_contracts,
-    test_fails,
-    test_margin,
-    test_payments,
-    test_recovery,
-    test_repos,
-    test_servicing,
-)
 from tests.market.authority import by_authority
 from tests.market.closing import close
+from tests.market.features.contracts import test_contracts, test_margin
+from tests.market.features.corporate_actions import test_bonds, test_servicing
+from tests.market.features.faults.test_parked_tasks import break_task, escrow  # noqa: F401
+from tests.market.features.instruments.test_mirrors import Reconcile, mirrored
+from tests.market.features.netting import house
+from tests.market.features.netting.test_debts import short_of_cover
+from tests.market.features.payments import test_payments
+from tests.market.features.payments.test_payments import short  # noqa: F401
+from tests.market.features.recovery import test_recovery
+from tests.market.features.repo import test_repos
+from tests.market.features.repo.test_repos import world  # noqa: F401
+from tests.market.features.settlement import test_fails
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, account, founded, with_money
-from tests.market.netting import house
-from tests.market.netting.test_debts import short_of_cover
 from tests.market.small_market import key
-from tests.market.test_mirrors import Reconcile, mirrored
-from tests.market.test_parked_tasks import break_task, escrow  # noqa: F401
-from tests.market.test_payments import short  # noqa: F401
-from tests.market.test_repos import world  # noqa: F401
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, matched
 
 

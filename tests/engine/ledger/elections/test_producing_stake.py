@@ -25,8 +25,8 @@ from p2pledger.primitives.reasons import Reason
 from tests.engine.ledger.elections.test_stake_total import ALICE, PRODUCER, founded, send, stake, total
 from tests.engine.ledger.engines import Chain, network
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain_genesis
+from tests.market.features.validators.test_frozen_stakes import NEW, OLD, frozen
 from tests.market.small_market import key
-from tests.market.test_frozen_stakes import NEW, OLD, frozen
 
 WINDOW, UPGRADE_HEIGHT, SEED = 7, 4, 1
 KEYS = [key(f"producer-{number}").public_key for number in range(6)]

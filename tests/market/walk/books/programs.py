@@ -13,7 +13,7 @@ from p2pledger.primitives.market.programs import (
     SweepProgram,
     WakeProgram,
 )
-from tests.market.programs.assembly import word
+from tests.market.features.programs.assembly import word
 from tests.market.walk.programs import read_call
 
 _CODES = {kind.code for kind in PROGRAM_OPERATIONS}

@@ -10,7 +10,7 @@ from p2pledger.primitives.market.confidential import EnterPool
 from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.sync import Cluster
 from tests.client.confidential.cheap import cheap_leg
-from tests.market.confidential import notes
+from tests.market.features.confidential import notes
 from tests.services.web.browser.conftest import Page
 from tests.services.web.conftest import CNY, served
 

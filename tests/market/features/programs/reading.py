@@ -1,0 +1,35 @@
+"""Reads programs in a ``World``."""
+
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.market.features.programs.rows import Slot
+from p2pledger.market.features.programs.running import Run
+from p2pledger.market.history.report import told
+from p2pledger.market.overview import views
+from p2pledger.primitives.responses.views import Tasks, unpack
+from tests.market.features.programs.assembly import word
+from tests.market.market_world import account
+from tests.market.small_market import key
+
+
+def ask(world, kind, name, *arguments, reader="alice"):
+    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
+    scope = views.Reader(world.version, key(reader).public_key, reader)
+    return unpack(kind, views.view(world.version, place, scope.key, name, arguments, scope))
+
+
+def slot(world, program, number):
+    row = world.row(Slot, Slot.key(program, word(number)))
+    return 0 if row is None else int.from_bytes(row.value, "big")
+
+
+def held(world, program, asset):
+    return world.books.holding(asset, program).free
+
+
+def runs_of(world, outcome):
+    return [each.report for _, each in told(outcome, world.batches) if isinstance(each, Run)]
+
+
+def tasks_of(world, party):
+    lines = ask(world, Tasks, "tasks", account(party), reader=party).lines
+    return [(line.what, line.sentence) for line in lines if line.what.endswith("_program")]
