@@ -125,4 +125,4 @@ def test_connecting_and_trading_import_no_node(request, program, way):
         "client.programs",
     )
     assert [name for name in own(trading) if within(name, *unused)] == []
-    assert [name for name in everything if within(name, "cryptography", "sqlite3")] == []
+    assert [name for name in everything if within(name, "sqlite3")] == []

@@ -10,28 +10,25 @@ are as wide as X.509 allows, so that a skewed clock cannot keep a node out.
 
 The transport key is fresh at every start of a process and never leaves its memory. OpenSSL can read it only from a
 file, so an in-memory file is used, or else a private one that is deleted at once.
-
-Both certificates have a fixed form, and are written here in DER (RFC 5280, RFC 8410), because importing an X.509
-library would be a tenth of a client's start. A test compares them byte for byte with those of ``cryptography``.
 """
 
 from __future__ import annotations
 
 import os
 import ssl
-from binascii import b2a_base64
 from dataclasses import field
+from datetime import UTC, datetime
 from functools import cache
-from hashlib import sha1, sha256
+from hashlib import sha256
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import Final
+
+from cryptography import x509
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.keys import Keypair
-
-if TYPE_CHECKING:
-    from cryptography import x509
-    from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 
 __all__ = ["OPEN_AUTHORITY_SEED", "NodeCertificate", "open_authority"]
 
@@ -41,93 +38,64 @@ OPEN_AUTHORITY_SEED: Final = sha256(b"p2pledger open authority: this key is publ
 DELEGATION_PROTOCOL: Final = "p2pledger-delegation/1"
 """The ALPN name by which both ends agree to accept a ``hello`` signed by a session key."""
 
-_AUTHORITY_NAME: Final = b"p2pledger open authority"
-_NODE_NAME: Final = b"p2pledger node"
-_INTEGER, _BITS, _OCTETS, _OID, _UTF8, _UTC_TIME, _TIME, _SEQUENCE, _SET = 2, 3, 4, 6, 12, 23, 24, 48, 49
-_TRUE: Final = b"\x01\x01\xff"
-_ED25519: Final = bytes.fromhex("300506032b6570")
-"""The algorithm identifier 1.3.101.112."""
-_SERVER_AND_CLIENT: Final = bytes.fromhex("06082b06010505070301 06082b06010505070302")
-"""The key purposes 1.3.6.1.5.5.7.3.1 and 1.3.6.1.5.5.7.3.2."""
-_SUBJECT_KEY_ID, _KEY_USAGE, _BASIC_CONSTRAINTS, _AUTHORITY_KEY_ID, _EXTENDED_KEY_USAGE = 14, 15, 19, 35, 37
-"""The extensions 2.5.29.N."""
+_AUTHORITY_NAME: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "p2pledger open authority")])
+_NODE_NAME: Final = x509.Name([x509.NameAttribute(NameOID.COMMON_NAME, "p2pledger node")])
+_NOT_BEFORE: Final = datetime(1970, 1, 1, tzinfo=UTC)
+_NOT_AFTER: Final = datetime(9999, 12, 31, 23, 59, 59, tzinfo=UTC)  # RFC 5280, 4.1.2.5: no well-defined end
 
 
-def _der(tag: int, *parts: bytes) -> bytes:
-    content = b"".join(parts)
-    length = len(content).to_bytes(1 if len(content) < 256 else 2)
-    return bytes([tag] if len(content) < 128 else [tag, 0x80 + len(length)]) + length + content
-
-
-def _name(common_name: bytes) -> bytes:
-    return _der(_SEQUENCE, _der(_SET, _der(_SEQUENCE, _der(_OID, b"\x55\x04\x03"), _der(_UTF8, common_name))))
-
-
-def _extension(number: int, value: bytes, *, critical: bool = False) -> bytes:
-    return _der(_SEQUENCE, _der(_OID, bytes([0x55, 0x1D, number])), _TRUE * critical, _der(_OCTETS, value))
-
-
-def _key_id(public_key: bytes) -> bytes:
-    return sha1(public_key, usedforsecurity=False).digest()
-
-
-def _authority_key() -> Keypair:
-    return Keypair.from_seed(OPEN_AUTHORITY_SEED)
-
-
-def _certificate(subject: bytes, public_key: bytes, serial: int, *extensions: bytes) -> bytes:
-    """Return a version 3 certificate that the open authority has signed."""
-    body = _der(
-        _SEQUENCE,
-        _der(0xA0, _der(_INTEGER, b"\x02")),
-        _der(_INTEGER, serial.to_bytes(serial.bit_length() // 8 + 1)),
-        _ED25519,
-        _name(_AUTHORITY_NAME),
-        _der(_SEQUENCE, _der(_UTC_TIME, b"700101000000Z"), _der(_TIME, b"99991231235959Z")),  # No well-defined end.
-        _name(subject),
-        _der(_SEQUENCE, _ED25519, _der(_BITS, b"\0", public_key)),
-        _der(0xA3, _der(_SEQUENCE, *extensions)),
-    )
-    return _der(_SEQUENCE, body, _ED25519, _der(_BITS, b"\0", _authority_key().sign(body)))
-
-
-def _authority_certificate() -> bytes:
-    key = _authority_key().public_key
-    return _certificate(
-        _AUTHORITY_NAME,
-        key,
-        1,
-        _extension(_BASIC_CONSTRAINTS, _der(_SEQUENCE, _TRUE, _der(_INTEGER, b"\0")), critical=True),
-        _extension(_KEY_USAGE, _der(_BITS, b"\x01\x06"), critical=True),  # Signs certificates and revocation lists.
-        _extension(_SUBJECT_KEY_ID, _der(_OCTETS, _key_id(key))),
+def _key_usage(*, signs_certificates: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(
+        digital_signature=not signs_certificates,
+        content_commitment=False,
+        key_encipherment=False,
+        data_encipherment=False,
+        key_agreement=False,
+        key_cert_sign=signs_certificates,
+        crl_sign=signs_certificates,
+        encipher_only=False,
+        decipher_only=False,
     )
 
 
-def _node_certificate(public_key: bytes, serial: int) -> bytes:
-    return _certificate(
-        _NODE_NAME,
-        public_key,
-        serial,
-        _extension(_BASIC_CONSTRAINTS, _der(_SEQUENCE), critical=True),
-        _extension(_KEY_USAGE, _der(_BITS, b"\x07\x80"), critical=True),  # Digital signatures.
-        _extension(_EXTENDED_KEY_USAGE, _der(_SEQUENCE, _SERVER_AND_CLIENT)),
-        _extension(_SUBJECT_KEY_ID, _der(_OCTETS, _key_id(public_key))),
-        _extension(_AUTHORITY_KEY_ID, _der(_SEQUENCE, _der(0x80, _key_id(_authority_key().public_key)))),
+def _start_certificate(subject: x509.Name, key: Ed25519PrivateKey, serial: int) -> x509.CertificateBuilder:
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(_AUTHORITY_NAME)
+        .public_key(key.public_key())
+        .serial_number(serial)
+        .not_valid_before(_NOT_BEFORE)
+        .not_valid_after(_NOT_AFTER)
     )
-
-
-def _private_key_pem(seed: bytes) -> bytes:
-    """Return an Ed25519 key in PKCS #8. It has 48 bytes, which are one line of PEM."""
-    key = _der(_SEQUENCE, _der(_INTEGER, b"\0"), _ED25519, _der(_OCTETS, _der(_OCTETS, seed)))
-    return b"-----BEGIN %b-----\n%b-----END %b-----\n" % (b"PRIVATE KEY", b2a_base64(key), b"PRIVATE KEY")
 
 
 @cache
 def open_authority() -> x509.Certificate:
     """Return the certificate of the open authority. It is the same everywhere, since Ed25519 is deterministic."""
-    from cryptography import x509
+    key = Ed25519PrivateKey.from_private_bytes(OPEN_AUTHORITY_SEED)
+    return (
+        _start_certificate(_AUTHORITY_NAME, key, 1)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+        .add_extension(_key_usage(signs_certificates=True), critical=True)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .sign(key, algorithm=None)
+    )
 
-    return x509.load_der_x509_certificate(_authority_certificate())
+
+def _issue_certificate(key: Ed25519PrivateKey) -> x509.Certificate:
+    """Return a node's certificate for a transport key, signed by the open authority."""
+    authority = Ed25519PrivateKey.from_private_bytes(OPEN_AUTHORITY_SEED)
+    purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    return (
+        _start_certificate(_NODE_NAME, key, x509.random_serial_number())
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(_key_usage(signs_certificates=False), critical=True)
+        .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(authority.public_key()), critical=False)
+        .sign(authority, algorithm=None)
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,21 +112,17 @@ class NodeCertificate:
     @classmethod
     def fresh(cls) -> NodeCertificate:
         """Return a certificate with a new random transport key."""
-        return cls._of_seed(os.urandom(32))
+        return cls.of(Ed25519PrivateKey.generate())
 
     @classmethod
     def of(cls, key: Ed25519PrivateKey) -> NodeCertificate:
-        return cls._of_seed(key.private_bytes_raw())
-
-    @classmethod
-    def _of_seed(cls, seed: bytes) -> NodeCertificate:
-        serial = 1 + (int.from_bytes(os.urandom(20)) >> 2)  # Positive, and at most 20 bytes.
-        certificate = _node_certificate(Keypair.from_seed(seed).public_key, serial)
-        chain = _private_key_pem(seed) + ssl.DER_cert_to_PEM_cert(certificate).encode()
+        certificate = _issue_certificate(key)
+        chain = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+        chain += certificate.public_bytes(Encoding.PEM)
         server, client = _context(ssl.PROTOCOL_TLS_SERVER), _context(ssl.PROTOCOL_TLS_CLIENT)
         server.num_tickets = 0  # Without tickets nothing is resumed: every session proves its keys anew.
         _load(chain, server, client)
-        return cls(certificate, server, client)
+        return cls(certificate.public_bytes(Encoding.DER), server, client)
 
 
 def _context(protocol: int) -> ssl.SSLContext:
@@ -167,7 +131,7 @@ def _context(protocol: int) -> ssl.SSLContext:
     context.set_alpn_protocols([DELEGATION_PROTOCOL])
     context.check_hostname = False
     context.verify_mode = ssl.CERT_REQUIRED
-    context.load_verify_locations(cadata=_authority_certificate())
+    context.load_verify_locations(cadata=open_authority().public_bytes(Encoding.DER))
     return context
 
 

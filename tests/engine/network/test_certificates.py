@@ -2,6 +2,7 @@
 
 import os
 import ssl
+from hashlib import sha256
 from pathlib import Path
 
 import pytest
@@ -33,10 +34,12 @@ def shake_hands(client_context: ssl.SSLContext, server_context: ssl.SSLContext) 
     raise AssertionError("TLS never came to an end")
 
 
-def test_the_authority_is_the_same_in_every_process() -> None:
-    first = open_authority().public_bytes(Encoding.DER)
-    open_authority.cache_clear()
-    assert open_authority().public_bytes(Encoding.DER) == first
+def test_certificates_are_byte_for_byte_those_of_release_0_4(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(x509, "random_serial_number", lambda: 2**151)
+    authority = open_authority().public_bytes(Encoding.DER)
+    node = NodeCertificate.of(Ed25519PrivateKey.from_private_bytes(bytes(32))).der
+    assert sha256(authority).hexdigest() == "d51c5d5ee2836365deef0bac9703115149f72c1ce92101e52f76517f67881974"
+    assert sha256(node).hexdigest() == "1b37ef5436d062fc0ce33845800927e3174996cc8734c06ce3b290284028de68"
 
 
 def test_dates_are_as_wide_as_they_can_be() -> None:
@@ -54,7 +57,8 @@ def test_both_sides_see_each_other_s_certificate_over_tls_1_3() -> None:
 
 
 def test_transport_keys_are_fresh() -> None:
-    assert NodeCertificate.fresh().der != NodeCertificate.fresh().der
+    one, other = (x509.load_der_x509_certificate(NodeCertificate.fresh().der) for _ in range(2))
+    assert one.public_key() != other.public_key()
 
 
 def test_a_client_without_a_certificate_is_refused() -> None:
