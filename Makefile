@@ -9,7 +9,7 @@
 #   make lint    ruff, ruff format, mypy --strict, stub check of the compiled core
 #   make bench   measurements of the core beside its peers          BENCH_ARGS='--only hashing'
 #   make figures  measures and rewrites the main tables of the performance page, in ten minutes   FIGURES_ARGS=--quick
-#   make forms   generates the schemas, numbers and reason codes for both cores and the tables of methods, and builds
+#   make generate  rewrites the generated code and reference pages, and builds the core
 #   make sanitize  the core's tests and its fuzzers under the address and undefined behaviour sanitizers
 #   make sanitize-programs  100,000 seeded programs in both interpreters, under the same sanitizers
 #   make walk    10,000 transactions of all kinds, and how often each was refused why   WALK_ARGS='--seed 7'
@@ -69,7 +69,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
 again:
 
 help:
@@ -116,9 +116,9 @@ bench: $(INSTALL_STAMP)
 figures: $(INSTALL_STAMP)
 	@$(BIN)/python benchmarks/figures.py $(FIGURES_ARGS)
 
-forms: $(TOOLS_STAMP)
-	@for generator in forms numbers reasons; do $(BIN)/python -m tests.core.test_$$generator || exit; done
-	@$(BIN)/python -m tests.client.generate
+forms: generate
+generate: $(TOOLS_STAMP)
+	@$(BIN)/python -m scripts.generate
 	@$(MAKE) --no-print-directory environment
 
 # A copy of what is tested, so that the core in use stays what it is. Python itself is not built with sanitizers: their
@@ -185,7 +185,7 @@ test-dist: dist
 clean:
 	rm -rf $(VENV) build dist *.egg-info p2pledger/_core.c p2pledger/_core.*.so
 	rm -rf .pytest_cache .mypy_cache .ruff_cache .hypothesis
-	find p2pledger tests -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
+	find p2pledger scripts tests -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
 
 # Packages are not compiled ahead: Python compiles what it needs of them when it first does, and keeps it.
 PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check install --no-compile

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from difflib import unified_diff
 from pathlib import Path
 
@@ -21,15 +20,3 @@ def check_golden(path: Path, text: str, *, rewrite: bool) -> None:
     held_lines, lines = held.splitlines(), text.splitlines()
     difference = unified_diff(held_lines, lines, f"{path.name} (held)", f"{path.name} (now)", lineterm="", n=2)
     pytest.fail("\n".join([*difference, "If this is right, write it: pytest --rewrite"]), pytrace=False)
-
-
-def check_golden_pages(index: Path, text: str, pages: Mapping[str, str], *, rewrite: bool) -> None:
-    """Check an index such as ``commands.md`` and its folder ``commands/``, which holds these pages and no others."""
-    folder = index.with_suffix("")
-    check_golden(index, text, rewrite=rewrite)
-    for name, page in pages.items():
-        check_golden(folder / f"{name}.md", page, rewrite=rewrite)
-    for path in folder.glob("*.md"):
-        if path.stem not in pages:
-            assert rewrite, f"{path} is left over; remove it: pytest --rewrite"
-            path.unlink()

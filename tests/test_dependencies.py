@@ -46,9 +46,9 @@ def test_the_package_and_its_examples_import_only_declared_packages():
 
 
 def test_the_tests_import_only_declared_packages():
-    found = importers("tests")
+    found = importers("tests", "scripts")
     scripts = [path for folder in ("benchmarks", "tests/released/recorder") for path in (REPOSITORY / folder).iterdir()]
-    own = {"tests", "benchmarks", *(path.stem for path in scripts)}
+    own = {"tests", "benchmarks", "scripts", *(path.stem for path in scripts)}
     assert undeclared({module: found[module] for module in found.keys() - own}, EXTRAS) == {}
 
 

@@ -6,6 +6,8 @@ from pathlib import Path
 
 import pytest
 
+from scripts.generate.markdown import anchor_of
+
 REPOSITORY = Path(__file__).resolve().parent.parent
 DOCS = REPOSITORY / "docs"
 PAGES = sorted([*REPOSITORY.glob("*.md"), *DOCS.rglob("*.md"), REPOSITORY / "benchmarks/README.md"])
@@ -20,11 +22,6 @@ def name_of(path: Path) -> str:
 def prose(page: Path) -> str:
     """The text of a page without its code blocks."""
     return re.sub(r"^```.*?^```$", "", page.read_text(encoding="utf-8"), flags=re.MULTILINE | re.DOTALL)
-
-
-def anchor_of(heading: str) -> str:
-    """The anchor of a heading, as GitHub derives it."""
-    return re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-")
 
 
 @cache
@@ -51,7 +48,7 @@ def test_links_resolve(page: Path) -> None:
 def test_cited_pages_exist() -> None:
     """Docstrings, comments, help texts and error hints cite a page by its path from the root of the repository."""
     sources = [*PAGES, REPOSITORY / "Makefile", *filter(Path.is_file, REPOSITORY.glob("deploy/**/*"))]
-    for folder in "p2pledger", "tests", "benchmarks":
+    for folder in "p2pledger", "tests", "benchmarks", "scripts":
         sources += [path for path in (REPOSITORY / folder).rglob("*") if path.suffix in SOURCE_SUFFIXES]
     missing = [
         f"{name_of(source)}: {cited[0]}"

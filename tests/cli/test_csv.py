@@ -10,9 +10,9 @@ import pytest
 from typer.main import get_command
 
 from p2pledger.cli.app import app
+from scripts.generate.commands import commands_of
 from tests.cli.commands import Command
 from tests.cli.test_words import BOND, Place, instruct
-from tests.test_reference_pages import commands_of
 
 NO_LISTS = {
     "they act, and report the result": "cluster up, cluster kill, cluster restart, cluster down, cluster restore, "

@@ -9,7 +9,7 @@ import pytest
 import typer
 
 from p2pledger.cli.app import app
-from tests.test_reference_pages import commands_of
+from scripts.generate.commands import commands_of
 
 UNBOUNDED = {"seed", "timeout", "wait"}
 """Any large value works: ``--timeout inf`` waits without a limit."""

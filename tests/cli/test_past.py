@@ -18,11 +18,11 @@ from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.repos import OpenRepo
 from p2pledger.primitives.names import account_named, object_id
 from p2pledger.sync import Cluster, Ledger
+from scripts.generate.commands import commands_of
 from tests.cli.commands import Command, Done
 from tests.cli.test_csv import rows_of
 from tests.cluster.test_contracts import loan
 from tests.cluster.waiting import wait_at_rest
-from tests.test_reference_pages import commands_of
 
 pytestmark = pytest.mark.slow
 

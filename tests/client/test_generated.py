@@ -1,4 +1,4 @@
-"""The generated tables of methods are fresh, and the classes that use them have every method."""
+"""The classes that use generated code have every method."""
 
 import inspect
 import subprocess
@@ -10,12 +10,7 @@ import pytest
 
 import p2pledger
 from p2pledger import aio, sync
-from tests.client.generate import API, NOT_WRAPPED, methods_in, subclasses_in, written_files
-
-
-def test_the_tables_are_fresh():
-    for path, text in written_files().items():
-        assert path.read_text() == text, "run make forms"
+from scripts.generate.client import API, NOT_WRAPPED, methods_in, subclasses_in
 
 
 @pytest.mark.parametrize(

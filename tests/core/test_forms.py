@@ -1,19 +1,13 @@
-"""The forms of the operations: one table in p2pledger.primitives; C and the reference hold copies that must equal it.
-
-python -m tests.core.test_forms     writes the files of `written_files`; `make forms` builds, too
-"""
+"""Both cores and ``Operation.read`` agree on the schemas of the operations."""
 
 import dataclasses
 import random
 from collections import Counter
-from collections.abc import Iterator, Mapping
-from pathlib import Path
 from types import ModuleType
 from typing import Any
 
 import pytest
 
-import p2pledger
 from p2pledger import _reference
 from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction
 from p2pledger.primitives.chain.versions import RULES_VERSIONS
@@ -25,11 +19,9 @@ from p2pledger.primitives.schema.forms import (
     ListOf,
     Operation,
     Record,
-    Shape,
     fields_within,
     growth_of,
     operation_name,
-    schemas_of,
     versions_within,
 )
 from tests.core import builders as b
@@ -37,89 +29,7 @@ from tests.core import form_values
 from tests.core.fuzz import bent, listed, twisted
 from tests.sizes import sized
 
-PACKAGE = Path(p2pledger.__file__).parent
-NATIVE = PACKAGE / "native"
-ORIGIN = "Generated from the forms in p2pledger/primitives by `make forms`; do not edit."
-STALE = "the forms of operations have changed: run `make forms`, which writes them for the cores and builds"
-
-
-def c_fields(shape: Shape, depth: int = 1) -> Iterator[str]:
-    """One line for the field, and one for each field inside it."""
-    kind, *limits = shape
-    inside: list[str] = []
-    span, least, most = 0, 0, 0
-    match kind:
-        case "bytes" | "number" | "text":
-            least, most = limits
-        case "bytes or nothing":
-            [most] = limits
-        case "record":
-            inside = [line for field in limits for line in c_fields(field, depth + 1)]
-            most = len(limits)
-        case "list":
-            least, most, ascending, item = limits
-            inside = [*c_fields(item, depth + 1)]
-            span, kind = len(inside), "ascending list" if ascending else "list"
-        case _:
-            assert kind in ("switch", "policy")
-    assert span < 2**8
-    name = f"FIELD_{kind.upper().replace(' ', '_')}"
-    yield f"{'    ' * depth}{{{name}, {span}, {least}, {most}{'u' if most >= 2**31 else ''}}},"
-    yield from inside
-
-
-def header(operations: Mapping[int, type[Operation]]) -> str:
-    """The tables of the C core."""
-    lines = [f"/* {ORIGIN} */", "", "#ifndef P2L_OPERATION_SCHEMAS_H", "#define P2L_OPERATION_SCHEMAS_H"]
-    for code, kind in sorted(operations.items()):
-        lines += ["", f"/* {operation_name(kind)} */"]
-        entries = []
-        for index, schema in enumerate(schemas_of(kind)):
-            name = f"FIELDS_{code}_{index}"
-            lines.append(f"static const struct field {name}[] = {{")
-            lines += [*(line for shape in schema.shapes for line in c_fields(shape)), "};"]
-            entries.append(f"{{{name}, {schema.rules_version}, {len(schema.shapes)}, {schema.added}}}")
-        lines.append(f"static const struct schema SCHEMAS_{code}[] = {{{', '.join(entries)}, {{NULL, 0, 0, 0}}}};")
-    lines += ["", "static const struct schema *const SCHEMAS[] = {"]
-    lines += [f"    [{code}] = SCHEMAS_{code}," for code in sorted(operations)]
-    return "\n".join([*lines, "};", "", "#endif", ""])
-
-
-def written(shape: Any) -> str:
-    """As Python source, in double quotes."""
-    if isinstance(shape, tuple):
-        return f"({', '.join(map(written, shape))}{',' if len(shape) == 1 else ''})"
-    return f'"{shape}"' if isinstance(shape, str) else repr(shape)
-
-
-def module(operations: Mapping[int, type[Operation]]) -> str:
-    """The table of the reference."""
-    lines = [f'"""{ORIGIN}"""', "", "from typing import Any, TypeAlias", ""]
-    lines += ["Shape: TypeAlias = tuple[Any, ...]", "", "# fmt: off", "# ruff: noqa: E501"]
-    lines += ["# Code -> its schemas: (first rules version, how many fields at the end were added together, shapes)."]
-    lines += ["SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {"]
-    for code, kind in sorted(operations.items()):
-        lines.append(f"    {code}: (  # {operation_name(kind)}")
-        for schema in schemas_of(kind):
-            lines.append(f"        ({schema.rules_version}, {schema.added}, (")
-            lines += [*(f"            {written(shape)}," for shape in schema.shapes), "        )),"]
-        lines.append("    ),")
-    return "\n".join([*lines, "}", ""])
-
-
-def written_files(operations: Mapping[int, type[Operation]]) -> dict[Path, str]:
-    """What `make forms` writes."""
-    return {
-        NATIVE / "generated" / "operation_schemas.h": header(operations),
-        PACKAGE / "_reference" / "operation_schemas.py": module(operations),
-    }
-
-
-@pytest.mark.parametrize(
-    ("path", "text"), written_files(OPERATIONS).items(), ids=lambda value: getattr(value, "name", "")
-)
-def test_the_cores_have_the_forms_of_the_operations(path: Path, text: str) -> None:
-    assert path.read_text(encoding="utf-8") == text, STALE
+STALE = "if a schema has changed, run `make generate`"
 
 
 def test_every_form_is_one_that_the_cores_can_read() -> None:
@@ -202,11 +112,3 @@ def refusal(core: ModuleType, data: bytes) -> tuple[str, int]:
     except _reference.MalformedBytes as error:
         return error.code, error.offset
     return "none", 0
-
-
-if __name__ == "__main__":
-    for path, text in written_files(OPERATIONS).items():
-        if (
-            not path.exists() or path.read_text(encoding="utf-8") != text
-        ):  # a time stamp of its own would build the core again for nothing
-            path.write_text(text, encoding="utf-8")

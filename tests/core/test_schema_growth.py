@@ -1,6 +1,6 @@
 """Operations that grew in several rules versions: the C scan, the reference and ``Operation.read`` agree on them.
 
-The operations here are made up. The C scan is compiled with the tables that `make forms` would write for them.
+The operations here are made up. The C scan is compiled with the tables that `make generate` would write for them.
 """
 
 import itertools
@@ -22,10 +22,11 @@ from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import Operation, beyond, growth_of, schemas_of, since, within
+from scripts.generate import NATIVE
+from scripts.generate.schemas import header, module
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.fuzz import bent, listed, twisted
-from tests.core.test_forms import NATIVE, header, module
 
 COSTS = b"".join(struct.pack(">II", 1_000 * code, 1) for code in range(256))
 PROGRAM = """

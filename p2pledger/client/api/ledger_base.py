@@ -69,7 +69,7 @@ class Holdings(dict[str, Decimal]):
 
 
 class LedgerBase:
-    """The base of each feature's calls. ``make forms`` adds the methods of its subclasses to ``Ledger``."""
+    """The base of each feature's calls. ``make generate`` adds the methods of its subclasses to ``Ledger``."""
 
     def __init__(
         self,

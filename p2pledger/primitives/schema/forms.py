@@ -16,7 +16,7 @@ fields. `Annotated` with a kind of field (``fields.py``) is that kind.
 All that is hashed, signed, stored or sent by name is such a record: operations (the array `[code, field, ...]`),
 messages, rows of the state, responses. The schema gives the encoder and decoders (here), and for operations also
 the schema check of both cores (``native/generated/operation_schemas.h`` and ``_reference/operation_schemas.py``,
-written by ``make forms``), texts for people (``notation/operations.py``) and docs/reference/operations.md.
+written by ``make generate``), texts for people (``notation/operations.py``) and docs/reference/operations.md.
 
 There are two decoders. ``reader_of`` validates untrusted input. ``restorer_of`` reads data that this node wrote or that
 a certified root proves, and checks only the number of fields. Both are generated once for each record, as straight-line

@@ -1,6 +1,4 @@
-"""The compiled templates match their sources. ``python -m tests.client.programs.test_shipped`` compiles them again."""
-
-import json
+"""The compiled templates match their sources. ``make generate`` compiles them again."""
 
 import pytest
 
@@ -15,9 +13,3 @@ def recompiled(name):
 @pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED])
 def test_a_shipped_template_is_what_its_source_compiles_to(name):
     assert compile_file(TEMPLATE_FOLDER / f"{name}.vy") == recompiled(name)
-
-
-if __name__ == "__main__":
-    for each in map(recompiled, (*TEMPLATES, *SUPERSEDED)):
-        shipped = {"bytecode": each.bytecode.hex(), **json.loads(each.abi)}
-        (TEMPLATE_FOLDER / f"{each.name}.json").write_text(json.dumps(shipped, separators=(",", ":")) + "\n")

@@ -1,1 +1,1 @@
-"""The tables of methods that ``make forms`` writes (tests/client/generate.py)."""
+"""The tables of methods that ``make generate`` writes (scripts/generate/client.py)."""

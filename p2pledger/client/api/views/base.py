@@ -32,7 +32,7 @@ class Viewed(Generic[_T]):
 
 
 class Views(NodeQueries):
-    """The base of each subject's views. ``make forms`` adds the methods of its subclasses to ``Questions``."""
+    """The base of each subject's views. ``make generate`` adds the methods of its subclasses to ``Questions``."""
 
     @checked
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:

@@ -1,4 +1,4 @@
-"""The tables of the protocol that are generated from the code; `tests/test_reference_pages.py` writes them.
+"""The tables of the protocol that are generated from the code; `tables.py` writes them.
 
 Some tables have columns that only a person can write. The code then decides which rows exist, and the other cells are
 kept from the page. A new row gets `UNDESCRIBED` in those cells, which fails the test until it is replaced.
@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.forms import Operation, operation_name, versions_within
-from tests.market.test_operations_document import place_of
+from scripts.generate.operations import place_of
 
 UNDESCRIBED = "(describe this)"
 

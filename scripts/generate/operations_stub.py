@@ -26,7 +26,7 @@ _Record: TypeAlias = str | Mapping[str, object] | Sequence[object]
 class Operations(Generic[_T]):"""
 
 
-def type_of(field):
+def type_of(field: f.Field) -> str:
     match field:
         case f.ListOf():
             return f"str | Sequence[{type_of(field.item)}]"
@@ -49,7 +49,7 @@ def type_of(field):
     raise NotImplementedError(field)
 
 
-def method_lines(name, kind, types, optional):
+def method_lines(name: str, kind: type[f.Operation], types: dict[str, str], optional: set[str]) -> list[str]:
     fields = [f"{field}: {hint}{' | None = None' * (field in optional)}," for field, hint in types.items()]
     summary = " ".join((getdoc(kind) or "").split("\n\n")[0].split()).replace("\\", "\\\\").replace('"', "'")
     return [
@@ -60,7 +60,7 @@ def method_lines(name, kind, types, optional):
     ]
 
 
-def operations_stub():
+def operations_stub() -> str:
     """An operation with fields that only another field implies has two overloads."""
     lines = [START]
     for name, kind in sorted(NAMES.items()):
