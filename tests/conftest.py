@@ -10,7 +10,6 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, settings
-from hypothesis.internal.conjecture import providers
 
 from tests import forking, skips
 from tests.public_data import DATA, PublicData
@@ -37,9 +36,12 @@ settings.register_profile(
 settings.register_profile("explore", max_examples=2000, deadline=None, suppress_health_check=[HealthCheck.too_slow])
 settings.load_profile(PROFILE := os.environ.get("HYPOTHESIS_PROFILE", "ci"))
 # Hypothesis parses every loaded module for constants to draw. That takes up to half a minute, and makes the examples
-# depend on which tests were collected. It has no setting for this.
+# depend on which tests were collected. It has no setting for this. If the internal module moves, tests only get slower.
 if PROFILE == "ci":
-    providers.is_local_module_file = lambda _: False
+    with suppress(ImportError):
+        from hypothesis.internal.conjecture import providers
+
+        providers.is_local_module_file = lambda _: False
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

@@ -15,7 +15,7 @@ from pathlib import Path
 
 import pytest
 
-REPOSITORY = Path(__file__).resolve().parent.parent
+REPOSITORY = Path(__file__).resolve().parents[2]
 PACKAGE = REPOSITORY / "p2pledger"
 ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
@@ -130,7 +130,7 @@ def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:
         return []
     parts = {outer: part for outer in LAYERS if (part := part_of(own, outer))}
     if unknown := [part for outer, part in parts.items() if part not in ranks(outer)]:
-        return [f"{place}:1: {unknown[0]!r} is in no layer; give it a place in tests/test_layers.py"]
+        return [f"{place}:1: {unknown[0]!r} is in no layer; give it a place in tests/source/test_layers.py"]
     forbidden = " ".join(below for above, below in FORBIDDEN.items() if is_within(own, above))
     faults = []
     for found in imports(parsed(path), package):
