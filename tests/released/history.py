@@ -10,9 +10,9 @@ from pathlib import Path
 import pytest
 
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
-NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5}
+NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5, "c7905d87": 6}
 """Release -> the rules version with which its networks begin."""
-RELEASED = tuple(NEWEST_RULES_OF)
+RELEASED = tuple(NEWEST_RULES_OF)[:3]
 """Commits whose users are promised that their programs and their data go on."""
 RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 """One folder for each release that ``tests.released.recorder`` has recorded."""

@@ -9,24 +9,26 @@ More may always be there. What a description leaves out is not compared, so that
 from __future__ import annotations
 
 import ast
+import dis
 import json
 import pkgutil
 import re
 import sys
 from collections.abc import Iterator, Mapping
+from contextlib import suppress
 from enum import Enum
 from functools import cache
 from importlib import import_module
-from inspect import Parameter, isclass, iscoroutinefunction, signature
+from inspect import Parameter, get_annotations, isclass, iscoroutinefunction, isfunction, signature, unwrap
+from itertools import pairwise
 from pathlib import Path
-from types import ModuleType
+from types import CodeType, ModuleType
 from typing import Any
 
 PACKAGE = "p2pledger"
 RELEASED_MODULES = frozenset(Path(__file__).with_name("exported_modules.txt").read_text(encoding="utf-8").split())
-"""The modules of 0.1.0 and 0.2.0, all of which were public, and those of 0.3.0 with ``__all__``. A later
-module is internal unless it has ``__all__``, and then the Python reference must document it. A moved module is public
-under its released paths."""
+"""The modules of 0.1.0 and 0.2.0, all of which were public, and those of later releases with ``__all__``. A moved
+module is listed under each path that it had in a release."""
 BY_POSITION = ("POSITIONAL_ONLY", "POSITIONAL_OR_KEYWORD")
 BY_NAME = ("KEYWORD_ONLY", "POSITIONAL_OR_KEYWORD")
 
@@ -43,16 +45,14 @@ def described() -> Description:
 
 
 def public_modules() -> list[str]:
-    """The released paths that this version has, and the modules that it exports in addition."""
-    moved = moved_modules()
-    present = {*present_modules(), *moved, *(name.rpartition(".")[0] for name in moved)}
-    return sorted({*(RELEASED_MODULES & present), *added_exports()})
+    """The released paths that this version has, their present paths, and the modules that it exports in addition."""
+    paths = present_paths()
+    return sorted({*paths, *paths.values(), *added_exports()})
 
 
 def added_exports() -> list[str]:
     """The modules with ``__all__`` that are neither released nor the present home of a released one."""
-    moved = moved_modules()
-    released = {moved.get(name, name) for name in RELEASED_MODULES}
+    released = set(present_paths().values())
     return [name for name in present_modules() if name not in released and hasattr(import_module(name), "__all__")]
 
 
@@ -62,15 +62,13 @@ def present_modules() -> list[str]:
     return [PACKAGE, *(each.name for each in found if "._" not in each.name)]
 
 
-def moved_modules() -> Mapping[str, str]:
-    """Old path -> present path. The first release has no such table, and the next two list each module."""
-    package = import_module(PACKAGE)
-    moved = package._compat.imports if hasattr(package, "_compat") else getattr(package, "_moved", None)
-    if not hasattr(moved, "present_path"):
-        return getattr(moved, "MODULES", {})
-    present = set(present_modules())
-    homes = {old: moved.present_path(old) for old in {*RELEASED_MODULES, *moved.MODULES}}
-    return {old: home for old, home in homes.items() if home != old and home in present}
+def present_paths() -> Mapping[str, str]:
+    """Released path -> present path. An earlier release lacks the paths of later ones."""
+    paths = {}
+    for name in sorted(RELEASED_MODULES):
+        with suppress(ModuleNotFoundError):
+            paths[name] = import_module(name).__name__
+    return paths
 
 
 def names_of(module: ModuleType) -> Description:
@@ -87,18 +85,44 @@ def described_thing(thing: object) -> Description:
         "parameters": parameters(thing),
         "awaited": iscoroutinefunction(thing),
     }
-    if not isclass(thing):
-        return found
+    return {**found, **describe_class(thing)} if isclass(thing) else found
+
+
+@cache
+def describe_class(thing: type) -> Description:
+    found: dict[str, Any] = {}
+    ancestry = [base for base in thing.__mro__ if base.__module__.split(".")[0] == PACKAGE]
     public = [name for name in dir(thing) if not name.startswith("_")]
-    found["bases"] = [base.__name__ for base in thing.__mro__[1:] if base.__module__.split(".")[0] == PACKAGE]
+    found["bases"] = [base.__name__ for base in ancestry if base is not thing]
     found["methods"] = {name: parameters(getattr(thing, name)) for name in public if callable(getattr(thing, name))}
     found["awaited_methods"] = [name for name in found["methods"] if iscoroutinefunction(getattr(thing, name))]
     found["attributes"] = sorted({*public, *getattr(thing, "__dataclass_fields__", ())} - {*found["methods"]})
+    assigned = {name for base in ancestry for name in instance_attributes(base) if not name.startswith("_")}
+    found["instance attributes"] = sorted(assigned - {*public, *found["attributes"]})
     if issubclass(thing, Enum):
         found["members"] = {name: repr(member.value) for name, member in thing.__members__.items()}
     if issubclass(thing, Exception):
         found["codes"] = {name: getattr(thing, name) for name in ("code", "exit_code") if hasattr(thing, name)}
     return found
+
+
+@cache
+def instance_attributes(kind: type) -> frozenset[str]:
+    """The attributes that a class annotates, or that its own methods assign to ``self``."""
+    methods = [unwrap(each) for each in vars(kind).values() if isfunction(each)]
+    assigned = (name for each in methods if isfunction(each) for name in assignments_to_self(each.__code__))
+    return frozenset({*get_annotations(kind), *assigned})
+
+
+def assignments_to_self(code: CodeType) -> Iterator[str]:
+    if dis.opmap["STORE_ATTR"] in code.co_code[::2]:  # Disassembling takes much longer.
+        for load, store in pairwise(each for each in dis.get_instructions(code) if each.opname != "EXTENDED_ARG"):
+            # From Python 3.13 on, one instruction may load two variables.
+            if store.opname == "STORE_ATTR" and load.argrepr.rpartition(", ")[2] == "self":
+                yield store.argval
+    for inner in code.co_consts:
+        if isinstance(inner, CodeType) and "self" in inner.co_freevars:
+            yield from assignments_to_self(inner)
 
 
 def parameters(thing: object) -> list[list[Any]] | None:
@@ -162,6 +186,7 @@ def spoken(package: Path) -> dict[str, list[str]]:
 
 def faults(before: Description) -> Iterator[str]:
     """What a program written against ``before`` would miss here, one sentence each."""
+    classes = []
     for name, things in before["modules"].items():
         try:
             module = import_module(name)
@@ -171,8 +196,11 @@ def faults(before: Description) -> Iterator[str]:
         for thing, told in things.items():
             if hasattr(module, thing):
                 yield from thing_faults(f"{name}.{thing}", told, described_thing(getattr(module, thing)))
+                if "bases" in told:
+                    classes.append((f"{name}.{thing}", getattr(module, thing), told["bases"]))
             else:
                 yield f"{name}.{thing} is gone"
+    yield from base_faults(classes)
     now = commands()
     for path, told in before["commands"].items():
         if path in now:
@@ -182,6 +210,20 @@ def faults(before: Description) -> Iterator[str]:
     here = spoken(Path(import_module(PACKAGE).__path__[0]))
     for what, words in here.items():
         yield from (f"{word!r} is gone from the {what}" for word in before.get(what, ()) if word not in words)
+
+
+def base_faults(classes: list[tuple[str, type, list[str]]]) -> Iterator[str]:
+    """Each item is a released path, the class that it gives now, and the names of its released bases.
+
+    A base may be renamed, so it is looked up by its released name. One that the release did not export is internal.
+    """
+    exported: dict[str, set[type]] = {}
+    for path, kind, _ in classes:
+        exported.setdefault(path.rpartition(".")[2], set()).add(kind)
+    for path, kind, bases in classes:
+        for name in sorted(exported.keys() & bases):
+            if not any(base.__name__ == name or base in exported[name] for base in getattr(kind, "__mro__", ())[1:]):
+                yield f"{path}: {name} is gone from its bases"
 
 
 def thing_faults(where: str, before: Description, now: Description) -> Iterator[str]:
@@ -199,10 +241,10 @@ def thing_faults(where: str, before: Description, now: Description) -> Iterator[
     if "awaited_methods" in before:
         changed = set(before["awaited_methods"]) ^ (set(now.get("awaited_methods", ())) & before["methods"].keys())
         yield from (f"{where}.{name}() was awaited, or is now, and not both" for name in sorted(changed))
-    for what in ("attributes", "bases"):
-        yield from (
-            f"{where}: {name} is gone from its {what}" for name in before.get(what, ()) if name not in now[what]
-        )
+    attributes = set(now.get("attributes", ()))
+    of_instances = {*attributes, *methods, *now.get("instance attributes", ())}
+    for what, present in ("attributes", attributes), ("instance attributes", of_instances):
+        yield from (f"{where}: {name} is gone from its {what}" for name in before.get(what, ()) if name not in present)
     for what in ("members", "codes"):
         for name, value in before.get(what, {}).items():
             if now.get(what, {}).get(name) != value:

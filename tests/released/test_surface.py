@@ -14,10 +14,10 @@ import typer
 
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.released import surface
-from tests.released.history import NEWEST_RULES_OF, RECORDED, RELEASED, REPOSITORY
+from tests.released.history import NEWEST_RULES_OF, RECORDED, REPOSITORY
 
 
-@pytest.mark.parametrize("commit", RELEASED)
+@pytest.mark.parametrize("commit", NEWEST_RULES_OF)
 def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
     record = json.loads(lzma.decompress((RECORDED / commit / "surface.json.xz").read_bytes()))
     # These defaults mean "the newest rules version", whichever that is.
@@ -42,8 +42,9 @@ def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
 
 def test_the_next_release_promises_released_paths_and_no_internal_modules() -> None:
     public = set(surface.public_modules())
-    assert public == surface.RELEASED_MODULES | set(surface.added_exports())
+    assert public >= surface.RELEASED_MODULES
     assert {"p2pledger.cli.walk", "p2pledger.verification.walk", "p2pledger.ocf"} <= public
+    assert "p2pledger.engine.network.peer" in public
     assert not public & {"p2pledger.services.ocf.package", "p2pledger.services.rscoin.purse"}
 
 
@@ -63,7 +64,7 @@ def test_exit_codes_mean_what_they_meant() -> None:
 
 
 def module_of(source: str) -> ModuleType:
-    module = ModuleType("bazaar")
+    module = ModuleType("p2pledger.bazaar")
     exec(compile(source, "bazaar.py", "exec", dont_inherit=True), module.__dict__)
     return module
 
@@ -75,6 +76,7 @@ def described_thing(source: str) -> surface.Description:
 ENUM = "from enum import Enum\nclass thing(Enum):\n    BID = {}\n    ASK = 2"
 RECORD = "from dataclasses import dataclass\n@dataclass\nclass thing:\n    {}"
 METHOD = "class thing:\n    {}"
+INIT = "class thing:\n    def __init__(self, other=None):\n        {}"
 ERROR = "class thing(Exception):\n    code = {!r}"
 
 
@@ -99,6 +101,13 @@ ERROR = "class thing(Exception):\n    code = {!r}"
         (METHOD.format("def a(self, b): ..."), METHOD.format("def a(self): ..."), "thing.a() takes no b="),
         (METHOD.format("def a(self): ..."), METHOD.format("async def a(self): ..."), "was awaited, or is now"),
         (METHOD.format("a = property(id)"), METHOD.format("b = property(id)"), "a is gone"),
+        (METHOD.format("A = 1"), METHOD.format("B = 1"), "A is gone from its attributes"),
+        (ENUM.format(1), ENUM.format(1).replace("ASK", "OFFER"), "ASK was 2 and is None"),
+        (METHOD.format("a: int"), METHOD.format("b: int"), "a is gone from its instance attributes"),
+        (INIT.format("self.a = other"), INIT.format("other.a = self"), "a is gone from its instance attributes"),
+        (INIT.format("self.a, self.b = other"), INIT.format("self.a, self._b = other"), "b is gone"),
+        (INIT.format("def later(): self.a = 1"), INIT.format("def later(): self.b = 1"), "a is gone"),
+        (INIT.format("self.a = 1\nclass thing(thing): ..."), INIT.format("..."), "a is gone"),
         (ERROR.format("late"), ERROR.format("too_late"), "code was late and is too_late"),
     ],
 )
@@ -117,10 +126,21 @@ def test_a_breach_is_seen(before: str, now: str, fault: str) -> None:
         (RECORD.format("a: int"), RECORD.format("a: int; b: int = 0")),
         (METHOD.format("def a(self): ..."), METHOD.format("def a(self, b=1): ...\n    def c(self): ...")),
         (ENUM.format(1), ENUM.format(1) + "\n    CROSS = 3"),
+        (INIT.format("self.a = self._b = 1"), INIT.format("self.c = 1\n    a = property(id)")),
     ],
 )
 def test_more_is_no_breach(before: str, now: str) -> None:
     assert not list(surface.thing_faults("thing", described_thing(before), described_thing(now)))
+
+
+def test_an_exported_base_may_be_renamed_but_not_dropped() -> None:
+    renamed = type("Renamed", (), {})
+    classes = [
+        ("bazaar.Base", renamed, []),
+        ("bazaar.Child", type("Child", (renamed,), {}), ["Base", "Internal"]),
+        ("bazaar.Orphan", type("Orphan", (), {}), ["Base"]),
+    ]
+    assert list(surface.base_faults(classes)) == ["bazaar.Orphan: Base is gone from its bases"]
 
 
 def described_command(parameters: str) -> Any:
