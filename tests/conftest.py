@@ -4,6 +4,7 @@ import gc
 import os
 import signal
 import subprocess
+import sys
 from collections.abc import Iterator
 from contextlib import nullcontext, suppress
 from pathlib import Path
@@ -22,10 +23,14 @@ signal.signal(signal.SIGINT, signal.default_int_handler)
 # Thousands of collected tests stay to the end. The collector of garbage need not look at them again and again.
 gc.set_threshold(20_000)
 
-# What these say when they fail is as plain as in a test.
-pytest.register_assert_rewrite("tests.engine.node.archive_contract")
-
 REPOSITORY = Path(__file__).resolve().parent.parent
+
+# A failed assertion in a support module shows its values, as in a test. The walk and the twins word their own findings.
+for path in REPOSITORY.glob("tests/**/*.py"):
+    module = ".".join(path.relative_to(REPOSITORY).with_suffix("").parts)
+    is_support = not path.name.startswith("test_") and module not in sys.modules
+    if is_support and not module.startswith(("tests.market.walk.", "tests.market.twins.")):
+        pytest.register_assert_rewrite(module)
 
 # `ci`: the same examples in every run, so that a red test is red for everybody. `explore`: fresh examples,
 # many of them, for a search by hand: HYPOTHESIS_PROFILE=explore make test PYTEST_ARGS=tests/engine/ledger

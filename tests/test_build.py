@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
-from tests.test_examples import EXAMPLES, assert_runs
+from tests.example_programs import EXAMPLES, assert_runs
 
 pytestmark = pytest.mark.slow
 

@@ -10,7 +10,7 @@ from decimal import Decimal
 import pytest
 
 from p2pledger.primitives.text.csv_writer import compact_csv, csv_lines, original_text
-from tests.source.test_layers import PACKAGE, modules, parsed
+from tests.source.modules import PACKAGE, modules, parsed
 
 EXEMPT = {
     "primitives/text/csv_writer.py": "it is the writer",

@@ -8,31 +8,13 @@ import os
 import subprocess
 import sys
 from importlib import import_module
-from pathlib import Path
 
 import pytest
 
-REPOSITORY = Path(__file__).resolve().parent.parent
-EXAMPLES = sorted(REPOSITORY.glob("examples/*.py"))
+from tests.example_programs import EXAMPLES, REPOSITORY, assert_runs
+
 MAX_LINES = {"chat.py": 30, "validation_benchmark.py": 30, "key_value_store.py": 60}
 each_example = pytest.mark.parametrize("example", EXAMPLES, ids=lambda path: path.name)
-
-
-def assert_runs(python, example, folder, environment):
-    """It ends by itself with exit code 0, prints a result and no warning, and leaves no file."""
-    folder.mkdir()
-    done = subprocess.run(
-        [python, example],
-        cwd=folder,
-        env={**environment, "HOME": str(folder), "TMPDIR": str(folder)},
-        stdin=subprocess.DEVNULL,
-        capture_output=True,
-        text=True,
-        timeout=120,
-    )
-    assert (done.returncode, done.stderr) == (0, ""), f"{example.name}\n{done.stdout}{done.stderr}"
-    assert done.stdout
-    assert list(folder.iterdir()) == []
 
 
 @pytest.mark.slow

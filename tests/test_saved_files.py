@@ -29,8 +29,8 @@ from p2pledger.lab.load.arrivals import Arrivals
 from p2pledger.lab.load.tape import read_bars
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
-from tests.lab.load.test_tape import HEADER, ROW
-from tests.source.test_layers import PACKAGE, modules, parsed
+from tests.lab.load.tapes import HEADER, ROW
+from tests.source.modules import PACKAGE, modules, parsed
 
 KEY = development_keypair(1, "member", "alice")
 

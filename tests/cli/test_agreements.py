@@ -1,21 +1,15 @@
 """Contracts on the ledger by commands: agreed upon, looked at, and added up."""
 
 import json
-from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.cli.commands import Command
+from tests.cli.market import Place, after
 
 pytestmark = pytest.mark.slow
-
-Place = tuple[str, str]
-
-
-def after(days: int) -> str:
-    return (datetime.now(UTC) + timedelta(days=days)).date().isoformat()
 
 
 def saved(file: Path, **terms: Any) -> Path:

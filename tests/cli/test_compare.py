@@ -1,6 +1,6 @@
 """``p2pledger bench compare``: its table, its JSON and its exit code."""
 
-from tests.lab.bench.test_results import results, run
+from tests.lab.bench.sample_results import results, run
 
 
 def test_it_prints_changes_and_verdicts_and_fails_if_one_is_worse(p2pledger, tmp_path):

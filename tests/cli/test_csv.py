@@ -1,8 +1,6 @@
 """Every list takes --csv, and a spreadsheet can read the result."""
 
-import csv
 import inspect
-import io
 import re
 from types import CodeType
 
@@ -12,7 +10,7 @@ from typer.main import get_command
 from p2pledger.cli.app import app
 from scripts.generate.commands import commands_of
 from tests.cli.commands import Command
-from tests.cli.test_words import BOND, Place, instruct
+from tests.cli.market import BOND, Place, instruct, rows_of
 
 NO_LISTS = {
     "they act, and report the result": "cluster up, cluster kill, cluster restart, cluster down, cluster restore, "
@@ -55,14 +53,6 @@ def test_every_list_takes_csv() -> None:
     assert {name for name in without if not name.startswith(GROUPS_WITHOUT_LISTS)} == exempt, (
         "use list_command and print_list"
     )
-
-
-def rows_of(p2pledger: Command, *words: object) -> list[dict[str, str]]:
-    done = p2pledger(*words, "--csv")
-    assert (done.code, done.data[0]) == (0, "\ufeff"), done.talk
-    titles, *rows = csv.reader(io.StringIO(done.data[1:]))
-    assert len(set(titles) - {""}) == len(titles)
-    return [dict(zip(titles, row, strict=True)) for row in rows]
 
 
 def test_csv_and_json_exclude_each_other(p2pledger: Command) -> None:

@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.commands import Command
-from tests.cli.test_csv import rows_of
+from tests.cli.market import rows_of
 
 
 @pytest.mark.slow

@@ -20,8 +20,8 @@ from p2pledger.primitives.names import account_named, object_id
 from p2pledger.sync import Cluster, Ledger
 from scripts.generate.commands import commands_of
 from tests.cli.commands import Command, Done
-from tests.cli.test_csv import rows_of
-from tests.cluster.test_contracts import loan
+from tests.cli.market import rows_of
+from tests.cluster.loans import loan
 from tests.cluster.waiting import wait_at_rest
 
 pytestmark = pytest.mark.slow

@@ -9,16 +9,15 @@ from pathlib import Path
 import pytest
 
 from p2pledger import sync
-from p2pledger.client.access.control import running_state
 from p2pledger.client.api.client import Client, Refused, Viewed
 from p2pledger.client.api.drafts import Draft
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.responses.keys import DraftLine
 from tests.cli.commands import Command
+from tests.cli.market import BOND, CASH, alone
 
 pytestmark = pytest.mark.slow
 
-BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 TRADE = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "quantity": "50", "price": f"5012.50 {CASH}"}
 
 
@@ -26,13 +25,6 @@ TRADE = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "quantity"
 def cluster() -> Iterator[sync.Cluster]:
     with sync.Cluster(1, seed=7, processes=False, index=True) as running:
         yield running
-
-
-def alone(cluster: sync.Cluster, name: str) -> sync.Ledger:
-    """A member with nothing but its own key."""
-    folder = cluster.directory
-    port = running_state(folder).nodes[0].port
-    return sync.connect(host="127.0.0.1", port=port, genesis=folder, keys=[folder / "keys" / f"{name}.json"])
 
 
 def test_two_programs_trade_and_reports_show_it(cluster: sync.Cluster, p2pledger: Command) -> None:

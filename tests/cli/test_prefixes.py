@@ -3,7 +3,7 @@
 import pytest
 
 from tests.cli.commands import Command
-from tests.cli.test_words import BOND, Place, instruct
+from tests.cli.market import BOND, Place, instruct
 
 pytestmark = pytest.mark.slow
 

@@ -11,7 +11,7 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.client import NodeRefused, RequestFailed
 from p2pledger.primitives.names import account_named, asset_id
 from tests.cli.commands import Command
-from tests.cli.test_posted_drafts import BOND, CASH, alone
+from tests.cli.market import BOND, CASH, alone
 
 pytestmark = pytest.mark.slow
 

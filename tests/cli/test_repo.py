@@ -1,7 +1,7 @@
 """A repo by commands: agreed upon, listed, and cancelled before it starts."""
 
 from tests.cli.commands import Command
-from tests.cli.test_agreements import Place, after
+from tests.cli.market import Place, after
 
 BOND = "CND100000017@CSDC"
 

@@ -12,26 +12,9 @@ from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.responses.views import BreakLine, OrderLine, OrderRecord
 from tests.cli.commands import Command
+from tests.cli.market import BOND, CASH, Place, instruct
 
 pytestmark = pytest.mark.slow
-
-BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
-
-Place = tuple[str, str]
-
-
-def instruct(
-    p2pledger: Command, place: Place, by: str, other: str, reference: str, price: str, day: str, calendar: str = ""
-) -> str:
-    """``by`` sells 100 bonds to ``other``, or buys them where it is broker-6."""
-    seller, buyer = sorted((by, other))
-    entered = p2pledger(
-        "market", "instruct", "--by", by, "--counterparty", other, "--origin", "party", "--reference", reference,
-        "--trade-day", "2026-01-05", "--settle-day", day, "--calendar", calendar, "--tolerance", 0, "--leg-count", 2,
-        "--legs", f"{seller},{buyer},{BOND},100; {buyer},{seller},{CASH},{price}", "--json", *place,
-    )  # fmt: skip
-    assert entered.code == 0, entered.talk
-    return str(entered.values["object"])
 
 
 def where_it_is_noon(p2pledger: Command, place: Place) -> tuple[str, str]:

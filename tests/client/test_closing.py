@@ -14,19 +14,12 @@ import p2pledger
 from p2pledger import ExternalSigner, KeyFile, aio, sync
 from p2pledger.client.api.client import ConnectionLost
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
+from tests.client.external_signer import SIGNER
 from tests.client.styles import close, first, in_each_style, linked_clusters, listed, result, using
 
 pytestmark = pytest.mark.slow
 
 SMALL = {"validators": 1, "seed": 11, "processes": False}
-SIGNER = """
-import json, sys
-from nacl.signing import SigningKey
-key = SigningKey(bytes.fromhex(sys.argv[1]))
-for line in sys.stdin:
-    signature = key.sign(bytes.fromhex(json.loads(line).get("message", ""))).signature
-    print(json.dumps({"public_key": bytes(key.verify_key).hex(), "signature": signature.hex()}), flush=True)
-"""
 
 
 @pytest.fixture(scope="module")

@@ -20,7 +20,7 @@ from tests.market.features.confidential import notes
 from tests.market.features.corporate_actions.reorganising import outturn, price, terms_of
 from tests.market.features.offerings import raising
 from tests.market.features.programs import assembly
-from tests.market.features.programs.test_calls import PURSE, allow
+from tests.market.features.programs.sample_programs import PURSE, allow
 from tests.market.market_world import CASH, DAY_MS, account
 
 ISSUER, CAROL = account("issuer"), account("carol")

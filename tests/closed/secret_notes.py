@@ -4,7 +4,7 @@ from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.rscoin import IssueRscoin
 from p2pledger.primitives.names import AssetKind
-from tests.market.features.rscoin.test_rules import period
+from tests.market.features.rscoin.periods import period
 from tests.market.market_world import BASE_CASH, account, key
 
 

@@ -25,7 +25,7 @@ from p2pledger.cluster import snapshots
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import mark_original
 from p2pledger.primitives.errors import InvalidInput, NodeStopped, P2PLedgerError
-from tests.client.test_closing import SIGNER
+from tests.client.external_signer import SIGNER
 from tests.cluster.institutions.market import market_in
 from tests.cluster.institutions.market import p2pledger as command
 

@@ -16,13 +16,11 @@ from p2pledger.client.api.client import CannotConnect, Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed, NodeProcess
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.primitives.chain.transactions import Transaction, delivery_versus_payment
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import asset_id
 from tests.cluster.nodes import write_foreign_database
+from tests.cluster.trades import SHARE, trade
 from tests.cluster.waiting import wait_at_rest
-
-SHARE, MONEY = "CNE100000007@CSDC", "CNY@ICBC"
 
 
 def wait_ended(pids: list[int], within_s: float = 30) -> None:
@@ -36,31 +34,6 @@ def wait_ended(pids: list[int], within_s: float = 30) -> None:
             assert select.select([descriptor], [], [], within_s)[0], f"process {pid} lives on"
         finally:
             os.close(descriptor)
-
-
-async def trade(cluster: Cluster, client: Client, quantity: int) -> int:
-    """broker-1 sells shares to broker-2; the height at which it became final."""
-    consortium = cluster.consortium
-    transaction = Transaction(
-        cluster.genesis.network_id,
-        (await client.status()).final_height + 100,
-        os.urandom(16),
-        consortium.account("broker-2"),
-        tuple(
-            delivery_versus_payment(
-                seller=consortium.account("broker-1"),
-                buyer=consortium.account("broker-2"),
-                security=asset_id(SHARE),
-                quantity=quantity,
-                money=asset_id(MONEY),
-                price=100 * quantity,
-            )
-        ),
-    )
-    data = transaction.sign([consortium.keypair("broker-1"), consortium.keypair("broker-2")])
-    [outcome] = await client.submit_and_wait([data], timeout_s=30)
-    assert outcome.code == 0
-    return outcome.height
 
 
 async def held(client: Client, cluster: Cluster, member: str) -> int:

@@ -15,7 +15,7 @@ from p2pledger.primitives.names import account_named, asset_id
 from p2pledger.primitives.responses.programs import ProgramRuns, ProgramStorage, ProgramTrace
 from tests.cluster.nodes import PROCESSES
 from tests.market.features.programs import assembly as asm
-from tests.market.features.programs.test_calls import HOSTILE
+from tests.market.features.programs.sample_programs import HOSTILE
 
 CASH, DEPLOYER, CALLER = asset_id("CNY@ICBC"), account_named("broker-1"), account_named("broker-2")
 REGULATORS = [MemberPlan(name, ("regulator",)) for name in ("CSRC", "court")]

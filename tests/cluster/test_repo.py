@@ -10,8 +10,8 @@ import trio
 
 from p2pledger import Cluster
 from p2pledger.primitives.responses.repos import Repos
+from tests.cluster.loans import BOND, CASH, PATIENCE_S, after
 from tests.cluster.nodes import PROCESSES
-from tests.cluster.test_contracts import BOND, CASH, PATIENCE_S, after
 from tests.sizes import sized
 
 

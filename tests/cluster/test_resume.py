@@ -15,7 +15,7 @@ from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord
 from tests.cluster.nodes import PROCESSES
-from tests.cluster.test_local import trade
+from tests.cluster.trades import trade
 from tests.engine.server.small_node import genesis_of
 from tests.market.small_market import header
 

@@ -4,11 +4,10 @@ import json
 import random
 import sqlite3
 import threading
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 import trio
@@ -20,10 +19,10 @@ from p2pledger.engine.server import scrubbing
 from p2pledger.engine.server.scrubbing import SCRUB_FILE, Progress, Scrubber
 from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.oversight.verification.stores import audit_directory
-from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
+from tests.cluster.damage import damage, events, until
 from tests.cluster.nodes import PROCESSES
-from tests.cluster.test_local import trade
+from tests.cluster.trades import trade
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow
@@ -32,22 +31,6 @@ BLOCKS = sized(100, full=1_000)
 PATIENCE_S = sized(300, full=3_000)
 PAUSE_S = sized(0.5, full=0.1)
 """Between a client's trades. Nodes in threads share one interpreter with their scrubbers."""
-
-
-def damage(folder: Path, height: int, chance: random.Random) -> None:
-    """Flip a bit in a block, and one in its receipts and in a batch if it has any."""
-    with closing(sqlite3.connect(folder / "chain.db", timeout=60)) as file, file:
-        file.execute("BEGIN IMMEDIATE")
-        [(data,)] = file.execute("SELECT data FROM blocks JOIN finals ON id = block WHERE finals.height = ?", (height,))
-        block = Block.decode(data)
-        places = [("blocks", "data", "id", block.id)]
-        if block.digests:
-            places += [("batches", "data", "digest", block.digests[0]), ("receipts", "codes", "height", height)]
-        for table, column, key, value in places:
-            [(data,)] = file.execute(f"SELECT {column} FROM {table} WHERE {key} = ?", (value,))
-            changed = bytearray(data)
-            changed[chance.randrange(len(data))] ^= 1 << chance.randrange(8)
-            file.execute(f"UPDATE {table} SET {column} = ? WHERE {key} = ?", (bytes(changed), value))
 
 
 def stored_height(folder: Path) -> int:
@@ -62,16 +45,6 @@ def damage_all(folders: list[Path], heights: list[int], chance: random.Random) -
     for folder in folders:
         for height in [heights.pop() for _ in range(BLOCKS // 100)] + [shared] * (folder != spared):
             damage(folder, height, chance)
-
-
-def events(folder: Path, name: str) -> list[dict[str, Any]]:
-    lines = (folder / "node.log").read_text().split("\n")[:-1]
-    return [json.loads(line) for line in lines if f'"event": "{name}"' in line]
-
-
-async def until(holds: Callable[[], object]) -> None:
-    while not holds():  # noqa: ASYNC110
-        await trio.sleep(0.1)
 
 
 @asynccontextmanager

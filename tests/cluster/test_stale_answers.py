@@ -13,8 +13,8 @@ from p2pledger.client.api import index
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.rpc import failover
 from tests.cluster.institutions.market import p2pledger as command
+from tests.services.web.clients import reading
 from tests.services.web.conftest import CNY, served
-from tests.services.web.test_live import reading
 
 pytestmark = pytest.mark.slow
 

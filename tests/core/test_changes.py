@@ -11,7 +11,7 @@ import pytest
 from p2pledger import _reference
 from p2pledger._reference import PlainMovement, StateReleased
 from tests.core import builders as b
-from tests.core.test_execute import CASH, GOLD, A, B, C, simple, world
+from tests.core.small_state import CASH, GOLD, A, B, C, simple, world
 
 TABLES = {0: 1, 5: 2, 63: 48}
 Rows = dict[bytes, bytes]

@@ -11,39 +11,14 @@ import pytest
 from p2pledger import _reference
 from p2pledger._reference import Limits, MalformedBytes, StateReleased
 from tests.core import builders as b
+from tests.core.small_state import CASH, GOLD, MAX, A, B, C, X, simple, world
 
-A, B, C, X = (b.account(name) for name in ("a", "b", "c", "stranger"))
 JOINT, RICH = b.account("joint"), b.account("rich")
-GOLD, CASH = b.asset("XAU"), b.asset("CNY@ICBC")
 WHOLE = 65535
-MAX = 2**64 - 1
 
 OK, EXPIRED, TOO_FAR, DUPLICATE, FEE, UNAUTHORISED, NO_ACCOUNT, NO_ASSET = range(8)
 NO_FREE, NO_LOCKED, ZERO, SAME, OVERFLOW = range(8, 13)
 CANNOT_PAY = 20
-
-
-def world(core: ModuleType) -> Any:
-    """a, b and c hold gold and cash; `joint` needs two of three keys; `frozen` and the asset LEAD have flags."""
-    branch = core.empty_state(b.WIDTHS).branch()
-    for name in ("a", "b", "c"):
-        b.put_account(branch, name)
-        b.put_holding(branch, "XAU", name, 100)
-        b.put_holding(branch, "CNY@ICBC", name, 1000, 50)
-    b.put_account(branch, "joint", ("a", 1), ("b", 1), ("c", 2), threshold=3)
-    b.put_holding(branch, "XAU", "joint", 10)
-    b.put_account(branch, "frozen", flags=1)
-    b.put_account(branch, "rich")
-    b.put_holding(branch, "XAU", "rich", MAX - 10, 5)
-    b.put_asset(branch, "XAU")
-    b.put_asset(branch, "CNY@ICBC")
-    b.put_asset(branch, "LEAD", flags=4)
-    b.put_holding(branch, "LEAD", "a", 10)
-    branch.put(b.LOCKS, GOLD + A + C, b.pack([1, 7]))
-    branch.put(b.LOCKS, GOLD + b.account("frozen") + C, b.pack([1, 7]))
-    b.put_holding(branch, "XAU", "frozen", 0, 7)
-    b.put_holding(branch, "XAU", "a", 100, 7)
-    return branch
 
 
 def run(
@@ -56,10 +31,6 @@ def run(
     assert codes[4 * end :] == b"\xee" * (4 * (columns.count - end))
     numbers = [int.from_bytes(codes[2 * i : 2 * i + 2], "big") for i in range(2 * end)]
     return end, list(zip(numbers[::2], numbers[1::2], strict=True))
-
-
-def simple(operations: Sequence[Any], *signers: str, payer: bytes = A, **fields: Any) -> Any:
-    return b.signed(b.body(operations, payer, **fields), signers or ("a",))
 
 
 def test_a_delivery_versus_payment(core: ModuleType) -> None:

@@ -3,10 +3,7 @@
 import os
 import subprocess
 import sys
-from collections.abc import Callable
-from contextlib import suppress
 from types import ModuleType
-from typing import Any
 
 import pytest
 
@@ -18,36 +15,12 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from tests.core import builders as b
+from tests.core.allocation_faults import fail_each_allocation, until_it_succeeds
 from tests.core.fuzz import holders, trading
-from tests.core.test_execute import GOLD, A, B, C, simple, world
-from tests.market.execution import test_bulk_daily as daily
-from tests.market.market_world import BOND, CASH, DAY_MS, LIMITS, account, founded, key
+from tests.core.small_state import GOLD, A, B, C, simple, world
+from tests.market.execution import daily_business
+from tests.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, LIMITS, account, founded, key
 from tests.market.trading import dvp, instruct, offer
-
-
-def until_it_succeeds(core: ModuleType, work: Callable[[], Any]) -> int:
-    """Repeats the work with ever more allocations allowed; returns how many it takes."""
-    for allowed in range(2000):
-        core._fail_allocations_after(allowed)
-        try:
-            work()
-        except MemoryError:
-            continue
-        finally:
-            core._fail_allocations_after(-1)
-        return allowed
-    raise AssertionError("never enough")
-
-
-def fail_each_allocation(core: ModuleType, work: Callable[[], Any], count: int) -> None:
-    """Repeats the work with one failed allocation each time. It raises MemoryError, or passes its own checks."""
-    for allowed in range(count):
-        core._fail_one_allocation_after(allowed)
-        try:
-            with suppress(MemoryError):
-                work()
-        finally:
-            core._fail_allocations_after(-1)
 
 
 def test_scans(compiled: ModuleType) -> None:
@@ -235,9 +208,16 @@ def test_rules_judged_in_bulk(compiled: ModuleType) -> None:
 
 
 def test_allocations_crossings_and_named_refusals_in_bulk(compiled: ModuleType) -> None:
-    market = daily.market(SetHolderRules(account("ccdc"), daily.BOND_ACROSS, most_holders=9), daily.trust(10**6, CASH))
-    kinds = daily.customers_trade(1), daily.customers_trade(401), daily.sale_across(1), daily.cross(601)
-    listed = [market.signed(each, *daily.EVERYBODY) for each in kinds * 10]
+    market = daily_business.market(
+        SetHolderRules(account("ccdc"), BOND_ACROSS, most_holders=9), daily_business.trust(10**6, CASH)
+    )
+    kinds = (
+        daily_business.customers_trade(1),
+        daily_business.customers_trade(401),
+        daily_business.sale_across(1),
+        daily_business.cross(601),
+    )
+    listed = [market.signed(each, *daily_business.EVERYBODY) for each in kinds * 10]
     columns, _ = compiled.scan_transactions(listed, market.spec.network_id, LIMITS)
     results = []
 

@@ -8,6 +8,7 @@ import pytest
 from p2pledger import _reference
 from p2pledger.core import GROUP_ORDER, ProofKind
 from tests.core import fuzz
+from tests.core.allocation_faults import until_it_succeeds
 from tests.core.levels import CORES, LEVELS, at_level, core_of
 from tests.core.proving import (
     IDENTITY,
@@ -22,7 +23,6 @@ from tests.core.proving import (
     validity_proof,
     zero_proof,
 )
-from tests.core.test_memory import until_it_succeeds
 from tests.sizes import sized
 
 

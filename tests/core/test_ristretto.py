@@ -11,7 +11,7 @@ from p2pledger.core import GROUP_ORDER
 from tests.core.emulated import emulated
 from tests.core.levels import CORES, EMULATED, core_of
 from tests.core.proving import IDENTITY, point, scalars
-from tests.core.test_threads import in_threads
+from tests.core.threads import in_threads
 
 MULTIPLES = bytes.fromhex("""
     0000000000000000000000000000000000000000000000000000000000000000

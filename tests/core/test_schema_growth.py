@@ -23,10 +23,11 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import Operation, beyond, growth_of, schemas_of, since, within
 from scripts.generate import NATIVE
-from scripts.generate.schemas import header, module
+from scripts.generate.schemas import header
 from tests.core import builders as b
 from tests.core import form_values
 from tests.core.fuzz import bent, listed, twisted
+from tests.core.later_schemas import teach_the_reference
 
 COSTS = b"".join(struct.pack(">II", 1_000 * code, 1) for code in range(256))
 PROGRAM = """
@@ -154,15 +155,6 @@ CASES = [
 
 def signed(operations):
     return b.pack(b.signed(b.body(operations, b.account("a")), ["a"]))
-
-
-def teach_the_reference(monkeypatch, operations):
-    """Adds operations to the ledger's list and to the reference's scan, for one test."""
-    scope = {}
-    exec(module(operations), scope)
-    for code, kind in operations.items():
-        monkeypatch.setitem(_reference.scan.SCHEMAS, code, scope["SCHEMAS"][code])
-        monkeypatch.setitem(OPERATIONS, code, kind)
 
 
 def by_reference(item):

@@ -8,29 +8,11 @@ from typing import Any
 from p2pledger import _reference
 from p2pledger._reference import BranchInUse, StateReleased
 from tests.core import builders as b
+from tests.core.threads import in_threads
 
 
 def rounds_for(core: ModuleType, rounds: int) -> int:
     return rounds // 10 if core is _reference else rounds
-
-
-def in_threads(*works: Any) -> None:
-    """Runs the works beside each other; the first failure of any of them is the failure of the test."""
-    failures: list[BaseException] = []
-
-    def guarded(work: Any) -> None:
-        try:
-            work()
-        except BaseException as failure:  # also what pytest raises
-            failures.append(failure)
-
-    threads = [threading.Thread(target=guarded, args=(work,)) for work in works]
-    for thread in threads:
-        thread.start()
-    for thread in threads:
-        thread.join()
-    if failures:
-        raise failures[0]
 
 
 def transfers(core: ModuleType, names: list[str], count: int, seed: int) -> Any:

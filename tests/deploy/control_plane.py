@@ -13,8 +13,7 @@ from typing import Any
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 
-from tests.cluster.institutions.market import PATIENCE_S, Market
-from tests.cluster.institutions.test_running import eventually
+from tests.cluster.institutions.market import PATIENCE_S, Market, eventually
 
 PROGRAMS = "etcd", "kube-apiserver", "kube-controller-manager", "helm"
 CHART = Path(__file__).parents[2] / "deploy/helm"

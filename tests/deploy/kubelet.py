@@ -17,8 +17,7 @@ from pathlib import Path
 from typing import Any
 
 from tests.cli.commands import environment
-from tests.cluster.institutions.market import PATIENCE_S
-from tests.cluster.institutions.test_running import eventually
+from tests.cluster.institutions.market import PATIENCE_S, eventually
 from tests.deploy.control_plane import NAMESPACE, ControlPlane
 from tests.deploy.volumes import apply_fs_group, project
 

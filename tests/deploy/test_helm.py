@@ -12,8 +12,7 @@ import pytest
 
 import p2pledger
 from p2pledger.engine.server import safety_stop
-from tests.cluster.institutions.market import market_in, ok
-from tests.cluster.institutions.test_running import eventually
+from tests.cluster.institutions.market import eventually, market_in, ok
 from tests.deploy.control_plane import CHART, PROGRAMS, ControlPlane, helm
 from tests.deploy.kubelet import DOMAIN, Kubelet, has_namespaces
 

@@ -1,14 +1,10 @@
 """The cash flows that features foresee are the payments that the ledger then makes."""
 
-from collections import Counter
 from copy import copy
 
 import pytest
 
-from p2pledger.market.catalogue import FEATURES
-from p2pledger.market.feature import CashFlow, NotApplicable, UnknownFlows
-from p2pledger.market.holdings.due import next_due_ms
-from p2pledger.market.reading.access import Reading
+from p2pledger.market.feature import CashFlow, UnknownFlows
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
@@ -16,51 +12,23 @@ from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.repos import ChangeRepoRate, MoveRepoMargin, RepoKind, RollRepo
-from p2pledger.primitives.text.dates import DAY_MS, day_text
+from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import read_rate
-from tests.market.features.contracts import test_contracts as contracts
-from tests.market.features.corporate_actions import test_bonds as bonds
-from tests.market.features.corporate_actions import test_servicing as servicing
-from tests.market.features.corporate_actions.test_servicing import announced, fund
+from tests.market.cash_forecasts import assert_paid_as_foreseen, flows, foreseen
+from tests.market.features.contracts import contracts
+from tests.market.features.corporate_actions import bonds, servicing
+from tests.market.features.corporate_actions.servicing import announced, fund
 from tests.market.features.netting import house
-from tests.market.features.payments import test_payments as payments
-from tests.market.features.payments.test_payments import short  # noqa: F401
-from tests.market.features.repo import test_repos as repos
-from tests.market.features.repo.test_repos import world  # noqa: F401
-from tests.market.features.settlement import test_fails as fails
+from tests.market.features.payments import payments
+from tests.market.features.payments.payments import short as short
+from tests.market.features.repo import repos
+from tests.market.features.repo.repos import world as world
+from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, CASH, OTHER_CASH, account, founded
 from tests.market.trading import TODAY, at, calendar, dvp, matched
 
 
-def flows(world, name):  # noqa: F811
-    read = Reading(world.version, world.place, b"")
-    ladders = [each.cash_ladder for each in FEATURES if not isinstance(each.cash_ladder, NotApplicable)]
-    return [flow for ladder in ladders for flow in ladder(read, {account(name)})]
-
-
-def foreseen(world, name, source=None):  # noqa: F811
-    """Days from today -> the net flow of one source, or of all that the balance counts."""
-    days = Counter()
-    for flow in flows(world, name):
-        if isinstance(flow, CashFlow) and flow.asset == CASH and (flow.source == source if source else flow.is_agreed):
-            days[max(world.now_ms // DAY_MS, flow.day) - TODAY] += flow.amount
-    return {day: amount for day, amount in days.items() if amount}
-
-
-def assert_paid_as_foreseen(world, last_day, *names):  # noqa: F811
-    """Run the ledger through a day, compare each day's change of free money with the ladder, and return the changes."""
-    expected = {name: {day: net for day, net in foreseen(world, name).items() if day <= last_day} for name in names}
-    found = {name: Counter() for name in names}
-    while (time_ms := next_due_ms(world.version)) is not None and time_ms < at(TODAY + last_day + 1):
-        before = {name: world.free(name, CASH) for name in names}
-        world.wait_until(max(time_ms, world.now_ms))
-        for name in names:
-            found[name][world.now_ms // DAY_MS - TODAY] += world.free(name, CASH) - before[name]
-    assert expected == {name: {day: net for day, net in days.items() if net} for name, days in found.items()}
-    return expected
-
-
-def paid(world, days):  # noqa: F811
+def paid(world, days):
     found = {}
     for day in range(days):
         before = world.free("alice", CASH)
@@ -70,7 +38,7 @@ def paid(world, days):  # noqa: F811
 
 
 @pytest.mark.parametrize("kind", [RepoKind.TITLE_TRANSFER, RepoKind.PLEDGED_REPO])
-def test_both_legs_of_a_repo(world, kind):  # noqa: F811
+def test_both_legs_of_a_repo(world, kind):
     repos.publish(world, 1, "1.1")
     world.do(repos.repo(kind, rate=repos.DAILY, start_day=TODAY + 1), *repos.BOTH)
     assert foreseen(world, "bob", "repo") == {1: -9_000, 3: 9_018}
@@ -83,14 +51,14 @@ def test_both_legs_of_a_repo(world, kind):  # noqa: F811
     [lambda repo: RollRepo(repo, TODAY + 4), lambda repo: ChangeRepoRate(repo, read_rate("73%"), TODAY + 1)],
     ids=["roll", "rate"],
 )
-def test_a_repo_that_is_rolled_or_changes_its_rate(world, change):  # noqa: F811
+def test_a_repo_that_is_rolled_or_changes_its_rate(world, change):
     world.do(change(repos.started(world, rate=repos.DAILY)), *repos.BOTH)
     expected = foreseen(world, "alice", "repo")
     assert sum(expected.values()) < -9_027
     assert expected == paid(world, 5)
 
 
-def test_an_open_repo_has_no_repurchase_yet(world):  # noqa: F811
+def test_an_open_repo_has_no_repurchase_yet(world):
     repos.started(world, end_day=0)
     assert foreseen(world, "alice", "repo") == {}
 
@@ -116,25 +84,25 @@ def test_an_unpaid_penalty():
     assert [foreseen(market, name, "penalty") for name in ("alice", "bob")] == [{0: -5_000}, {0: 5_000}]
 
 
-def assert_closing_balance(world, day, *names):  # noqa: F811
+def assert_closing_balance(world, day, *names):
     expected = [world.free(name, CASH) + sum(foreseen(world, name).values()) for name in names]
     repos.until(world, day)
     assert expected == [world.free(name, CASH) for name in names]
 
 
-def test_manufactured_income_before_the_record_date(world):  # noqa: F811
+def test_manufactured_income_before_the_record_date(world):
     repos.started(world)
     fund(world, announced(world, calendar="TARGET"))
     assert_closing_balance(world, 4, "alice", "bob")
 
 
-def test_cash_margin_returns_with_the_last_repurchase(world):  # noqa: F811
+def test_cash_margin_returns_with_the_last_repurchase(world):
     repos.started(world)
     world.do(MoveRepoMargin(repos.ALICE, repos.BOB, CASH, CASH, 500), "alice")
     assert_closing_balance(world, 4, "alice")
 
 
-def test_a_late_seller_owes_interest_over_the_weekend(world):  # noqa: F811
+def test_a_late_seller_owes_interest_over_the_weekend(world):
     repos.started(world, rate=repos.DAILY, end_day=TODAY + 4)
     repos.spend(world)
     repos.until(world, 5)
@@ -186,7 +154,7 @@ def test_all_coupons_and_the_redemption_of_a_serviced_bond_follow_an_open_trade(
     assert list(paid["issuer"].values()) == [-200, -200, -20_200]
 
 
-def test_the_coupons_of_a_serviced_bond_return_to_the_seller_of_a_repo(world):  # noqa: F811
+def test_the_coupons_of_a_serviced_bond_return_to_the_seller_of_a_repo(world):
     world.do(bonds.bond(**{**MONTHLY, "maturityDate": "2026-12-03"}), "issuer", "csdc")
     repos.started(world, end_day=TODAY + 70)
     assert len(assert_paid_as_foreseen(world, 70, "alice", "bob")["alice"]) == 3
@@ -266,7 +234,7 @@ def test_the_closing_balance_holds_in_every_block_of_a_closing_cycle():
     assert [market.free(name, CASH) for name in ("alice", "bob", "carol")] == [1_050, 1_300, 400]
 
 
-def test_a_repo_margin_call_is_taken_at_its_deadline_and_returns(world):  # noqa: F811
+def test_a_repo_margin_call_is_taken_at_its_deadline_and_returns(world):
     repos.called(world)
     assert assert_paid_as_foreseen(world, 7, "alice", "bob")["alice"][2] == -1_800
 
@@ -296,7 +264,7 @@ def test_money_pledged_for_a_contract_returns_at_its_end():
     assert_paid_as_foreseen(market, 5, "alice", "bob")
 
 
-def test_a_queued_payment_is_listed_for_its_payee_but_not_counted(short):  # noqa: F811
+def test_a_queued_payment_is_listed_for_its_payee_but_not_counted(short):
     short.do(payments.pay("alice", "carol", 5_000), "alice")
     assert flows(short, "carol") == [CashFlow(OTHER_CASH, 0, 5_000, "payment", is_agreed=False)]
     assert flows(short, "alice") == []

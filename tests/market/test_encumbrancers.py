@@ -11,7 +11,7 @@ from p2pledger.market.features.escrow.invariants import check_escrows
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.orders import Power
-from tests.market.conditions.test_powers import scene_of
+from tests.market.conditions.bucket_scenes import scene_of
 from tests.market.market_world import founded
 from tests.market.small_market import altered
 from tests.market.trading import offer

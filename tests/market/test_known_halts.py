@@ -10,7 +10,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
-from tests.market.features.contracts.test_contracts import agreed, begun, loan, run, told
+from tests.market.features.contracts.contracts import agreed, begun, loan, run, told
 from tests.market.market_world import SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar, matched
 

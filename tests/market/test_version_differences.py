@@ -39,9 +39,9 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.field_types import Account, Amount
 from p2pledger.primitives.schema.forms import Operation, since
-from tests.core.test_schema_growth import teach_the_reference
-from tests.engine.ledger.test_capacity import change
-from tests.market.features.contracts.test_contracts import agreed, begun, loan, row_of, run
+from tests.core.later_schemas import teach_the_reference
+from tests.engine.ledger.parameter_changes import change
+from tests.market.features.contracts.contracts import agreed, begun, loan, row_of, run
 from tests.market.features.governance.council import council, proposal
 from tests.market.market_world import BOND, CASH, LIMITS, account, founded
 from tests.market.small_market import copy_into, header

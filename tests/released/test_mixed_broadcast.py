@@ -10,7 +10,7 @@ import trio
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.load.cluster_queries import open_world
 from tests.released.history import REPOSITORY, environment_of, program_of
-from tests.released.test_upgrade import BROKERS, PATIENCE_S, SEED, Gateway, Market, check, program_that_runs
+from tests.released.mixed_network import BROKERS, PATIENCE_S, SEED, Gateway, Market, check, program_that_runs
 
 VALIDATORS = 8
 BURST = 600

@@ -9,10 +9,10 @@ import trio
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.oversight.verification.stores import audit_directory
-from tests.cluster.test_local import trade
-from tests.cluster.test_self_repair import damage, events, until
+from tests.cluster.damage import damage, events, until
+from tests.cluster.trades import trade
 from tests.released.history import REPOSITORY, environment_of, program_of
-from tests.released.test_upgrade import PATIENCE_S, program_that_runs
+from tests.released.mixed_network import PATIENCE_S, program_that_runs
 
 
 @pytest.mark.slow

@@ -11,15 +11,13 @@ Then a quorum puts the newest rules version into force, and an operation is exec
 import re
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 
-from p2pledger.client.access.consortium import BANK, load_node_key, node_directory, validator_names
+from p2pledger.client.access.consortium import load_node_key, node_directory, validator_names
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.upgrade_risks import upgrade_risks
 from p2pledger.cluster.local import Cluster
@@ -27,24 +25,24 @@ from p2pledger.cluster.rules import lay_out
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, write_config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.rules_file import RulesProposal
-from p2pledger.lab.load.books import Books
 from p2pledger.lab.load.chain import wait_agreement
-from p2pledger.lab.load.cluster_queries import holdings_of, look_up, open_world, supply_of
-from p2pledger.lab.load.generator import Load, Outcome
-from p2pledger.lab.load.orders import Order, OrderDesk
-from p2pledger.lab.load.trades import generated_trades, generated_world
+from p2pledger.lab.load.cluster_queries import open_world
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, environment_of, program_of
+from tests.released.mixed_network import (
+    BROKERS,
+    PATIENCE_S,
+    SEED,
+    Market,
+    check,
+    program_that_runs,
+)
 from tests.sizes import sized
 
-SEED = 7
-BROKERS = tuple(f"broker-{number + 1}" for number in range(8))
 TRADES_A_STEP = sized(20, full=120)
-RATE_PER_S = sized(8, full=20)
 SNAPSHOT_EVERY = 5
 EPOCH_BLOCKS = sized(20, full=40)
-PATIENCE_S = 120.0
 
 MAKE_A_NETWORK = f"""
 import inspect, sys, trio
@@ -60,80 +58,6 @@ async def main():
 
 trio.run(main)
 """
-
-
-def program_that_runs(pid: int) -> Path:
-    """Where the package lies that a process has loaded, by its compiled core."""
-    maps = Path(f"/proc/{pid}/maps").read_text(encoding="utf-8").splitlines()
-    [core] = {line.split(maxsplit=5)[5] for line in maps if "/p2pledger/_core." in line}
-    return Path(core).parent.parent
-
-
-class Market:
-    """Trades that fall due in portions, and all that clients were told about them."""
-
-    def __init__(self, cluster: Cluster, count: int) -> None:
-        self.cluster = cluster
-        self.world = generated_world(BANK, BROKERS)
-        self.books = Books(self.world)
-        self.desk = OrderDesk(cluster.consortium, SEED)
-        self.trades = generated_trades(self.world, SEED, count)
-        self.orders: list[Order] = []
-        self.told: dict[bytes, set[tuple[int, int]]] = {}
-        """Trade -> height and code, as each client heard it; a second element is a contradiction."""
-
-    async def settle(self, count: int, meanwhile: Callable[[], Awaitable[None]] | None = None) -> None:
-        """Sends the next trades, through a client at each node, until all are final; does something meanwhile."""
-        async with self.cluster.connect() as client:
-            valid_until = (await client.status()).final_height + self.cluster.genesis.parameters.replay_window * 9 // 10
-        orders = [self.desk.sign(next(self.trades), valid_until) for _ in range(count)]
-        self.orders += orders
-        load = Load(
-            iter(orders),
-            moments=[number / RATE_PER_S for number in range(count)],
-            nodes=len(self.cluster.nodes),
-            gateways=len(self.cluster.nodes),
-            connect=self.connect,
-            patience_s=PATIENCE_S,
-        )
-        under_way, enough = trio.Event(), len(self.told) + count // 4
-
-        def on_final(order: Order, code: int) -> None:
-            if code == 0:
-                self.books.settle(order.trade)
-            if len(self.told) >= enough:
-                under_way.set()
-
-        load.on_final = on_final
-        async with trio.open_nursery() as nursery:
-            nursery.start_soon(load.run)
-            await under_way.wait()
-            if meanwhile is not None:
-                await meanwhile()
-
-    @asynccontextmanager
-    async def connect(self, index: int) -> AsyncIterator["Gateway"]:
-        async with self.cluster.connect(BROKERS[index], self.cluster.nodes[index]) as client:
-            yield Gateway(client, self.told)
-
-
-class Gateway:
-    """What the load needs of a client, and a note of everything that it is told."""
-
-    def __init__(self, client: Client, told: dict[bytes, set[tuple[int, int]]]) -> None:
-        self.client = client
-        self.stream = client.settlements()
-        self.told = told
-
-    async def submit(self, transactions: Sequence[bytes]) -> tuple[Sequence[int], int]:
-        submission = await self.client.submit(transactions)
-        return submission.codes, submission.retry_after_ms
-
-    async def next_outcomes(self) -> Sequence[Outcome]:
-        outcomes = [Outcome(item.id, item.height, item.code) for item in await anext(self.stream)]
-        for outcome in outcomes:
-            self.told.setdefault(outcome.id, set()).add((outcome.height, outcome.code))
-        return outcomes
 
 
 @pytest.mark.slow
@@ -255,22 +179,3 @@ async def use_what_is_new(cluster: Cluster) -> None:
         async with cluster.connect(node=node) as client:
             *_, (version, _) = (await client.rows(Table.RULES)).lines
             assert int.from_bytes(version, "big") == NEWEST_RULES + 1
-
-
-async def check(market: Market) -> None:
-    """Every trade has one outcome, everywhere the one that its client was told; all nodes agree; no unit is missing."""
-    cluster = market.cluster
-    assert market.told.keys() == {order.id for order in market.orders}
-    assert [outcomes for outcomes in market.told.values() if len(outcomes) != 1] == []
-    told = [Outcome(order.id, *next(iter(market.told[order.id]))) for order in market.orders]
-    assert {outcome.code for outcome in told} == {0}
-
-    standings = await wait_agreement(cluster, PATIENCE_S, max(outcome.height for outcome in told))
-    assert standings.keys() == set(cluster.nodes)
-    assert len(set(standings.values())) == 1
-    for node in cluster.nodes:
-        async with cluster.connect(node=node) as client:
-            assert list(await look_up(client, market.orders)) == told, node
-            supply, findings = await supply_of(client)
-            holdings = await holdings_of(client, cluster.consortium.member_keys, list(supply))
-        assert [*findings, *market.books.compare(supply, holdings)] == []

@@ -6,8 +6,6 @@ running engine and a running client load are in engine/test_application.py and c
 
 import ast
 import re
-from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import cache
 from graphlib import CycleError, TopologicalSorter
 from itertools import pairwise
@@ -15,8 +13,8 @@ from pathlib import Path
 
 import pytest
 
-REPOSITORY = Path(__file__).resolve().parents[2]
-PACKAGE = REPOSITORY / "p2pledger"
+from tests.source.modules import PACKAGE, REPOSITORY, imports, modules, parsed
+
 ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
 LAYERS = {
@@ -62,30 +60,6 @@ IMPURE_MODULES = frozenset(
 )  # fmt: skip
 
 
-@dataclass(frozen=True, slots=True)
-class Import:
-    """One imported module: its line, and its full dotted name."""
-
-    line: int
-    module: str
-
-
-def modules(package: Path) -> list[Path]:
-    """Every Python file of the package, stubs included, except the lazy root, which must name all layers."""
-    found = [*package.rglob("*.py"), *package.rglob("*.pyi")]
-    return sorted(path for path in found if path != package / "__init__.py")
-
-
-@cache
-def _tree(source: str, name: str) -> ast.Module:
-    return ast.parse(source, filename=name)
-
-
-def parsed(path: Path) -> ast.Module:
-    """The syntax tree of a file as it is now; several checks read it."""
-    return _tree(path.read_text(encoding="utf-8"), str(path))
-
-
 def name_of(path: Path, package: Path) -> str:
     """The module of a file, without the name of the package."""
     return ".".join(path.relative_to(package).with_suffix("").parts).removesuffix(".__init__")
@@ -103,24 +77,6 @@ def part_of(module: str, package: str) -> str:
 
 def ranks(package: str) -> dict[str, int]:
     return {part: rank for rank, parts in enumerate(LAYERS[package].split("<")) for part in parts.split()}
-
-
-def imports(tree: ast.AST, package: Path) -> Iterator[Import]:
-    """All imports of a file; `from p2pledger import x` is reported as p2pledger.x where x is a module."""
-    for node in ast.walk(tree):
-        if isinstance(node, ast.Import):
-            for alias in node.names:
-                yield Import(node.lineno, alias.name)
-        elif isinstance(node, ast.ImportFrom):
-            source = "." * node.level + (node.module or "")
-            for alias in node.names:
-                inner = package.joinpath(*source.split(".")[1:], alias.name)
-                is_module = source.split(".")[0] == package.name and (
-                    inner.is_dir() or any(inner.with_suffix(suffix).exists() for suffix in (".py", ".pyi"))
-                )
-                is_version = source == package.name and alias.name == "__version__"
-                if not is_version:
-                    yield Import(node.lineno, f"{source}.{alias.name}" if is_module else source)
 
 
 def layer_faults(path: Path, package: Path = PACKAGE) -> list[str]:

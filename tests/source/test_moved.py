@@ -14,7 +14,7 @@ from p2pledger._compat.imports import present_path
 from p2pledger._compat.moved import MODULES, NAMES
 from p2pledger.primitives.chain.blocks import Block
 from tests.released.surface import RELEASED_MODULES
-from tests.source.test_layers import PACKAGE, imports, modules
+from tests.source.modules import PACKAGE, imports, modules
 
 
 def is_old(module: str) -> bool:

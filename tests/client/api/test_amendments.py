@@ -16,7 +16,7 @@ from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.market.repos import AgreeRepoTerms
 from p2pledger.primitives.notation.descriptions import defaults_of
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.client.api.test_references import Node
+from tests.client.api.world_node import Node
 from tests.market.closing import close
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, START_MS, account, founded
 

@@ -10,9 +10,8 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import TimeInForce
 from p2pledger.primitives.notation.operations import Names, operation_plain
-from tests.client.api.test_references import Node, made
-from tests.market.features.exchange.test_views import LEI
-from tests.market.features.exchange.venue import BOOK, FEN, SSE, TERMS, ask, enter, listed
+from tests.client.api.world_node import Node, made
+from tests.market.features.exchange.venue import BOOK, FEN, LEI, SSE, TERMS, ask, enter, listed
 from tests.market.market_world import BOND, account
 
 NAMES = Names({name: account(name) for name in ("alice", "bob", "sse", "dave")})

@@ -1,8 +1,7 @@
 """A client of a real node, and of nodes that misbehave."""
 
 import asyncio
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import Awaitable, Callable, Coroutine
 from functools import partial
 from pathlib import Path
 from typing import Any
@@ -13,7 +12,6 @@ from trio.testing import MockClock, wait_all_tasks_blocked
 
 from p2pledger.client.api.client import (
     CannotConnect,
-    Client,
     ConnectionLost,
     NodeRefused,
     Outcome,
@@ -26,10 +24,6 @@ from p2pledger.client.api.transaction_lookup import from_index
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.cluster.settle import settle
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.effects import VALIDATOR, Event, Received
-from p2pledger.engine.network.handshake import LocalEnd
-from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.chain.messages import (
@@ -43,7 +37,6 @@ from p2pledger.primitives.chain.messages import (
     Status,
     Submit,
     Submitted,
-    decode_message,
 )
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
@@ -51,6 +44,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import Positions
+from tests.client.api.fake_node import GENESIS, FakeNode, client_of
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
@@ -64,10 +58,6 @@ from tests.engine.server.small_node import (
     running,
     signed,
 )
-
-GENESIS = genesis_of(1)
-Respond = Callable[[Message], list[Message]]
-
 
 # --- a real node ----------------------------------------------------------------------------------------------------
 
@@ -350,45 +340,6 @@ async def test_nobody_there(tmp_path: Path) -> None:
 
 
 # --- nodes that misbehave -------------------------------------------------------------------------------------------
-
-
-class FakeNode:
-    """Answers every message of a client as the test says."""
-
-    def __init__(self, respond: Respond, *, key: Keypair | None = None) -> None:
-        self.heard: list[Message] = []
-        self.port = 0
-        self._respond = respond
-        self.sessions = Sessions(
-            LocalEnd(GENESIS.hash, key or node_key(0), VALIDATOR, "fake"),
-            NodeCertificate.fresh(),
-            admit=lambda identity: None,
-            deliver=self._deliver,
-            log=lambda level, event, fields: None,
-        )
-
-    async def _deliver(self, events: Sequence[Event]) -> None:
-        for event in events:
-            if isinstance(event, Received):
-                message = decode_message(event.payload)
-                self.heard.append(message)
-                for answer in self._respond(message):
-                    self.sessions.send(event.session, answer.encode())
-
-    def say(self, message: Message) -> None:
-        self.sessions.send(1, message.encode())
-
-
-@asynccontextmanager
-async def client_of(node: FakeNode) -> AsyncIterator[Client]:
-    async with trio.open_nursery() as nursery:
-        node.port = await node.sessions.listen("127.0.0.1", 0)
-        await nursery.start(node.sessions.run)
-        try:
-            async with Client.connect("127.0.0.1", node.port, GENESIS, BANK_KEY) as client:
-                yield client
-        finally:
-            nursery.cancel_scope.cancel()
 
 
 def silent(message: Message) -> list[Message]:

@@ -10,7 +10,7 @@ from p2pledger.market.reading import budget
 from p2pledger.primitives.responses.views import BreakLine, unpack
 from tests.market.features.netting.house import NET, house
 from tests.market.market_world import BOND, CASH, SHARE, account
-from tests.market.reading.test_view_pages import ALICE, market
+from tests.market.reading.full_market import ALICE, market
 from tests.market.small_market import key
 from tests.market.trading import dvp, instruct
 

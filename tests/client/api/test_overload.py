@@ -9,8 +9,9 @@ from p2pledger.primitives.chain.messages import Settled, Submitted
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.reasons import Reason
+from tests.client.api.fake_node import GENESIS, FakeNode, client_of
 from tests.client.api.market_calls import together
-from tests.client.api.test_client import BANK, CASH, GENESIS, FakeNode, client_of, signed
+from tests.engine.server.small_node import BANK, CASH, signed
 
 OK, FULL = bytes(4), bytes([0, Reason.BLOCK_FULL, 255, 255])
 

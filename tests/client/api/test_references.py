@@ -1,6 +1,5 @@
 """Prefixes of identifiers, resolved against a market in this process."""
 
-from contextlib import nullcontext
 from dataclasses import replace
 from functools import cache, partial
 
@@ -8,44 +7,21 @@ import pytest
 import trio
 
 from p2pledger.client.api.ledger import signed_by
-from p2pledger.client.api.queries import Questions
-from p2pledger.client.api.references import completed, identifier_named, instruction_named, record_kinds
+from p2pledger.client.api.references import identifier_named, instruction_named, record_kinds
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.overview.identifiers import KINDS
-from p2pledger.market.overview.views import NoView, view
 from p2pledger.oversight.reports.names import find_party
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import NAMES, Names, operation_of
-from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.notation.operations import NAMES
+from tests.client.api.world_node import ALICE, BOB, PARTIES, Node, made
 from tests.market.features.netting.house import house
-from tests.market.market_world import BOND, CASH, account
-from tests.market.reading import test_view_pages
-from tests.market.small_market import key
+from tests.market.market_world import BOND, CASH
+from tests.market.reading import full_market
 from tests.market.trading import TODAY, at, dvp, instruct
-
-ALICE, BOB = account("alice"), account("bob")
-PARTIES = Names({"alice": ALICE, "bob": BOB}, {BOND: 0})
-
-
-class Node(Questions):
-    """Answers views from a world."""
-
-    def __init__(self, world):
-        self.world, self._viewing = world, nullcontext()
-
-    def check_loop(self):
-        pass
-
-    async def query(self, kind, name, arguments):
-        try:
-            data = view(self.world.version, self.world.place, key("alice").public_key, name, arguments)
-        except NoView as refusal:
-            raise RequestFailed(refusal.sentence, code=refusal.code) from None
-        return ViewAnswer(self.world.height, bytes(32), data).values()
 
 
 def twins(operation):
@@ -69,18 +45,13 @@ def crowded():
     return Node(world), {"return_escrow": escrows, "cancel": trades}
 
 
-def made(node, name, names=PARTIES, **fields):
-    given, names = trio.run(completed, node, names, name, fields)
-    return operation_of(name, given, names, bytes(16))
-
-
 def test_every_identifier_field_of_an_operation_has_a_kind() -> None:
     assert {kind for each in NAMES.values() for kind in record_kinds(each).values()} <= set(KINDS)
 
 
 @pytest.mark.parametrize("kind", ["account", "action", "contract", "draft", "obligation", "order", "proposal"])
 def test_a_prefix_finds_each_record(kind: str) -> None:
-    world, row = test_view_pages.market()[0], KINDS[kind]
+    world, row = full_market.market()[0], KINDS[kind]
     rows = world.version.scan(row.row.table, row.prefix, None, 100)
     if kind == "action":  # The action that records the holders for a vote is found as the vote.
         rows = [(key, data) for key, data in rows if not row.row.decode(data).is_for_vote]
@@ -110,7 +81,7 @@ def test_a_prefix_of_another_kind_is_unknown() -> None:
 
 
 def test_a_proposal_is_named_by_its_number() -> None:
-    node = Node(test_view_pages.market()[0])
+    node = Node(full_market.market()[0])
     wanted = trio.run(node.proposal, 2).statement.proposal.id
     assert made(node, "withdraw_proposal", by="alice", proposal="2").proposal == wanted
 

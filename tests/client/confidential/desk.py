@@ -11,6 +11,7 @@ from p2pledger.client.access.remote import open_wallet
 from p2pledger.client.api.ledger import Ledger, signed_by
 from p2pledger.client.confidential.oversight import next_key
 from p2pledger.cluster.local import Cluster
+from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.confidential import OpenPool
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.notation.values import Names
@@ -82,3 +83,10 @@ async def open_desk(*assets: str, **options) -> AsyncIterator[Desk]:
             await desk.start(keeper)
         yield desk
         nursery.cancel_scope.cancel()
+
+
+async def code_of(call) -> str:
+    try:
+        return (await call).reason.title
+    except P2PLedgerError as error:
+        return error.code

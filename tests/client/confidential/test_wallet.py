@@ -13,14 +13,7 @@ from p2pledger.client.confidential.notes import new_ticket
 from p2pledger.client.confidential.wallet import select_notes
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.services.keeper import tickets
-from tests.client.confidential.desk import BOND, CNY, SHARE, A, B, C, open_desk
-
-
-async def code_of(call) -> str:
-    try:
-        return (await call).reason.title
-    except P2PLedgerError as error:
-        return error.code
+from tests.client.confidential.desk import BOND, CNY, SHARE, A, B, C, code_of, open_desk
 
 
 @pytest.mark.parametrize(

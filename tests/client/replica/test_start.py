@@ -15,8 +15,8 @@ from p2pledger.engine.network.reads import Reads
 from p2pledger.engine.node.node import Node
 from p2pledger.market.features.channels.rules import MAX_CHANNELS
 from p2pledger.replication import TimedOut, replicate
+from tests.client.replica.channel_network import CHANNEL, LINES, network
 from tests.client.replica.journal import Journal
-from tests.client.replica.test_feed import CHANNEL, LINES, network
 from tests.cluster.waiting import wait_at_rest
 from tests.engine.server.small_node import node_key
 

@@ -4,8 +4,10 @@ import json
 import socket
 import subprocess
 import sys
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager
+import time
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, closing, contextmanager
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -16,6 +18,8 @@ from p2pledger.cli.usage import narrowed
 from tests.cli.commands import Done, environment
 
 PATIENCE_S = 90
+CASH = "EUR@BANK"
+KEEPER = ("--role", "bank", "--role", "depository", "--register", "BANK")
 
 
 def p2pledger(*arguments: object) -> Done:
@@ -109,3 +113,28 @@ def market_in(home: Path) -> Iterator[Market]:
             for node in market.nodes.values():
                 node.kill()
                 node.wait()
+
+
+def eventually(holds: Callable[[], object]) -> None:
+    until_s = time.monotonic() + PATIENCE_S
+    while not holds():
+        assert time.monotonic() < until_s
+        time.sleep(0.2)
+
+
+def get(market: Market, who: str, path: str, method: str = "GET") -> tuple[int, str]:
+    with closing(HTTPConnection(market.set(who)["metrics"], timeout=PATIENCE_S)) as connection:
+        connection.request(method, path)
+        response = connection.getresponse()
+        return response.status, response.read().decode()
+
+
+def issue_cash(market: Market) -> None:
+    market.at(
+        "A", "market", "define", "--asset", CASH, "--kind", "money", "--decimals", 0, "--issuer", "A", "--name", "e"
+    )
+    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 100)
+
+
+def pay(market: Market, directory: str, giver: str, taker: str, amount: int) -> None:
+    market.at(directory, "tx", "transfer", giver, taker, CASH, amount)

@@ -7,8 +7,7 @@ import pytest
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.contacts import Contacts
-from tests.cluster.institutions.market import Market
-from tests.cluster.institutions.test_running import eventually
+from tests.cluster.institutions.market import Market, eventually
 
 
 @pytest.mark.slow

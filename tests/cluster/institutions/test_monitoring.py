@@ -3,12 +3,9 @@
 import json
 import os
 import re
-import shutil
 import signal
-import subprocess
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
-from pathlib import Path
 
 import pytest
 from prometheus_client.parser import text_string_to_metric_families
@@ -17,20 +14,9 @@ from p2pledger.client.access.directory import ClusterState
 from p2pledger.engine.server.safety_stop import clear_stop, record_stop
 from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold
 from p2pledger.sync import Cluster
-from tests.cluster.institutions.market import PATIENCE_S, Market, ok
-from tests.cluster.institutions.test_running import eventually, get
+from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
+from tests.cluster.institutions.market import PATIENCE_S, Market, eventually, get, ok
 from tests.services.web.conftest import served
-
-DEPLOY = Path(__file__).parents[3] / "deploy"
-RULES = (DEPLOY / "alerts.yaml").read_text()
-
-
-def promtool(*arguments: object, text: str | None = None) -> None:
-    if shutil.which("promtool") is None:
-        assert os.environ.get("CI") != "true", "CI needs promtool"
-        pytest.skip("no promtool here: it is in Debian's package prometheus")
-    done = subprocess.run(["promtool", *map(str, arguments)], input=text, capture_output=True, text=True, check=False)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @pytest.mark.slow

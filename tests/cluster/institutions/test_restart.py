@@ -25,8 +25,7 @@ from p2pledger.oversight.verification.walk import walk
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from tests.cluster.institutions.market import PATIENCE_S, Market, ok
-from tests.cluster.institutions.test_running import eventually
+from tests.cluster.institutions.market import PATIENCE_S, Market, eventually, ok
 
 PAGE = Path(__file__).parents[3] / "docs" / "operating" / "disaster-recovery.md"
 VALIDATORS = ["Alpha", "Beta", "Gamma", "Delta"]

@@ -3,8 +3,7 @@
 import pytest
 
 from p2pledger.client.access.founding import Founding
-from tests.cluster.institutions.market import Market, p2pledger
-from tests.cluster.institutions.test_running import eventually
+from tests.cluster.institutions.market import Market, eventually, p2pledger
 
 
 @pytest.mark.parametrize(

@@ -4,11 +4,8 @@ import json
 import shutil
 import socket
 import sqlite3
-import time
 import zipfile
-from collections.abc import Callable
 from contextlib import closing
-from http.client import HTTPConnection
 
 import pytest
 import trio
@@ -24,27 +21,11 @@ from p2pledger.engine.ledger.tables import Native, Table
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.reasons import Reason
-from tests.cluster.institutions.market import PATIENCE_S, Market
+from tests.cluster.institutions.market import CASH, KEEPER, PATIENCE_S, Market, eventually, get, issue_cash, pay
 
 pytestmark = pytest.mark.slow
 
-CASH = "EUR@BANK"
-KEEPER = ("--role", "bank", "--role", "depository", "--register", "BANK")
 QUICK = ("--set", "epoch_blocks=4", "--set", "view_timeout_ms=500")
-
-
-def eventually(holds: Callable[[], object]) -> None:
-    until_s = time.monotonic() + PATIENCE_S
-    while not holds():
-        assert time.monotonic() < until_s
-        time.sleep(0.2)
-
-
-def get(market: Market, who: str, path: str, method: str = "GET") -> tuple[int, str]:
-    with closing(HTTPConnection(market.set(who)["metrics"], timeout=PATIENCE_S)) as connection:
-        connection.request(method, path)
-        response = connection.getresponse()
-        return response.status, response.read().decode()
 
 
 def vote_in(market: Market, who: str, voters: str) -> None:
@@ -54,17 +35,6 @@ def vote_in(market: Market, who: str, voters: str) -> None:
         eventually(lambda: market.tried(voter, "proposal", "show", number).code == 0)  # noqa: B023
         market.at(voter, "proposal", "vote", number, "yes", "--by", voter)
     market.at(voters[0], "proposal", "show", number, "--wait")
-
-
-def issue_cash(market: Market) -> None:
-    market.at(
-        "A", "market", "define", "--asset", CASH, "--kind", "money", "--decimals", 0, "--issuer", "A", "--name", "e"
-    )
-    market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 100)
-
-
-def pay(market: Market, directory: str, giver: str, taker: str, amount: int) -> None:
-    market.at(directory, "tx", "transfer", giver, taker, CASH, amount)
 
 
 def votes_of(market: Market, who: str) -> int:

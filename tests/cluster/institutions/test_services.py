@@ -27,9 +27,8 @@ from p2pledger.services.fix.initiator import connect
 from p2pledger.services.fix.settings import Settings
 from p2pledger.sync import Cluster
 from tests.cli.commands import environment
-from tests.cluster.institutions.market import PATIENCE_S, Market, ok, p2pledger
-from tests.cluster.institutions.test_monitoring import DEPLOY, RULES, promtool
-from tests.cluster.institutions.test_running import eventually
+from tests.cluster.institutions.alerts import DEPLOY, RULES, promtool
+from tests.cluster.institutions.market import PATIENCE_S, Market, eventually, ok, p2pledger
 
 INSTALLED = "/opt/p2pledger/bin/p2pledger"
 

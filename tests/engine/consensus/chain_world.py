@@ -582,3 +582,14 @@ def broken_promise(rule: Rule, key: bytes, disk: Iterable[Record]) -> str | None
             return f"heights {sorted(heights & confirmed)} confirmed twice"
         confirmed |= heights
     return None
+
+
+def parted(until_ms: int, seats: int) -> Any:
+    """Nothing passes between the first seats and the others until then."""
+
+    def link(world: ChainWorld, source: Seat, target: Seat, message: Message) -> int | None:
+        if world.now_ms < until_ms and (source.index < seats) != (target.index < seats):
+            return None
+        return world.random.randint(5, 100)
+
+    return link

@@ -14,6 +14,7 @@ from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
+from tests.engine.consensus.chain_harness import Desk, kinds, offences
 from tests.engine.consensus.chain_world import (
     CLOCK,
     NETWORK,
@@ -28,7 +29,6 @@ from tests.engine.consensus.chain_world import (
     keypairs_of,
     make_block,
 )
-from tests.engine.consensus.test_chain import Desk, kinds, offences
 
 KEYS = keypairs_of(4)
 GENESIS = genesis_of(KEYS)

@@ -15,6 +15,7 @@ from p2pledger.engine.consensus.pos_rivals import Note, has_more_stake
 from p2pledger.engine.consensus.rule import Past
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import ZERO_HASH
+from tests.engine.consensus.chain_harness import Desk, offences
 from tests.engine.consensus.chain_world import (
     AGE_CAP,
     CLOCK,
@@ -27,9 +28,8 @@ from tests.engine.consensus.chain_world import (
     genesis_of,
     keypairs_of,
     make_block,
+    parted,
 )
-from tests.engine.consensus.test_chain import Desk, offences
-from tests.engine.consensus.test_pow import parted
 
 KEYS = keypairs_of(4)
 GENESIS = genesis_of(KEYS)

@@ -36,12 +36,11 @@ from tests.engine.consensus.chain_world import (
     NETWORK,
     SLOT_MS,
     ChainWorld,
-    Message,
-    Seat,
     disagreement,
     genesis_of,
     keypairs_of,
     make_block,
+    parted,
 )
 
 KEYS = keypairs_of(2)
@@ -182,17 +181,6 @@ def test_a_miner_starts_again_where_its_disk_ends() -> None:
 
 
 # --- worlds ---------------------------------------------------------------------------------------------------------
-
-
-def parted(until_ms: int, seats: int) -> Any:
-    """Nothing passes between the first seats and the others until then."""
-
-    def link(world: ChainWorld, source: Seat, target: Seat, message: Message) -> int | None:
-        if world.now_ms < until_ms and (source.index < seats) != (target.index < seats):
-            return None
-        return world.random.randint(5, 100)
-
-    return link
 
 
 @pytest.mark.parametrize("seed", range(6))

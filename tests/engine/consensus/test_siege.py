@@ -21,8 +21,8 @@ from p2pledger.engine.consensus.engine import (
 from p2pledger.engine.consensus.orphans import Orphans
 from p2pledger.engine.consensus.poa import poa_proof
 from p2pledger.primitives.chain.blocks import Block
+from tests.engine.consensus.chain_harness import KEYS, OTHER, PEER, START, Desk, block_on, chain_on, kinds, offences
 from tests.engine.consensus.chain_world import CLOCK, DEPTH, PoaToy, make_block
-from tests.engine.consensus.test_chain import KEYS, OTHER, PEER, START, Desk, block_on, chain_on, kinds, offences
 
 
 def let_go(desk: Desk) -> set[bytes]:

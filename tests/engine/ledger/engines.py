@@ -12,6 +12,8 @@ from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+import msgpack
+
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections import pos
@@ -25,6 +27,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Money, Stake
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.hashing import COMMITMENT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
@@ -152,3 +155,24 @@ class Chain:
         """Empty blocks, in every slot, or with gaps that chance chooses."""
         for _ in range(blocks):
             self.block(at=self.header(self.slot + (1 if dice is None else dice.choice((1, 1, 1, 2, 3, 9)))))
+
+
+def votes_against(chain: Chain, name: str, epoch: int, view: int) -> tuple[bytes, bytes]:
+    """Two votes of one validator for two blocks of one view."""
+    seats = sorted(keys_of())
+    signer = seats.index(key(name).public_key)
+    one, other = (
+        Vote.make(chain.spec.network_id, epoch, view, VoteKind.NOTARISE, block * 32, signer, key(name)).encode()
+        for block in (b"a", b"b")
+    )
+    return one, other
+
+
+def seals_against(chain: Chain, name: str, slot: int) -> tuple[bytes, bytes]:
+    """Two sealed headers of one producer for one slot."""
+    sealed = []
+    for time_ms in (1, 2):
+        header = chain.header(chain.slot + 1, key(name).public_key, time_ms=time_ms)
+        header = replace(header, view=slot, epoch=0)
+        sealed.append(msgpack.packb([header.values(), key(name).sign(b"p2pl.se1" + header.id)]))
+    return sealed[0], sealed[1]

@@ -8,7 +8,6 @@ from itertools import product
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_in_force, settings
 from p2pledger.engine.ledger.queries import parameters_of
@@ -34,6 +33,7 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.names import AssetKind, account_of_key
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from tests.core import form_values
+from tests.engine.ledger.parameter_changes import change
 from tests.market.market_world import BOND, DAY_MS, LIMITS, World, account, genesis
 from tests.market.small_market import key
 
@@ -57,14 +57,6 @@ def world() -> World:
     made.do(Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "Bond"), "csdc", "issuer")
     made.do(Issue(BOND, ALICE, 100_000), "issuer")
     return made
-
-
-def change(world: World, **changes: int) -> None:
-    with world.version.branch() as branch:
-        books = Books(branch)
-        change_parameters(books, world.place, changes)
-        books.post(branch)
-        world.version = branch.commit()
 
 
 def offering(world: World, fee: int, payer: bytes, signer: str, *operations: Operation) -> bytes:

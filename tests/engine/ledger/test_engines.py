@@ -19,34 +19,12 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.names import account_of_key, stake_id
-from tests.engine.ledger.engines import PRODUCERS, Chain, keys_of, network
+from tests.engine.ledger.engines import PRODUCERS, Chain, keys_of, network, seals_against, votes_against
 from tests.market.small_market import BOND, account, key
 from tests.sizes import sized
 
 PEOPLE = ("alice", "bob", "carol")
-
-
-def votes_against(chain: Chain, name: str, epoch: int, view: int) -> tuple[bytes, bytes]:
-    """Two votes of one validator for two blocks of one view."""
-    seats = sorted(keys_of())
-    signer = seats.index(key(name).public_key)
-    one, other = (
-        Vote.make(chain.spec.network_id, epoch, view, VoteKind.NOTARISE, block * 32, signer, key(name)).encode()
-        for block in (b"a", b"b")
-    )
-    return one, other
-
-
-def seals_against(chain: Chain, name: str, slot: int) -> tuple[bytes, bytes]:
-    """Two sealed headers of one producer for one slot."""
-    sealed = []
-    for time_ms in (1, 2):
-        header = chain.header(chain.slot + 1, key(name).public_key, time_ms=time_ms)
-        header = replace(header, view=slot, epoch=0)
-        sealed.append(msgpack.packb([header.values(), key(name).sign(b"p2pl.se1" + header.id)]))
-    return sealed[0], sealed[1]
 
 
 def something(chain: Chain, dice: random.Random, made: list[tuple[str, bytes]]) -> bytes:

@@ -11,7 +11,7 @@ from p2pledger.engine.network.transport.callers import address_group
 from p2pledger.engine.network.transport.opening import open_session
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES
-from tests.engine.network.test_transport import GENESIS, SMALL, VISITOR, Node, running
+from tests.engine.network.transports import GENESIS, SMALL, VISITOR, Node, running
 
 pytestmark = pytest.mark.usefixtures("mock_clock")  # No handshake times out.
 

@@ -10,8 +10,8 @@ from p2pledger.engine.consensus.chain import ChainEngine
 from p2pledger.engine.network import heaviest, sync
 from p2pledger.engine.network.peer import Peer
 from p2pledger.primitives.chain.messages import BatchMessage, BlockMessage, Chain, Message, decode_message
+from tests.engine.network.chain_networks import founded, head_of
 from tests.engine.network.small_network import SmallNetwork, chain_genesis
-from tests.engine.network.test_chain_family import founded, head_of
 
 LATE = 3
 """The node that is behind."""

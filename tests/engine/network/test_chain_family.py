@@ -46,6 +46,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.reasons import Reason
+from tests.engine.network.chain_networks import founded, head_of
 from tests.engine.network.small_network import (
     ACCOUNTS,
     CLIENT_KEY,
@@ -62,16 +63,6 @@ ROUND_MS = 3_000
 
 def identifier(transaction: bytes) -> bytes:
     return SignedTransaction.decode(transaction).id
-
-
-def founded(engine: str, validators: int = 4, **changes: int) -> SmallNetwork:
-    network = SmallNetwork(chain_genesis(engine, validators, **changes))
-    network.found()
-    return network
-
-
-def head_of(network: SmallNetwork, number: int) -> Block:
-    return network.peers[number].node.head.entry.block
 
 
 def wait_until_heads_are_alike(network: SmallNetwork) -> None:

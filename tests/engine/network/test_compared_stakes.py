@@ -6,8 +6,8 @@ from p2pledger.engine.ledger.elections.pos import stakes_of
 from p2pledger.engine.storage.store import Store
 from p2pledger.oversight.verification.divergence import compare_stores
 from p2pledger.primitives.chain import transactions as tx
+from tests.engine.network.chain_networks import parted, row_of
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS
-from tests.engine.network.test_silent_forks import parted, row_of
 
 pytestmark = pytest.mark.slow
 

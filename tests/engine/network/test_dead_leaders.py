@@ -5,8 +5,8 @@ from itertools import pairwise
 import pytest
 
 from p2pledger.primitives.chain.parameters import Parameters
+from tests.engine.network.changing_network import epochs
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, genesis_of
-from tests.engine.network.test_epochs import epochs
 
 TIMEOUT_MS = Parameters().view_timeout_ms
 

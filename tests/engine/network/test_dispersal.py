@@ -20,8 +20,8 @@ from p2pledger.primitives.chain.messages import (
 )
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from tests.engine.network.changing_network import ChangingNetwork, epochs
 from tests.engine.network.small_network import ACCOUNTS, CASH, CLIENT_KEY, NODE_KEYS, SmallNetwork, genesis_of
-from tests.engine.network.test_epochs import ChangingNetwork, epochs
 
 PARAMETERS = Parameters(max_batch_bytes=65_536, max_transaction_bytes=2_048, lane_bytes=1_048_576)
 PATIENCE_MS = PARAMETERS.view_timeout_ms // 2

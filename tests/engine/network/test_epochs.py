@@ -14,41 +14,12 @@ from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.messages import BatchMessage, VoteMessage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import VoteRecord
-from p2pledger.primitives.chain.transactions import SetValidators, SignedTransaction, Transfer, approval_message
-from p2pledger.primitives.chain.validators import Validator
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
+from tests.engine.network.changing_network import EPOCH_BLOCKS, ChangingNetwork, epochs
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SHARE, SmallNetwork, genesis_of
-
-EPOCH_BLOCKS = 6
-
-
-class ChangingNetwork(SmallNetwork):
-    """Five nodes, of which the first four are validators at first; the fifth only observes until it is seated."""
-
-    def __post_init__(self) -> None:
-        self.node_count = 5
-        super().__post_init__()
-
-    @property
-    def size(self) -> int:
-        return self.node_count
-
-    def seat(self, *numbers: int) -> bytes:
-        """Hand in the validators of the epoch after the next, signed by a quorum of the present ones; the id."""
-        node = self.peers[0].node
-        seats = tuple(
-            sorted((Validator(NODE_KEYS[at].public_key, 1, f"v{at}") for at in numbers), key=lambda seat: seat.key)
-        )
-        epoch = node.epochs.after(node.final_height) + 2
-        message = approval_message(self.genesis.network_id, epoch, seats)
-        present = node.validators
-        signers = [key for key in NODE_KEYS if present.signer_of(key.public_key) is not None]
-        approvals = tuple(sorted((key.public_key, key.sign(message)) for key in signers[: present.quorum]))
-        order = self.transaction(SetValidators(epoch, seats, approvals))
-        self.submit(0, order)
-        return SignedTransaction.decode(order).id
 
 
 @pytest.fixture
@@ -56,10 +27,6 @@ def network() -> ChangingNetwork:
     network = ChangingNetwork(genesis_of(4, Parameters(epoch_blocks=EPOCH_BLOCKS)))
     network.found()
     return network
-
-
-def epochs(network: SmallNetwork) -> list[int]:
-    return [peer.node.validators.epoch for peer in network.peers]
 
 
 def has_voted(network: SmallNetwork, number: int, *, epoch: int) -> bool:

@@ -18,8 +18,8 @@ from p2pledger.primitives.market.parties import IssueClaim, RoleNumber, TrustIss
 from p2pledger.primitives.names import account_named
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
+from tests.engine.network.changing_network import rules_known
 from tests.engine.network.small_network import CLIENT_KEY, MEMBERS, NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
-from tests.engine.network.test_rules import rules_known
 from tests.market.features.governance.council import proposal
 
 NOTE = to.SetBylaw("note", "a text")

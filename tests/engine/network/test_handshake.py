@@ -21,25 +21,17 @@ from p2pledger.engine.network.handshake import (
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
-
-GENESIS = bytes(range(32))
-ALICE = LocalEnd(GENESIS, Keypair.from_seed(b"a" * 32), VALIDATOR, "alice")
-BOB = LocalEnd(GENESIS, Keypair.from_seed(b"b" * 32), VALIDATOR, "bob")
-ALICE_CERTIFICATE, BOB_CERTIFICATE, MALLORY_CERTIFICATE = b"alice's DER", b"bob's DER", b"mallory's DER"
-
-
-def welcome(identity: Identity) -> None:
-    return None
-
-
-def at_bob(local: LocalEnd = BOB, **changes: object) -> Handshake:
-    settings = {"certificate": BOB_CERTIFICATE, "peer_certificate": ALICE_CERTIFICATE, "admit": welcome, **changes}
-    return Handshake(local, **settings)  # type: ignore[arg-type]
-
-
-def at_alice(local: LocalEnd = ALICE, **changes: object) -> Handshake:
-    settings = {"certificate": ALICE_CERTIFICATE, "peer_certificate": BOB_CERTIFICATE, "admit": welcome, **changes}
-    return Handshake(local, **settings)  # type: ignore[arg-type]
+from tests.engine.network.handshakes import (
+    ALICE,
+    ALICE_CERTIFICATE,
+    BOB,
+    BOB_CERTIFICATE,
+    GENESIS,
+    MALLORY_CERTIFICATE,
+    at_alice,
+    at_bob,
+    refusal_of,
+)
 
 
 def hello_of(local: LocalEnd, **changes: object) -> bytes:
@@ -53,12 +45,6 @@ def hello_of(local: LocalEnd, **changes: object) -> bytes:
     hello = decode_handshake(at_alice(local).hello())
     assert isinstance(hello, Hello)
     return replace(hello, **{"signature": local.keypair.sign(message), **changes}).encode()
-
-
-def refusal_of(payload: bytes, handshake: Handshake | None = None) -> str:
-    with pytest.raises(PeerFault) as caught:
-        (handshake or at_bob()).receive(payload)
-    return caught.value.code
 
 
 def test_two_nodes_get_to_know_each_other() -> None:

@@ -2,16 +2,12 @@
 
 from __future__ import annotations
 
-from contextlib import contextmanager
-
 import pytest
 
-import p2pledger.engine.node.rules as node_rules
 from p2pledger import core
 from p2pledger.engine.ledger import rules_in_force
 from p2pledger.engine.network.effects import RulesRead
 from p2pledger.engine.node.batches import likely_digest
-from p2pledger.primitives.chain import activation as rules
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
@@ -19,6 +15,7 @@ from p2pledger.primitives.chain.records import BatchRecord
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.reasons import Reason
+from tests.engine.network.changing_network import rules_known
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
 
 EPOCH_BLOCKS = 6
@@ -219,16 +216,6 @@ def test_nodes_that_cannot_execute_what_comes_say_so_and_stop_before_it(engine: 
     network.restart(2)
     network.run(1_000)
     assert [(number, halt.code) for number, halt in network.halted] == [(2, "unknown_rules")]
-
-
-@contextmanager
-def rules_known(known):
-    """As a program that knows these rules versions."""
-    with pytest.MonkeyPatch.context() as program:
-        for module in (rules, rules_in_force, node_rules):
-            program.setattr(module, "RULES_VERSIONS", known)
-            program.setattr(module, "NEWEST_RULES", known[-1])
-        yield
 
 
 class MixedNetwork(SmallNetwork):

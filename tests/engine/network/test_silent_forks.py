@@ -10,24 +10,10 @@ import pytest
 from p2pledger.engine.ledger.elections.pos import stakes_of
 from p2pledger.engine.network.effects import VALIDATOR, Identity, SessionClosed, SessionOpened
 from p2pledger.primitives.chain import genesis, transactions
+from tests.engine.network.chain_networks import parted, row_of
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain_genesis
 
 pytestmark = pytest.mark.slow
-
-
-def parted(rows: list[list[int]], cap: int, offline: tuple[int, ...] = (), rules: int = 1) -> SmallNetwork:
-    """Return a network in which node 0 has just been cut off. ``rows`` lists the stakes of each node."""
-    owner = ACCOUNTS["A"]
-    stakes = tuple(
-        genesis.Stake(owner, a, key.public_key) for key, own in zip(NODE_KEYS, rows, strict=False) for a in own
-    )
-    start = chain_genesis("pos", len(rows), slot_ms=1_000, coin_age_cap=cap)
-    network = SmallNetwork(replace(start, stakes=stakes, money=(genesis.Money(owner, 100_000),), rules=rules))
-    for number in offline:
-        network.crash(number)
-    network.run(60_000)
-    network.cut = {frozenset((0, other)) for other in range(1, len(rows))}
-    return network
 
 
 def stake(network: SmallNetwork, number: int, amount: int) -> None:
@@ -118,11 +104,6 @@ def test_all_nodes_warn_if_a_minority_is_heavier_by_a_new_stake() -> None:
     warned = warnings(network)
     assert sorted(warned) == [0, 1, 2]
     assert max(warned.values()) <= 4, "at most once a minute"
-
-
-def row_of(network: SmallNetwork, number: int, amount: int) -> bytes:
-    rows = stakes_of(network.peers[number].node.head.entry.outcome.version, NODE_KEYS[number].public_key)
-    return next(name for name, row in rows if row.amount == amount)
 
 
 def test_a_third_does_not_stop_two_thirds_of_which_one_node_hears_no_blocks() -> None:

@@ -19,7 +19,7 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, NODE_KEYS, SHARE
-from tests.engine.node.test_node import ALONE, CLIENT, FOUR, SEATS, Room
+from tests.engine.node.node_harness import ALONE, CLIENT, FOUR, SEATS, Room
 
 CSDC = ACCOUNTS["CSDC"]
 TRADE, VOTE = Transfer(CSDC, bytes(32), SHARE, 1), CastVote(CSDC, bytes(32), (1,))

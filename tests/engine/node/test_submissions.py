@@ -10,7 +10,7 @@ from p2pledger.engine.node.effects import StreamBatch, TellFinal
 from p2pledger.engine.node.submissions import Desk
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.reasons import Reason
-from tests.engine.node.test_node import ALONE, CLIENT, Room
+from tests.engine.node.node_harness import ALONE, CLIENT, Room
 
 
 @pytest.mark.parametrize("reason", [Reason.DUPLICATE, Reason.BLOCK_FULL])

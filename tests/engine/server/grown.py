@@ -131,3 +131,7 @@ def grown(tmp_path: Path, index: int = VALIDATOR, /, **settings: Any) -> ServerC
     config = replace(load_config(directory), **settings)
     write_config(config)
     return config
+
+
+def newcomer(root: Path, *peers: PeerAddress, index: int = NEWCOMER) -> ServerConfig:
+    return make_directory(root, GENESIS, index, peers=peers, from_snapshot=True)

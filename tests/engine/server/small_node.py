@@ -1,6 +1,7 @@
 """A network of a few nodes in this process: real stores, real sockets, real TLS, and one member, a bank."""
 
 import json
+import sys
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
 from functools import partial
@@ -24,6 +25,7 @@ BANK = account_named("bank")
 CASH = asset_id("CNY@BANK")
 PATIENCE_S = 120.0
 """Real time: only a test that fails waits so long."""
+COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.server"]
 
 
 def node_key(index: int) -> Keypair:

@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.engine.server.small_node import PATIENCE_S, genesis_of, make_directory
-from tests.engine.server.test_process import COMMAND
+from tests.engine.server.small_node import COMMAND, PATIENCE_S, genesis_of, make_directory
 from tests.engine.storage.power_cut import Disk, recorded, recording
 
 

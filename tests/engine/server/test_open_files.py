@@ -10,8 +10,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.engine.server.open_files import NEEDED_FILES
-from tests.engine.server.small_node import PATIENCE_S, genesis_of, make_directory
-from tests.engine.server.test_process import COMMAND
+from tests.engine.server.small_node import COMMAND, PATIENCE_S, genesis_of, make_directory
 
 pytestmark = pytest.mark.slow
 

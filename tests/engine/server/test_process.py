@@ -4,7 +4,6 @@ import json
 import os
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from pathlib import Path
@@ -23,6 +22,7 @@ from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
     CASH,
+    COMMAND,
     PATIENCE_S,
     genesis_of,
     log_of,
@@ -33,8 +33,6 @@ from tests.engine.server.small_node import (
 )
 
 pytestmark = pytest.mark.slow
-
-COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.server"]
 
 
 class Process:

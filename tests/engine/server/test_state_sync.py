@@ -17,7 +17,7 @@ import trio
 import trio.testing
 
 from p2pledger.client.api.client import Client, Place, RequestFailed
-from p2pledger.engine.directory.config import PeerAddress, ServerConfig, load_config, write_config
+from p2pledger.engine.directory.config import PeerAddress, load_config, write_config
 from p2pledger.engine.server import serve
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.state_sync import StateSync, _offers, _Source
@@ -33,6 +33,7 @@ from tests.engine.server.grown import (
     client_of,
     events,
     grown,
+    newcomer,
     started,
     store_of,
     trade,
@@ -41,10 +42,6 @@ from tests.engine.server.grown import (
 from tests.engine.server.liar import flipped, lying
 from tests.engine.server.small_node import BANK_KEY, make_directory, node_key, open_books
 from tests.released.history import RELEASED, environment_of, source_of
-
-
-def newcomer(root: Path, *peers: PeerAddress, index: int = NEWCOMER) -> ServerConfig:
-    return make_directory(root, GENESIS, index, peers=peers, from_snapshot=True)
 
 
 @pytest.mark.slow

@@ -30,8 +30,8 @@ from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord
-from tests.engine.network.test_transport import GENESIS, LARGE, visit
-from tests.engine.server.test_driver import LAZY, NOON_MS, A, B, Disk, Script, driving
+from tests.engine.network.transports import GENESIS, LARGE, visit
+from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, Disk, Script, driving
 
 
 @pytest.fixture(autouse=True)

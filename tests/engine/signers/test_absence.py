@@ -21,9 +21,10 @@ from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import VOTE_TAG
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
-from tests.engine.consensus.test_simplex import FIRST, KEYPAIRS, TIMEOUT_MS, Desk
+from tests.engine.consensus.simplex_harness import FIRST, KEYPAIRS, Desk
+from tests.engine.consensus.world import TIMEOUT_MS
+from tests.engine.network.changing_network import EPOCH_BLOCKS, ChangingNetwork, epochs
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
-from tests.engine.network.test_epochs import EPOCH_BLOCKS, ChangingNetwork, epochs
 from tests.sizes import sized
 
 

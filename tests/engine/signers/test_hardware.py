@@ -17,8 +17,7 @@ from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.signers import pins
 from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE
 from p2pledger.primitives.keys import verify
-from tests.cluster.institutions.market import market_in, ok, p2pledger
-from tests.cluster.institutions.test_running import CASH, KEEPER, eventually, get, issue_cash, pay
+from tests.cluster.institutions.market import CASH, KEEPER, eventually, get, issue_cash, market_in, ok, p2pledger, pay
 from tests.sizes import sized
 
 pytestmark = pytest.mark.slow

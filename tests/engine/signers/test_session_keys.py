@@ -16,7 +16,7 @@ from p2pledger.engine.network.transport.opening import CannotConnect, connect, o
 from p2pledger.engine.signers import session_keys
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.keys import Delegation, Keypair
-from tests.engine.network.test_handshake import ALICE, BOB, GENESIS, at_alice, at_bob, refusal_of, welcome
+from tests.engine.network.handshakes import ALICE, BOB, GENESIS, at_alice, at_bob, refusal_of, welcome
 
 SESSION = Keypair.from_seed(b"s" * 32)
 

@@ -1,46 +1,14 @@
 """However records are grouped, the rows are those of one record after the other."""
 
 import random
-import sqlite3
-from contextlib import closing
 from pathlib import Path
 
 import pytest
 
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord, ForgetRecord, Record
-from tests.engine.storage.workload import GENESIS, Chain, block_record, make_batch, make_block, open_store
-
-TABLES = ("batches", "blocks", "certificates", "finals", "receipts", "open_batches", "open_blocks", "meta")
-
-
-def rows(directory: Path) -> dict[str, list[tuple[object, ...]]]:
-    """All rows of a closed store; sorted, because open rows that come and go may leave others in another order."""
-    with closing(sqlite3.connect(directory / "chain.db")) as database:
-        return {table: sorted(database.execute(f"SELECT * FROM {table}").fetchall()) for table in TABLES}
-
-
-def written(directory: Path, groups: list[list[Record]]) -> dict[str, list[tuple[object, ...]]]:
-    with open_store(directory) as store:
-        for group in groups:
-            store.commit(group)
-        assert list(store.verify()) == []
-    return rows(directory)
-
-
-def history(chance: random.Random) -> list[Record]:
-    """A chain, with batches that are let go, some of them to come back, and much of it told twice."""
-    chain = Chain(900)
-    records: list[Record] = []
-    strays = [make_batch(1_000 + index, 100 + index) for index in range(40)]
-    for _ in range(20):
-        records += chain.group()
-        records += chance.sample(strays, 3)
-        records += [known for known in chance.sample(records, 6) if not isinstance(known, ForgetRecord)]
-        if not chance.randrange(3):
-            batches = tuple(known.digest for known in records if isinstance(known, BatchRecord))
-            records.append(ForgetRecord(tuple(chance.sample(batches, 5)), chain.blocks[-1].header.view))
-    return records
+from p2pledger.primitives.chain.records import BlockRecord, FinalRecord
+from tests.engine.storage.stores import history, rows, written
+from tests.engine.storage.workload import GENESIS, block_record, make_batch, make_block, open_store
 
 
 @pytest.mark.parametrize("seed", range(4))

@@ -24,7 +24,7 @@ from p2pledger.engine.storage.store import Store, newest_block_of, verify_direct
 from p2pledger.engine.storage.tables import LOG_FILE
 from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord
 from tests.engine.storage.power_cut import Arrived, Disk, Event, recorded, recording, traced
-from tests.engine.storage.test_group_commit import history, rows, written
+from tests.engine.storage.stores import history, rows, written
 from tests.engine.storage.workload import (
     APPENDED_BYTES,
     GENESIS,

@@ -14,7 +14,7 @@ from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.errors import InvalidInput
-from tests.lab.bench.test_results import MACHINE, results, run
+from tests.lab.bench.sample_results import MACHINE, results, run
 
 
 @pytest.fixture

@@ -10,7 +10,7 @@ from typer.testing import CliRunner
 from p2pledger.cli.app import app
 from p2pledger.lab.bench import day
 from p2pledger.oversight.reports.liquidity import funding_for
-from tests.lab.load.test_tape import ROW, write
+from tests.lab.load.tapes import ROW, write
 
 ROWS = (ROW.replace("07:00", "10:00"), ROW, ROW.replace("07:00", "09:59"), ROW.replace("EUR", "USD"))
 

@@ -14,7 +14,7 @@ from p2pledger.lab.bench.headings import cell_text, heading, telling_columns
 from p2pledger.lab.bench.plots import Line, apart, plot
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.results import Results
-from tests.lab.bench.test_results import MACHINE, results, run
+from tests.lab.bench.sample_results import MACHINE, results, run
 
 
 @pytest.mark.parametrize(

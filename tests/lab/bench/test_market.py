@@ -17,8 +17,8 @@ from p2pledger.lab.load.market_flow import MIX, MarketFlow
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
+from tests.lab.bench.sample_results import run
 from tests.lab.bench.silent import Silent
-from tests.lab.bench.test_results import run
 
 SMALL = Plan("market", "fixed:242", seconds=1.5, warmup_s=0, limit_s=60, validators=1, gateways=2, investors=100)
 

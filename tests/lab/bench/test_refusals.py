@@ -10,7 +10,7 @@ from p2pledger.lab.bench.tally import Tally
 from p2pledger.lab.load.generator import Ended, Flight
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.reasons import Reason
-from tests.lab.bench.test_results import results, run
+from tests.lab.bench.sample_results import results, run
 
 REFUSED = run("fixed:10", [], submitted=90, rejected={"order_stops": 20, "not_permitted": 70})
 

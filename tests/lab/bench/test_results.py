@@ -6,7 +6,6 @@ import json
 import re
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
 
 import pytest
 
@@ -14,38 +13,14 @@ from p2pledger.cli.measurement.bench_options import show, tell
 from p2pledger.cli.measurement.compare import bench_compare
 from p2pledger.cli.output import command
 from p2pledger.lab.bench import finality
-from p2pledger.lab.bench.histogram import Histogram
-from p2pledger.lab.bench.machine import Machine, describe_machine, fsync_histogram
+from p2pledger.lab.bench.machine import describe_machine, fsync_histogram
 from p2pledger.lab.bench.report import page, write_report
 from p2pledger.lab.bench.rerun import run_again
 from p2pledger.lab.bench.results import Results
-from p2pledger.lab.bench.settlement_run import Plan, Run, Usage
+from p2pledger.lab.bench.settlement_run import Usage
 from p2pledger.primitives.errors import InvalidInput
+from tests.lab.bench.sample_results import MACHINE, results, run
 from tests.lab.bench.silent import Silent
-
-MACHINE = Machine("a cpu", 2, 1_024, "Linux 6", "CPython 3", "0", "abc", "compiled", "avx2", 0.2, 0.9)
-
-
-def run(arrivals: str, latencies_ms: list[float], **changes: Any) -> dict[str, Any]:
-    """A run as it is kept: all trades committed, unless something else is said."""
-    plan = Plan(arrivals=arrivals, seconds=10, warmup_s=1)
-    histogram = Histogram.of(10_000_000, [round(1_000 * ms) for ms in latencies_ms])
-    count = len(latencies_ms)
-    values = Run(
-        plan=plan, submitted=count, committed=count, rejected={}, timed_out=0, unfinished=0, latencies=histogram,
-        lag_p99_ms=0.5, offered_per_s=count / 9, committed_per_s=count / 9, blocks=90, nullified=0,
-        transaction_bytes=450.0, block_times=(), series=((1.0, 10, 9),), nodes=(Usage("CCDC", 1.0, 50.0, 10, 10),),
-        faults=(),
-    ).values()  # fmt: skip
-    return json.loads(json.dumps({**values, **changes}))  # type: ignore[no-any-return]
-
-
-def results(folder: Path, *runs: dict[str, Any]) -> Results:
-    found = Results.create(folder, "finality", {"runs": 1}, MACHINE, "4 validators shared 2 cores")
-    for values in runs:
-        found.add_run(values)
-    found.finish(finality.rows_of(list(found.runs())))
-    return found
 
 
 def test_a_folder_is_read_as_it_was_written(tmp_path: Path) -> None:

@@ -14,7 +14,7 @@ from p2pledger.engine.server.tracing import TRACE_FILE
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.stages import STAGES, Journey, Recorder, merge, read_breakdown, sample, stage_rows
 from p2pledger.lab.load.orders import Order
-from tests.lab.bench.test_results import results, run
+from tests.lab.bench.sample_results import results, run
 
 BATCH, BLOCK, OTHER = (bytes([number]) * 32 for number in range(3))
 WEIGHTS = dict.fromkeys("ABCD", 1)

@@ -16,8 +16,8 @@ from p2pledger.lab.bench.settlement_run import Plan, run_plan
 from p2pledger.lab.bench.through.calls import Calls, Interface, serving
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from tests.lab.bench.sample_results import results, run
 from tests.lab.bench.silent import Silent
-from tests.lab.bench.test_results import results, run
 
 SMALL = Plan(arrivals="fixed:20", seconds=1, warmup_s=0, limit_s=60, validators=1, gateways=1)
 

@@ -1,6 +1,5 @@
 """The tape: bars become exactly their trades, and what is no bar is named with file and line."""
 
-import gzip
 import random
 from pathlib import Path
 
@@ -10,22 +9,9 @@ from hypothesis import strategies as st
 
 from p2pledger.lab.load.tape import Bar, expand, read_bars, tape_source
 from p2pledger.primitives.errors import InvalidInput
+from tests.lab.load.tapes import ROW, write
 
-HEADER = (
-    "ISIN,Mnemonic,SecurityDesc,SecurityType,Currency,SecurityID,Date,Time,"
-    "StartPrice,MaxPrice,MinPrice,EndPrice,TradedVolume,NumberOfTrades\n"
-)
-ROW = (
-    '"DE000A0D6554","NDX1","NORDEX SE O.N.","Common stock","EUR",2504290,'
-    "2017-07-28,07:00,11.855,11.885,11.85,11.875,3777,6\n"
-)
 BROKERS = ("broker-1", "broker-2", "broker-3", "broker-4")
-
-
-def write(folder: Path, *rows: str, name: str = "a.csv.gz") -> Path:
-    with gzip.open(folder / name, "wt", encoding="utf-8") as file:
-        file.write(HEADER + "".join(rows))
-    return folder
 
 
 def source(folder: Path, *, seed: int = 1, limit: int = 1_000):  # type: ignore[no-untyped-def]

@@ -12,7 +12,7 @@ from p2pledger.engine.node.archive import Recovery
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.primitives.chain.records import Record, VoteRecord
 from tests.engine.node.archive_contract import check_alike, check_archive
-from tests.engine.storage.test_archive import StoreKeeper
+from tests.engine.storage.stores import StoreKeeper
 from tests.engine.storage.workload import NODE, NOTARISE, Chain, make_batch, vote
 
 

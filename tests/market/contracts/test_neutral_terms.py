@@ -9,11 +9,11 @@ from p2pledger.market.contracts.reading import read_contract
 from p2pledger.market.contracts.terms import KINDS, Terms
 from p2pledger.market.contracts.types import FAMILIES, contract_of, lint
 from p2pledger.primitives.errors import InvalidInput
+from tests.market.contracts.payments import payments
 from tests.market.contracts.samples import BOND, terms
-from tests.market.contracts.test_applicability import payments
-from tests.market.features.contracts.test_contracts import MONEY, agreed, begun, loan, run
-from tests.market.features.corporate_actions.test_bonds import bond
-from tests.market.features.corporate_actions.test_servicing import market
+from tests.market.features.contracts.contracts import MONEY, agreed, begun, loan, run
+from tests.market.features.corporate_actions.bonds import bond
+from tests.market.features.corporate_actions.servicing import market
 from tests.market.market_world import CASH, founded
 
 ZEROS = {

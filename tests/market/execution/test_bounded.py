@@ -1,14 +1,12 @@
 """No step of a block grows with the state, and work that takes several blocks is right in between."""
 
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import replace
 from hashlib import sha256
 
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, validators_in_force
+from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.ledger.tables import (
     Account,
     Asset,
@@ -49,28 +47,20 @@ from p2pledger.primitives.market.parties import (
     Tier,
 )
 from p2pledger.primitives.names import AssetKind
-from tests.market.features.corporate_actions.test_servicing import announced, fund, market
+from tests.market.execution.metering import ALICE, BOB, CAROL, CSDC, DAVE, Metered, editing, with_pool
+from tests.market.execution.metering import steps as steps
+from tests.market.features.corporate_actions.servicing import announced, fund, market
 from tests.market.features.governance.council import accept, council, proposal, propose, status, told
 from tests.market.features.netting import house
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, World, account, founded, in_bulk
 from tests.market.trading import TODAY, at, calendar
 from tests.market.walk import sessions
 from tests.market.walk.room import KINDS, PREIMAGES, SeededDice
+from tests.market.walk.session_runs import play
 from tests.market.walk.tally import Tally
-from tests.market.walk.test_exchange import play
 from tests.market.walk.walker import Walker, walk_leg
 
-ALICE, BOB, CAROL, DAVE, CSDC, BROKER = map(account, ("alice", "bob", "carol", "dave", "csdc", "broker"))
 CROWD = 2_000
-
-
-@contextmanager
-def editing(world) -> Iterator[Books]:
-    with world.version.branch() as branch:
-        books = Books(branch)
-        yield books
-        books.post(branch)
-        world.version = branch.commit()
 
 
 def crowd(world, count: int) -> None:
@@ -91,42 +81,6 @@ def crowd(world, count: int) -> None:
                 books.put_asset(
                     asset, Asset(row.kind, 0, row.issuer, row.name, row.issued + count, row.redeemed, row.flags)
                 )
-
-
-class Metered:
-    """A state that counts the rows that one transaction or task reads and writes."""
-
-    def __init__(self, state) -> None:
-        self.state, self.rows = state, 0
-
-    def get(self, *arguments):
-        self.rows += 1
-        return self.state.get(*arguments)
-
-    def scan(self, *arguments, **options):
-        page = self.state.scan(*arguments, **options)
-        self.rows += 1 + len(page)
-        return page
-
-
-@pytest.fixture
-def steps(monkeypatch: pytest.MonkeyPatch) -> list[Metered]:
-    """The meters of all books that are opened on a branch."""
-    meters, own, begin, put = [], {}, Books.__init__, Books.put
-
-    def metered(books, state):
-        own[id(books)] = meter = Metered(state)
-        if isinstance(state, core.Branch):
-            meters.append(meter)
-        begin(books, meter)
-
-    def counted(books, *arguments):
-        own[id(books)].rows += 1
-        put(books, *arguments)
-
-    monkeypatch.setattr(Books, "__init__", metered)
-    monkeypatch.setattr(Books, "put", counted)
-    return meters
 
 
 @pytest.mark.slow
@@ -186,14 +140,6 @@ def short_pages(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(permission_rules, "ASSET_PAGE", 1)
     monkeypatch.setattr(members, "PARTY_PAGE", 1)
     monkeypatch.setattr(record_dates, "MAX_STEPS", 1)
-
-
-def with_pool(world: World) -> bytes:
-    pool = world.open("alice", "pool")
-    world.do(RegisterAccount(pool, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
-    world.do(Transfer(ALICE, pool, BOND, 500), "alice")
-    world.do([Allocate(pool, b"", each, BOND, 100) for each in (BOB, CAROL, DAVE)], "broker")
-    return pool
 
 
 def test_units_move_while_holders_are_counted(short_pages: None) -> None:

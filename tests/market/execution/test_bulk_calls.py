@@ -28,7 +28,7 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import MAX_GAS, Allowance, CallProgram
 from p2pledger.primitives.policies import Policy
-from tests.core.test_memory import fail_each_allocation, until_it_succeeds
+from tests.core.allocation_faults import fail_each_allocation, until_it_succeeds
 from tests.market.authority import by_authority
 from tests.market.features.programs import assembly as asm
 from tests.market.features.programs.assembly import COUNT, SYSTEM, attempt, call, deploy, functions, invoke, pay, take

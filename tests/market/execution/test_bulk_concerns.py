@@ -18,9 +18,8 @@ from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Ti
 from p2pledger.primitives.market.trading import TimeInForce
 from tests.market.authority import by_authority
 from tests.market.crowd import ISSUER, crowded, moved_by_core
-from tests.market.execution.test_bulk_exchange import limit_matches
-from tests.market.execution.test_bulk_servicing import funded as funded_action
-from tests.market.features.exchange.venue import ask, bid, cancel, enter, outcome_of, phase
+from tests.market.features.corporate_actions.servicing import funded as funded_action
+from tests.market.features.exchange.venue import ask, bid, cancel, enter, limit_matches, outcome_of, phase
 from tests.market.features.netting import house
 from tests.market.market_world import BOND, CASH, SHARE, account, in_bulk
 from tests.market.mixture import Mixture, add_debt, funded

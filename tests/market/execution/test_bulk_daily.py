@@ -6,14 +6,11 @@ tests add the expected result, and who decided it.
 
 import random
 from collections import Counter
-from copy import copy
 from dataclasses import replace
-from functools import cache
 
 import pytest
 
 from p2pledger import _reference, core
-from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Flow
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.custody import allocated
@@ -27,30 +24,56 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
-from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg, Origin
-from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
-from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink
+from p2pledger.primitives.market.instructions import Leg, Origin
+from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.links import Cross, EndLink
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import (
-    AccountKind,
     Allocate,
     Effect,
     IssueClaim,
-    RegisterAccount,
     RevokeClaim,
     RoleNumber,
     SetPermission,
-    Tier,
-    TrustIssuer,
 )
 from p2pledger.primitives.market.trading import EnterTradingOrder
-from p2pledger.primitives.names import AssetKind, asset_id
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.authority import by_authority, release
-from tests.market.features.corporate_actions.test_servicing import coupon
+from tests.market.execution.daily_business import (
+    ALICE,
+    BOB,
+    BROKER,
+    CAROL,
+    CCDC,
+    CROSSED,
+    CSDC,
+    DAVE,
+    DEALER,
+    EVERYBODY,
+    GIFT,
+    HOMEWARD,
+    INSTRUCTED,
+    ISIN,
+    ISSUER,
+    OPERATOR,
+    OUTWARD,
+    POOLED,
+    SSE,
+    STRANGER,
+    UNKNOWN,
+    cross,
+    customers_trade,
+    frozen,
+    market,
+    sale_across,
+    trust,
+    write,
+)
+from tests.market.features.corporate_actions.servicing import coupon
 from tests.market.features.exchange.venue import FEN, TERMS, ask, bid
-from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.obligations.obligations import owed
 from tests.market.market_world import (
     BOND,
     BOND_ACROSS,
@@ -58,52 +81,13 @@ from tests.market.market_world import (
     DAY_MS,
     HOUR_MS,
     LIMITS,
-    ROLES,
     SHARE,
-    account,
-    founded,
-    opened,
 )
-from tests.market.trading import affirm, dvp, instruct, leg, offer, salt
+from tests.market.trading import affirm, dvp, instruct, leg, offer
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core leaves rules to Python")
 
-ALICE, BOB, CAROL, DAVE, BROKER, DEALER, CSDC, CCDC, SSE, ISSUER, OPERATOR = map(
-    account, ("alice", "bob", "carol", "dave", "broker", "dealer", "csdc", "ccdc", "sse", "issuer", "operator")
-)
-POOLED = opened("dealer", "dealer")
-"""The dealer's omnibus account, which is not the dealer itself. The broker's is."""
-EVERYBODY = [name for name in ROLES if name not in ("pboc", "auditor")]
-STRANGER, UNKNOWN, ISIN = account("nobody"), asset_id("US5949181045@CSDC"), BOND[:12]
-OUTWARD, HOMEWARD = AgreeLink(b"CSDC", b"CCDC", ISIN, 600), AgreeLink(b"CCDC", b"CSDC", ISIN, 1)
 RULE = "holder rule of DE0005140008@CSDC: "
-
-
-@cache
-def _market(rules_version):
-    """Both omnibus accounts have 500 bonds. Carol has 400 of the broker's, and Dave 400 of the dealer's."""
-    world = founded(rules_version=rules_version)
-    world.open("dealer", "dealer")
-    setup = [
-        OUTWARD,
-        HOMEWARD,
-        TrustIssuer(OPERATOR, "kyc", CSDC, True),
-        TrustIssuer(OPERATOR, "gebannt ü", CSDC, True),
-    ]
-    for each, owner in (BROKER, BROKER), (POOLED, DEALER):
-        setup += [RegisterAccount(each, owner, CSDC, Tier.BROKER, AccountKind.OMNIBUS)]
-        setup += [Issue(BOND, each, 500), Issue(CASH, each, 50_000)]
-    setup += [SetVenue(CSDC, BOND, SSE, True), TERMS, *(AuthoriseVenue(each, SSE, True) for each in (ALICE, BOB))]
-    world.do(setup, *EVERYBODY)
-    world.do([Allocate(BROKER, b"", CAROL, BOND, 400), Allocate(POOLED, b"", DAVE, BOND, 400)], "broker", "dealer")
-    return world
-
-
-def market(*changes, rules_version=NEWEST_RULES):
-    world = copy(_market(rules_version))
-    for each in changes:
-        world.do(each, *EVERYBODY)
-    return world
 
 
 def result(world, operations, signers=EVERYBODY):
@@ -114,46 +98,12 @@ def result(world, operations, signers=EVERYBODY):
     return "python" if outcome.told else "core", receipt.reason.title, receipt.operation, outcome.rules.get(0, "")
 
 
-def write(world, kind, key, row):
-    with world.version.branch() as branch:
-        books = Books(branch)
-        books.put(kind, key, row)
-        books.post(branch)
-        world.version = branch.commit()
-
-
-def cross(amount, by=ALICE, asset=BOND, to=b"CCDC"):
-    return Cross(by, asset, to, amount, salt())
-
-
-def sale_across(amount):
-    return [cross(amount), Transfer(ALICE, BOB, BOND_ACROSS, amount), Transfer(BOB, ALICE, CASH, 100)]
-
-
-def customers_trade(amount, price=100):
-    return [
-        Allocate(BROKER, CAROL, b"", BOND, amount),
-        Transfer(BROKER, POOLED, BOND, amount),
-        Transfer(POOLED, BROKER, CASH, price),
-        Allocate(POOLED, b"", BOB, BOND, amount),
-    ]
-
-
-def trust(limit, asset=BOND, by=BOB):
-    return SetLimit(by, by, LimitKind.TRUST, asset, limit)
-
-
 def permission(name, effect, kind, role=RoleNumber.ANYBODY, **terms):
     return SetPermission(OPERATOR, name, effect, role, b"", (kind.code,), **terms)
 
 
-def frozen(party, asset):
-    return by_authority(power=Power.FREEZE, party=party, asset=asset, catches_later=True)
-
-
 OK = "ok", 0, ""
 LOCKS_FIRST = Bucket.LOCKED, Bucket.FREE
-GIFT, CROSSED, INSTRUCTED = Transfer(ALICE, BOB, BOND, 10), cross(1), instruct("alice", dvp(), "bob")
 KYC, BANNED = SetHolderRules(CSDC, BOND, required=("kyc",)), SetHolderRules(CSDC, BOND, refused=("gebannt ü",))
 SHARE_ACROSS = SetHolderRules(CCDC, BOND_ACROSS, most_share_ppm=500_000)
 OFFERED, ASKED = offer(lots=20, takes_amount=5), ask("alice", 20, 100)

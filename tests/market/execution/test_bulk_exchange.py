@@ -5,8 +5,6 @@ from collections import Counter
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.rule import BlockContext, MatchBudget
-from p2pledger.market.execution import transition
 from p2pledger.market.features.exchange.rows import Stage, Uncrossing
 from p2pledger.market.features.exchange.uncrossing import MAX_ROUNDS
 from p2pledger.market.holdings.movement import MovedInBulk
@@ -20,6 +18,7 @@ from tests.market.features.exchange.venue import (
     book,
     cancel,
     enter,
+    limit_matches,
     listed,
     outcome_of,
     phase,
@@ -31,13 +30,6 @@ from tests.market.trading import TODAY, at, calendar
 from tests.sizes import sized
 
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core leaves trading to Python")
-
-
-def limit_matches(monkeypatch, count):
-    def context(*given, **named):
-        return BlockContext(*given, **named, matches=MatchBudget(count))
-
-    monkeypatch.setattr(transition, "BlockContext", context)
 
 
 def run_flows(kind, monkeypatch):

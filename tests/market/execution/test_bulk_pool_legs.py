@@ -16,7 +16,7 @@ from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
-from tests.market.execution.test_bulk_daily import (
+from tests.market.execution.daily_business import (
     ALICE,
     BOB,
     BROKER,

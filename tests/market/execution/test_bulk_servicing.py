@@ -12,13 +12,13 @@ from p2pledger.market import agenda
 from p2pledger.market.conditions.corporate_actions import ActionStatus, Entitled
 from p2pledger.market.features.corporate_actions import entitlements
 from p2pledger.market.holdings.due import Parked
-from p2pledger.primitives.chain.transactions import Issue, Transfer
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.authority import by_authority
 from tests.market.crowd import ISSUER, crowded, moved_by_core
-from tests.market.features.corporate_actions.test_servicing import announced, fund, row_of
+from tests.market.features.corporate_actions.servicing import funded, row_of
 from tests.market.market_world import BOND, CASH, account
 from tests.market.trading import TODAY
 
@@ -29,15 +29,6 @@ ROUND = {
     Rounding.HALF_UP: lambda amount: floor(amount + Fraction(1, 2)),
     Rounding.HALF_EVEN: round,
 }
-
-
-def funded(world, **terms):
-    world.do(Issue(CASH, ISSUER, 10**18), "icbc")
-    freeze = by_authority(power=Power.FREEZE, account=account("dave"), asset=CASH, catches_later=True)
-    world.do(freeze, "regulator", "court")
-    action = announced(world, **terms)
-    fund(world, action, 10**18)
-    return action
 
 
 def cash_of(world, crowd):

@@ -38,11 +38,11 @@ from p2pledger.primitives.market.parties import (
 )
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.authority import by_authority, release
-from tests.market.features.corporate_actions.test_bonds import bond
-from tests.market.features.corporate_actions.test_servicing import coupon
+from tests.market.features.corporate_actions.bonds import bond
+from tests.market.features.corporate_actions.servicing import coupon
 from tests.market.features.netting.house import NET, SSE, terms
-from tests.market.features.obligations.test_obligations import owed
-from tests.market.features.settlement import test_fails as fails
+from tests.market.features.obligations.obligations import owed
+from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, CASH, SHARE, World, account, founded, in_bulk, with_money
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, offer, salt, state
 

@@ -18,11 +18,11 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.text.dates import DAY_MS
-from tests.market.features.contracts.test_contract_defaults import COSTLY, short_loan
-from tests.market.features.contracts.test_contracts import row_of
+from tests.market.features.contracts.contracts import row_of
+from tests.market.features.contracts.defaults import COSTLY, short_loan
 from tests.market.features.netting import house
-from tests.market.features.settlement import test_fails as fails
-from tests.market.features.settlement.test_penalty_blame import CHAIN, agreed, chain
+from tests.market.features.settlement import fails
+from tests.market.features.settlement.fails import CHAIN, agreed, chain
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar, instruct, leg, offer, state
 

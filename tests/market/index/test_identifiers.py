@@ -14,11 +14,10 @@ from p2pledger.primitives.responses.identifiers import Identifiers
 from p2pledger.primitives.responses.views import unpack
 from tests.market.features.offerings.raising import ISSUER, campaign, offering
 from tests.market.index.contents import rewrite_as_legacy
-from tests.market.index.test_record_proofs import wait
 from tests.market.market_world import SHARE
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at
-from tests.oversight.data.trading_days import trading_days
+from tests.oversight.data.trading_days import trading_days, wait
 
 
 def found(directory, records):

@@ -16,7 +16,6 @@ from p2pledger.market.features.settlement.rows import InstructionRow, LegRow
 from p2pledger.market.index.past import Past
 from p2pledger.market.index.record_proofs import part_of
 from p2pledger.market.reading.access import NoView
-from p2pledger.market.sweep import next_work_ms
 from p2pledger.oversight.reports.period import reading_at
 from p2pledger.oversight.reports.trail.proof import proved_period
 from p2pledger.oversight.reports.trail.replay import trail
@@ -31,7 +30,7 @@ from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH
 from tests.market.small_market import account, key
 from tests.market.trading import TODAY, at, dvp
-from tests.oversight.data.trading_days import ALICE, BOB, CAROL, TradingDays, made, trading_days
+from tests.oversight.data.trading_days import ALICE, BOB, CAROL, TradingDays, made, trading_days, wait
 
 pytestmark = pytest.mark.slow
 
@@ -40,14 +39,6 @@ pytestmark = pytest.mark.slow
 def days(tmp_path) -> Iterator[TradingDays]:
     with trading_days(tmp_path / "node", retention_days=1, duplicate_window_days=1) as days:
         yield days
-
-
-def wait(days: TradingDays, end_ms: int) -> None:
-    """Make the blocks of an idle network, and one more, whose header has the last root."""
-    while (due_ms := next_work_ms(days.world.version)) <= end_ms:
-        days.block(max(due_ms, days.world.now_ms + 1))
-    days.block(max(end_ms, days.world.now_ms + 1))
-    days.index()
 
 
 def proved(days: TradingDays, identifier: bytes, reader: str = "csdc") -> list[bytes]:

@@ -6,7 +6,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import requ
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.faults import RetryTask
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
 from tests.market.market_world import CASH, DAY_MS, account
 from tests.market.trading import salt
 

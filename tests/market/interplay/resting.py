@@ -15,13 +15,13 @@ from p2pledger.primitives.chain import transactions
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.board import PostIndication
 from p2pledger.primitives.market.credit import CommitUnits
-from p2pledger.primitives.market.instructions import Origin
+from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
+from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.trading import Side
+from tests.market.features.corporate_actions.open_trades import BOOK, order
 from tests.market.features.corporate_actions.reorganising import MANDATORY, VOLUNTARY, announce, with_outturns
-from tests.market.features.corporate_actions.test_actions_by_trade import BOOK, AuthoriseVenue, SetVenue
 from tests.market.features.offerings import raising
-from tests.market.features.settlement.test_transformation import order
 from tests.market.market_world import CASH, DAY_MS, SHARE, account, founded
 from tests.market.trading import TODAY, at, instruct, leg, offer, salt
 

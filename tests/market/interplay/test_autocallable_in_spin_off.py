@@ -8,9 +8,9 @@ import pytest
 from p2pledger.client.programs import compiler
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.contracts import PublishValue
-from tests.client.programs.test_templates import UNDERLYING, note, play
+from tests.client.programs.autocallable import UNDERLYING, note, play
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, with_outturns
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
 from tests.market.market_world import CASH, account, founded
 from tests.market.trading import TODAY, at
 

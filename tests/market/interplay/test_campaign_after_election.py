@@ -16,8 +16,8 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
+from tests.market.features.offerings.campaigns import funded
 from tests.market.features.offerings.raising import ALICE, BOB, CAROL, ISSUER, advance, campaign, line, opened, results
-from tests.market.features.offerings.test_campaigns import funded
 from tests.market.market_world import BOND, CASH, SHARE, founded
 from tests.market.trading import salt
 

@@ -9,7 +9,7 @@ from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.encumbered import AUDITOR, price
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
 from tests.market.market_world import CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at, salt
 

@@ -30,24 +30,14 @@ from tests.market.features.corporate_actions.reorganising import (
 )
 from tests.market.features.offerings import raising
 from tests.market.features.restrictions import company
+from tests.market.interplay.obstacles import DAVE, ISSUER, keep_only, quarantine
 from tests.market.interplay.resting import ALICE, BOB, CAROL, KINDS, announced, business_of, resting
-from tests.market.interplay.test_holder_rule_of_outturn import QUALIFIED
+from tests.market.interplay.restricted_outturns import QUALIFIED
 from tests.market.market_world import CASH, SHARE, account, founded, with_money
 from tests.market.trading import TODAY, at, offer
 
-ISSUER, DAVE = account("issuer"), account("dave")
 REGULATORS = "regulator", "court"
 PAYING = [kind for kind in KINDS if kind != "split"]
-
-
-def keep_only(world, amounts):
-    """The issuer gives away all other cash and new shares."""
-    rest = {asset: world.free("issuer", asset) - amounts.get(asset, 0) for asset in (CASH, NEW_SHARE)}
-    world.do([Transfer(ISSUER, DAVE, asset, amount) for asset, amount in rest.items()], "issuer")
-
-
-def quarantine(world, locked=LockedTrades.HOLD):
-    with_money(world, attested=10**12).do(Quarantine(account("pboc"), CASH, True, bytes(32), locked), "pboc")
 
 
 def needs_of(world, terms):

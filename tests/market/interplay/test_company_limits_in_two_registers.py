@@ -5,15 +5,14 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.market.conditions.instruments import instrument_of, outstanding
-from p2pledger.primitives.chain.transactions import Define, Issue
+from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, SetOptionPool
-from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
+from p2pledger.primitives.market.instruments import InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
-from p2pledger.primitives.names import AssetKind
-from tests.market.features.ballots import test_ballots as ballots
-from tests.market.features.ballots.test_ballots import SHARE_ACROSS
-from tests.market.features.cap_table.company import ALICE, BOB, COMMON, GRANT, ISSUER, company
+from tests.market.features.ballots import ballots
+from tests.market.features.ballots.ballots import SHARE_ACROSS
+from tests.market.features.cap_table.company import ALICE, BOB, COMMON, GRANT, company
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     announce,
@@ -23,10 +22,9 @@ from tests.market.features.corporate_actions.reorganising import (
     with_outturns,
 )
 from tests.market.features.restrictions.company import restricted
+from tests.market.interplay.two_registers import SECOND, described, with_second
 from tests.market.market_world import CASH, SHARE, account, founded
 from tests.market.trading import salt
-
-SECOND = Define(SHARE_ACROSS, int(AssetKind.SECURITY), 0, ISSUER, "Share of the issuer")
 
 
 def test_shares_that_have_crossed_count_toward_the_authorised_shares() -> None:
@@ -45,19 +43,6 @@ def test_a_restricted_company_issues_no_voting_shares_beyond_its_limit() -> None
     world.judged(Issue(SHARE_ACROSS, ALICE, 1_000_000), "issuer")
     [votes] = ballots.votes_of(world, ballots.opened(world), "alice")
     assert votes <= 700
-
-
-def with_second(world, **terms):
-    world.do(replace(SECOND, **terms), "issuer", "ccdc")
-    return world
-
-
-def described(asset, issue_size=0, nature=Nature.NATIVE):
-    """Return the operations that describe an asset and activate it, and their signers."""
-    depository = "csdc" if asset == SHARE else "ccdc"
-    by = account(depository)
-    description = Describe(by, asset, nature, "ESVUFR", "", "SHR", "CNY", issue_size, 0, 0, "CN")
-    return [Accredit(by, ISSUER, 0), description, SetStatus(by, asset, InstrumentStatus.ACTIVE)], depository, "issuer"
 
 
 @pytest.mark.parametrize("decimals", [0, 2])

@@ -10,11 +10,11 @@ from p2pledger.market.holdings.due import DueItem, DueKind, Parked
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import AgreeMargin
 from p2pledger.primitives.reasons import Reason
-from tests.market.features.corporate_actions import test_bonds
+from tests.market.features.corporate_actions import bonds as bonds_support
 from tests.market.features.corporate_actions.encumbered import AUDITOR, loan
-from tests.market.features.corporate_actions.test_reorganised_business import forward
+from tests.market.features.corporate_actions.open_contracts import forward
 from tests.market.interplay.delays import retry_all
-from tests.market.interplay.test_event_order import ALICE, BOB, COUPONS
+from tests.market.interplay.linked_events import ALICE, BOB, COUPONS
 from tests.market.market_world import CASH, SHARE, founded
 
 BUGS = [TypeError("a bug"), KeyError("a bug"), ValueError("a bug"), ZeroDivisionError("a bug")]
@@ -61,5 +61,5 @@ def test_a_margin_call_does_not_fail_in_silence(monkeypatch) -> None:
 
 def test_a_bond_does_not_blame_its_terms(monkeypatch) -> None:
     world = founded()
-    world.do(test_bonds.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
+    world.do(bonds_support.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
     assert DueKind.BOND in parked_by(monkeypatch, world, bonds, "_go_on", BUGS[0])

@@ -12,7 +12,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
 from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.trading import TODAY, at, salt
 

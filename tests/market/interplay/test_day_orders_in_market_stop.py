@@ -8,7 +8,7 @@ from p2pledger.market.features.exchange.rows import AUCTION_GRACE_MS, Stage
 from p2pledger.market.features.exchange.uncrossing import work_of
 from p2pledger.primitives.market.trading import BookPhase, PhaseChange, SetBookPhase, TimeInForce
 from tests.market.features.exchange.venue import ask, bid, book, cancel, depth, enter, listed, outcome_of, run
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
 from tests.market.market_world import BOND, CASH, founded
 from tests.market.trading import TODAY, at, calendar
 

@@ -9,11 +9,11 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, GrantOptions, ImportedHolding, IssueImported
 from p2pledger.primitives.market.reorganisations import Elect
-from tests.market.features.cap_table import test_history as imports
+from tests.market.features.cap_table import imports
 from tests.market.features.cap_table.company import ALICE, BOB, ISSUER, PREFERRED, company, table
 from tests.market.features.corporate_actions.reorganising import NEW_SHARE, Kind, announce, outturn, terms_of
 from tests.market.interplay.delays import Faults, delay, funded, run_to
-from tests.market.interplay.test_event_order import CONVERSION, market
+from tests.market.interplay.linked_events import CONVERSION, market
 from tests.market.market_world import BOND, CASH, SHARE
 from tests.market.trading import TODAY, at
 

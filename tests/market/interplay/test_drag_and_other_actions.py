@@ -22,10 +22,10 @@ from tests.market.features.restrictions.company import (
     restricted,
     send,
     shares,
+    take_over,
     unrestricted,
 )
-from tests.market.features.restrictions.test_founder import take_over
-from tests.market.interplay.test_commit_point import quarantine
+from tests.market.interplay.obstacles import quarantine
 from tests.market.market_world import BOND, CASH, SHARE
 from tests.market.trading import TODAY, at, salt
 

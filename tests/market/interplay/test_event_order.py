@@ -14,14 +14,12 @@ from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, FundAction, WithdrawAction
 from p2pledger.primitives.market.cap_table import ExerciseOptions
 from p2pledger.primitives.market.contracts import Eligible
-from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
-from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market.features.ballots import test_ballots as ballots
+from tests.market.features.ballots import ballots
 from tests.market.features.cap_table import company as cap_table
-from tests.market.features.corporate_actions import encumbered, test_bonds
+from tests.market.features.corporate_actions import bonds, encumbered
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -32,40 +30,25 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.obligations.test_obligations import owed
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.obligations.obligations import owed
+from tests.market.features.orders.stops import stopped
 from tests.market.interplay.delays import DELAYS, Faults, delay, funded, retry_all, run_to
-from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.trading import TODAY, at, instruct, salt
-
-ALICE, BOB, CAROL, ISSUER = map(account, ("alice", "bob", "carol", "issuer"))
-MERGER = terms_of(Kind.MERGER, outturn(NEW_SHARE, 1))
-CONVERSION = terms_of(Kind.CONVERSION, outturn(NEW_SHARE, 5), asset=BOND)
-DAILY = {"cycleAnchorDateOfInterestPayment": day_text(TODAY + 2), "cycleOfInterestPayment": "P1D"}
-COUPONS = DAILY | {"maturityDate": day_text(TODAY + 4), "notionalPrincipal": "3600", "nominalInterestRate": "0.1"}
-
-
-def market(**parameters):
-    """Alice and Carol hold 1,000 shares each, and Alice and Bob 1,000 bonds."""
-    return with_outturns(founded(**parameters))
-
-
-def cash(world, *names):
-    return [world.holding(name, CASH).total for name in names]
-
-
-def gains(world, before, *names):
-    return [now - then for now, then in zip(cash(world, *names), before, strict=True)]
-
-
-def tasks(world, name):
-    return ballots.ask(world, name, ballots.Tasks, "tasks", account(name)).lines
-
-
-def trade(world, asset, units, settle_day):
-    """Alice sells to Bob, free of payment."""
-    entered = instruct("alice", [Leg(ALICE, BOB, asset, units)], "bob", trade_day=TODAY, settle_day=settle_day)
-    world.do([entered, Affirm(entered.id, BOB, entered.digest)], "alice", "bob")
+from tests.market.interplay.linked_events import (
+    ALICE,
+    BOB,
+    CAROL,
+    CONVERSION,
+    COUPONS,
+    ISSUER,
+    MERGER,
+    cash,
+    gains,
+    market,
+    tasks,
+    trade,
+)
+from tests.market.market_world import BOND, CASH, SHARE, founded
+from tests.market.trading import TODAY, at, salt
 
 
 @pytest.mark.parametrize("how", DELAYS)
@@ -184,7 +167,7 @@ def test_a_serviced_bond_keeps_its_record_dates(how):
     """Three coupons of 1.00 for 1,000 bonds. Alice converts on the record date of the second."""
     world = market()
     before = cash(world, "alice", "bob", "carol")
-    world.do(test_bonds.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
+    world.do(bonds.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
     conversion = announce(world, CONVERSION, days=2)
     world.do(Elect(ALICE, conversion.id, BOND, 1_000), "alice")
     delay(world, how, at(TODAY, 20), at(TODAY + 3, 9))
@@ -199,7 +182,7 @@ def test_a_serviced_bond_keeps_its_record_dates(how):
 def test_an_election_to_convert_precedes_the_maturity_of_a_serviced_bond(how):
     world = market()
     before = cash(world, "alice", "bob")
-    world.do(test_bonds.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
+    world.do(bonds.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
     conversion = announce(world, CONVERSION, days=3)
     world.do(Elect(ALICE, conversion.id, BOND, 1_000), "alice")
     delay(world, how, at(TODAY, 20), at(TODAY + 6, 9))

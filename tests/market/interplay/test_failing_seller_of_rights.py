@@ -4,17 +4,15 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.netting.guarantees import Guarantee
-from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
+from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind
-from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import RepoKind
-from p2pledger.primitives.names import asset_text
 from tests.market.features.corporate_actions.encumbered import price
+from tests.market.features.corporate_actions.open_contracts import forward, payment, repo
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -23,16 +21,24 @@ from tests.market.features.corporate_actions.reorganising import (
     reorganise,
     with_outturns,
 )
-from tests.market.features.corporate_actions.test_reorganised_business import forward, payment, repo
 from tests.market.features.netting import house
-from tests.market.features.obligations.test_obligations import owed
 from tests.market.interplay.delays import DELAYS, delay
-from tests.market.market_world import BOND, CASH, SHARE, account, founded
+from tests.market.interplay.owed_rights import (
+    ALICE,
+    BOB,
+    DAVE,
+    LAPSE,
+    RIGHTS,
+    cash,
+    closing_price,
+    debt,
+    gains,
+    lent,
+    sold_cum_rights,
+    trade,
+)
+from tests.market.market_world import BOND, CASH, account, founded
 from tests.market.trading import TODAY, at, leg, matched
-
-RIGHTS = SHARE
-ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))
-LAPSE = MANDATORY["lapse_of_rights"]
 
 
 def test_a_buyer_does_not_pay_for_rights_that_the_seller_kept_and_used() -> None:
@@ -47,19 +53,6 @@ def test_a_buyer_does_not_pay_for_rights_that_the_seller_kept_and_used() -> None
     world.pass_days(9)
     alice, bob = ([world.holding(name, each).total for each in (NEW_SHARE, CASH)] for name in ("alice", "bob"))
     assert bob[0] or bob[1] >= 20_000, f"(new shares, money) of the seller: {alice}, of the buyer: {bob}"
-
-
-def closing_price(world, value, asset=RIGHTS, day=TODAY):
-    world.do(PublishValue(account("csdc"), asset_text(asset), day, value), "csdc")
-
-
-def gains(world, before):
-    assert check_invariants(world.version) == []
-    return {name: gain for name, cash in before.items() if (gain := world.holding(name, CASH).total - cash)}
-
-
-def cash(world):
-    return {name: world.holding(name, CASH).total for name in ("alice", "bob", "carol", "dave", "dealer")}
 
 
 def cleared(rights, buyers_cash):
@@ -96,18 +89,6 @@ def test_a_failing_buyer_still_pays_the_central_counterparty() -> None:
     before = cash(world)
     world.pass_days(2)
     assert gains(world, before) == {"alice": 2_900, "bob": -2_900}
-
-
-def trade(world):
-    world.do(Transfer(ALICE, CAROL, RIGHTS, 1_000), "alice")
-    matched(world, [leg("alice", "bob", RIGHTS, 100), leg("bob", "alice", CASH, 1_000)])
-    return "alice", "bob", 1_000
-
-
-def debt(world):
-    world.do(Lock(ALICE, RIGHTS, 1_000, DAVE), "alice")
-    owed(world, (ALICE, BOB, 100), asset=RIGHTS)
-    return "alice", "bob", 0
 
 
 @pytest.mark.parametrize("has_closing_price", [False, True])
@@ -158,18 +139,6 @@ def test_a_repo_buyer_that_exercises_the_collateral_returns_its_value() -> None:
     world.do(Elect(BOB, terms.id, RIGHTS, 100), "bob")
     world.pass_days(3)
     assert gains(world, before) == {"alice": 20_000, "bob": -20_000 - 86 * 7}
-
-
-def lent(world):
-    repo(world, RepoKind.TITLE_TRANSFER)
-    world.do(Transfer(BOB, DAVE, SHARE, 100), "bob")
-    return "bob", "alice"
-
-
-def sold_cum_rights(world):
-    """The trade settles after the rights have lapsed, and only then brings its market claim."""
-    matched(world, [leg("alice", "bob", SHARE, 100)], settle_day=TODAY + 4)
-    return "alice", "bob"
 
 
 @pytest.mark.parametrize("claim", [lent, sold_cum_rights])

@@ -13,13 +13,13 @@ from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.responses.reorganisations import Outturns, ReorganisationStatus, status_text
 from p2pledger.primitives.responses.views import Actions, Income
-from tests.market.features.ballots.test_ballots import ask
+from tests.market.cash_forecasts import assert_paid_as_foreseen, foreseen
+from tests.market.features.ballots.ballots import ask
 from tests.market.features.corporate_actions.reorganising import MANDATORY, NEW_SHARE, Kind, announce, outturn, terms_of
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
 from tests.market.interplay.delays import funded, run_to
-from tests.market.interplay.test_event_order import ALICE, BOB, CONVERSION, MERGER, market, trade
+from tests.market.interplay.linked_events import ALICE, BOB, CONVERSION, MERGER, market, trade
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
-from tests.market.test_cash_ladder import assert_paid_as_foreseen, foreseen
 from tests.market.trading import TODAY, at, instruct, salt
 
 

@@ -11,7 +11,7 @@ from p2pledger.primitives.market.escrow import OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.reorganisations import Elect
 from tests.market.features.corporate_actions.reorganising import VOLUNTARY, announce, with_outturns
-from tests.market.features.obligations.test_obligations import debts, owed, retry
+from tests.market.features.obligations.obligations import debts, owed, retry
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
 from tests.market.trading import TODAY, salt
 

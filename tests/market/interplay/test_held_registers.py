@@ -11,7 +11,7 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import Elect
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions import test_bonds
+from tests.market.features.corporate_actions import bonds
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -21,9 +21,9 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.orders.test_stop import REGULATORS
+from tests.market.features.orders.stops import REGULATORS
 from tests.market.interplay.delays import DELAYS, Faults, delay, funded, retry_all, run_to
-from tests.market.interplay.test_event_order import CONVERSION, COUPONS
+from tests.market.interplay.linked_events import CONVERSION, COUPONS
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at
 
@@ -131,7 +131,7 @@ def test_a_called_bond_earns_the_coupons_up_to_the_record_date_of_the_call(how, 
     """
     world = with_outturns(founded())
     before = world.free("bob", CASH)
-    world.do(test_bonds.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
+    world.do(bonds.bond(**COUPONS, dayCountConvention="A360"), "issuer", "csdc")
     salts = (each.to_bytes(16) for each in count())
     calls = (AnnounceAction(ISSUER, x, ActionKind.REDEMPTION, BOND, 1, CASH, 1, TODAY + 2, TODAY + 3) for x in salts)
     world.do(next(each for each in calls if each.id[0] == first_byte), "issuer", "csdc")

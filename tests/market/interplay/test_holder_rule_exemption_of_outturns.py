@@ -10,6 +10,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import Eligible, SecureContract
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules
+from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovatedTerms, NovateRepo, OpenRepo, RepoKind
 from p2pledger.primitives.market.restrictions import LiftRestrictions, RestrictTransfers
 from p2pledger.primitives.names import asset_text
@@ -18,8 +19,8 @@ from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.features.corporate_actions.encumbered import AUDITOR, contract, loan, price
 from tests.market.features.corporate_actions.reorganising import NEW_SHARE, reorganise, with_outturns
 from tests.market.features.netting import house
-from tests.market.interplay import test_holder_rule_of_outturn as stories
-from tests.market.interplay.test_holder_rule_of_outturn import ACTIONS, ALICE, BOB, CSDC, DAVE, QUALIFIED
+from tests.market.interplay import restricted_outturns
+from tests.market.interplay.restricted_outturns import ACTIONS, ALICE, BOB, CSDC, DAVE, QUALIFIED
 from tests.market.market_world import CASH, SHARE, account, founded
 from tests.market.trading import TODAY, salt, state
 
@@ -40,7 +41,7 @@ def later_repo(world):
 
 def received(story):
     """Return the new shares that Bob gets for a claim on 100 old ones."""
-    world = with_outturns(house.house(stories.NettingMode.BOTH, alice={SHARE: 1_000, CASH: 50_000}, bob={CASH: 50_000}))
+    world = with_outturns(house.house(NettingMode.BOTH, alice={SHARE: 1_000, CASH: 50_000}, bob={CASH: 50_000}))
     world.do([price(0, "2"), CEILING], "auditor", "csdc")
     next(steps := story(world))
     reorganise(world, MERGER)
@@ -50,13 +51,18 @@ def received(story):
     return world.free("bob", NEW_SHARE)
 
 
-@pytest.mark.parametrize("story", [stories.sale, stories.venues_trade, stories.forward_purchase, later_repo])
+@pytest.mark.parametrize(
+    "story",
+    [restricted_outturns.sale, restricted_outturns.venues_trade, restricted_outturns.forward_purchase, later_repo],
+)
 def test_a_mere_promise_of_old_units_does_not_lift_the_limit_on_a_holders_share(story) -> None:
     """Anybody can promise any number of them, so a small merger would let a buyer take over the successor."""
     assert received(story) <= 50
 
 
-@pytest.mark.parametrize("story", [stories.title_transfer, stories.collateral, stories.escrow])
+@pytest.mark.parametrize(
+    "story", [restricted_outturns.title_transfer, restricted_outturns.collateral, restricted_outturns.escrow]
+)
 def test_units_that_were_lent_or_set_aside_pass_that_limit(story) -> None:
     assert received(story) == 100
 
@@ -93,7 +99,7 @@ def test_a_trade_delivers_a_restricted_spin_off_unless_its_seller_is_a_founder(i
     world = with_outturns(founded())
     founders = (ALICE,) * is_founder
     world.do(RestrictTransfers(ISSUER, NEW_SHARE, CASH, founders), "issuer", "csdc")
-    next(stories.sale(world))
+    next(restricted_outturns.sale(world))
     reorganise(world, ACTIONS["spin_off"][0])
     world.pass_days(3)
     assert (world.free("bob", NEW_SHARE), world.free("bob", CASH)) == ((0, 50_000) if is_founder else (100, 47_000))
@@ -107,7 +113,7 @@ BARS = {
 }
 
 
-def barred(story, bar, mode=stories.NettingMode.BOTH):
+def barred(story, bar, mode=NettingMode.BOTH):
     """Bob has a claim on old shares, and the bar keeps him from the successor."""
     world = with_outturns(house.house(mode, alice={SHARE: 1_000, CASH: 50_000}, bob={CASH: 50_000}))
     world.do([price(0, "2"), BARS[bar][0]], "auditor", "csdc", *["issuer"] * (bar == "first refusal"))
@@ -125,8 +131,8 @@ FORWARD = {
 }  # fmt: skip
 """A side that was at fault would default at once."""
 PROMISES = {
-    "trade": lambda world: next(stories.sale(world)),
-    "venue's trade": lambda world: next(stories.venues_trade(world)),
+    "trade": lambda world: next(restricted_outturns.sale(world)),
+    "venue's trade": lambda world: next(restricted_outturns.venues_trade(world)),
     "forward": lambda world: world.do(contract(BOB, ALICE, **FORWARD), "alice", "bob"),
 }
 
@@ -142,7 +148,7 @@ def test_a_promise_waits_until_the_successors_rules_allow_it(promise, bar) -> No
     assert (world.free("bob", NEW_SHARE), world.holding("bob", CASH).total) == (units, 50_000 - cost)
 
 
-@pytest.mark.parametrize("mode", [stories.NettingMode.GROSS, stories.NettingMode.CASH], ids=lambda mode: mode.name)
+@pytest.mark.parametrize("mode", [NettingMode.GROSS, NettingMode.CASH], ids=lambda mode: mode.name)
 def test_no_mode_of_netting_passes_the_successors_rules(mode) -> None:
     assert barred(PROMISES["venue's trade"], "eligibility", mode).free("bob", NEW_SHARE) == 0
 
@@ -153,7 +159,7 @@ def test_a_central_counterpartys_sides_end_in_cash_if_the_successor_stays_barred
     world = with_outturns(house.house(central="dealer", alice={SHARE: 1_000, CASH: 50_000}, bob={CASH: 50_000}))
     house.join(world, "alice", "bob", cap=5_000, cover={CASH: 5_000})
     world.do([price(0, "0.3"), BARS[bar][0]], "auditor", "csdc", *["issuer"] * (bar == "first refusal"))
-    trade = house.traded(stories.SALE)
+    trade = house.traded(restricted_outturns.SALE)
     world.do([trade, SetHold(trade.id, ALICE, True)], "sse", "alice")
     house.run(world)
     sides = [side_id(trade.id, each) for each in (ALICE, BOB)]

@@ -10,7 +10,7 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.holders import miscounts
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.actions import ActionKind
-from p2pledger.primitives.market.contracts import Eligible, SecureContract
+from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -18,7 +18,8 @@ from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market.features.corporate_actions.encumbered import AUDITOR, loan, price
+from tests.market.features.corporate_actions.encumbered import AUDITOR, price
+from tests.market.features.corporate_actions.open_contracts import payment
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -29,15 +30,28 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.corporate_actions.test_reorganised_business import forward, payment
 from tests.market.features.netting import house
-from tests.market.features.obligations.test_obligations import owed
-from tests.market.features.settlement import test_fails as fails
+from tests.market.features.obligations.obligations import owed
+from tests.market.features.settlement import fails
 from tests.market.interplay.delays import DELAYS, delay, funded, run_to
+from tests.market.interplay.restricted_outturns import (
+    ACTIONS,
+    ALICE,
+    BOB,
+    CSDC,
+    DAVE,
+    QUALIFIED,
+    SALE,
+    collateral,
+    escrow,
+    forward_purchase,
+    sale,
+    title_transfer,
+    venues_trade,
+)
 from tests.market.market_world import CASH, SHARE, account, founded
-from tests.market.trading import TODAY, at, leg, matched, salt, state
+from tests.market.trading import TODAY, at, matched, salt, state
 
-ALICE, BOB, DAVE, CSDC = map(account, ("alice", "bob", "dave", "csdc"))
 both = pytest.mark.parametrize("has_rule", [False, True], ids=["control", "holder rule"])
 
 
@@ -87,55 +101,6 @@ def test_a_matched_trade_still_delivers_the_shares_that_were_bought(has_rule) ->
 
 
 # Each story gives Bob a claim on 100 shares, and after the reorganisation lets it run out.
-
-SALE = [leg("alice", "bob", SHARE, 100), leg("bob", "alice", CASH, 3_000)]
-QUALIFIED = SetHolderRules(CSDC, NEW_SHARE, required=("qualified",))
-ACTIONS = {
-    "spin_off": (terms_of(Kind.SPIN_OFF, outturn(NEW_SHARE, 1)), 100),
-    "merger": (terms_of(Kind.MERGER, outturn(NEW_SHARE, 1)), 0),
-}
-
-
-def sale(world):
-    matched(world, SALE, settle_day=TODAY + 2)
-    yield
-
-
-def venues_trade(world):
-    """The venue is not enabled for the new security."""
-    house.join(world, "alice", "bob", cap=5_000, cover={CASH: 5_000})
-    world.do(house.traded(SALE, settle_day=TODAY + 2), "sse")
-    yield
-
-
-def title_transfer(world):
-    """The agreement lists the new security too, which Bob cannot hold."""
-    eligible = Eligible(SHARE, NO_RATE), Eligible(NEW_SHARE, NO_RATE)
-    agreement = AgreeRepoTerms(ALICE, BOB, CASH, eligible, (AUDITOR,), 30, threshold=10**9)
-    repo = OpenRepo(BOB, ALICE, salt(), RepoKind.TITLE_TRANSFER, SHARE, 100, CASH, 1_000, end_day=TODAY + 2)
-    world.do([Transfer(ALICE, BOB, SHARE, 100), agreement, repo], "alice", "bob")
-    yield
-
-
-def forward_purchase(world):
-    forward(world, "alice", 2)
-    world.do(Transfer(ALICE, BOB, SHARE, 30), "alice")
-    yield
-
-
-def collateral(world):
-    agreed = loan(BOB, ALICE, 2, notionalPrincipal="200", gracePeriod="P0D")
-    world.do([agreed, SecureContract(agreed.id, ALICE, SHARE, 100)], "alice", "bob")
-    yield
-    world.pass_days(0.1)
-    world.do(Transfer(ALICE, DAVE, CASH, world.free("alice", CASH)), "alice")
-
-
-def escrow(world):
-    opening = OpenEscrow(ALICE, salt(), SHARE, 100, BOB, after_ms=1, expires_ms=at(TODAY + 9))
-    world.do(opening, "alice")
-    yield
-    world.do(FulfilEscrow(opening.id), "bob")
 
 
 def debt(world):

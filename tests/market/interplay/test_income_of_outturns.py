@@ -6,6 +6,7 @@ from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.repos import IncomeTo, OpenRepo, RepoKind
 from tests.market.features.corporate_actions.encumbered import price
+from tests.market.features.corporate_actions.open_contracts import AGREEMENT, forward, repo
 from tests.market.features.corporate_actions.reorganising import (
     NEW_SHARE,
     Kind,
@@ -15,8 +16,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.corporate_actions.test_reorganised_business import AGREEMENT, forward, repo
-from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.obligations.obligations import owed
 from tests.market.market_world import CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at, salt
 

@@ -21,7 +21,7 @@ from tests.market.features.corporate_actions.reorganising import (
     with_outturns,
 )
 from tests.market.interplay.delays import Faults, delay, run_to
-from tests.market.interplay.test_commit_point import keep_only
+from tests.market.interplay.obstacles import keep_only
 from tests.market.market_world import CASH, DAY_MS, SHARE
 
 HOUR_MS = DAY_MS // 24

@@ -8,8 +8,17 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import GrantKind, SetShareClass
 from p2pledger.primitives.market.restrictions import ConsentToDrag
 from p2pledger.primitives.responses.views import Tasks
-from tests.market.features.cap_table.company import ALICE, COMMON, GRANT, ISSUER, company, table, vesting, view
-from tests.market.features.cap_table.test_reorganisations import with_options
+from tests.market.features.cap_table.company import (
+    ALICE,
+    COMMON,
+    GRANT,
+    ISSUER,
+    company,
+    table,
+    vesting,
+    view,
+    with_options,
+)
 from tests.market.features.corporate_actions.reorganising import (
     NEW_SHARE,
     Kind,
@@ -21,8 +30,8 @@ from tests.market.features.corporate_actions.reorganising import (
     with_outturns,
 )
 from tests.market.features.restrictions import company as restrictions
-from tests.market.interplay.test_commit_point import keep_only
-from tests.market.interplay.test_reorganisation_across_upgrade import chosen, snapshots, upgraded
+from tests.market.interplay.obstacles import keep_only
+from tests.market.interplay.upgrades import chosen, snapshots, upgraded
 from tests.market.market_world import CASH, SHARE
 
 VESTED = replace(GRANT, quantity=100, months=0, cliff_months=0)

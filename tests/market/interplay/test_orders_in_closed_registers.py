@@ -20,7 +20,7 @@ from p2pledger.primitives.market.faults import CancelTask
 from p2pledger.primitives.market.orders import Appeal, Power
 from p2pledger.primitives.market.reorganisations import Elect
 from tests.market.authority import by_authority, release
-from tests.market.features.ballots import test_ballots as ballots
+from tests.market.features.ballots import ballots
 from tests.market.features.corporate_actions.reorganising import (
     NEW_SHARE,
     Kind,
@@ -30,9 +30,9 @@ from tests.market.features.corporate_actions.reorganising import (
     price,
     terms_of,
 )
-from tests.market.features.orders.test_stop import REGULATORS, stopped
+from tests.market.features.orders.stops import REGULATORS, stopped
 from tests.market.interplay.delays import Faults, funded, run_to
-from tests.market.interplay.test_event_order import cash, gains, market
+from tests.market.interplay.linked_events import cash, gains, market
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.trading import TODAY, at
 

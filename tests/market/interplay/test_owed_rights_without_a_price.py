@@ -13,6 +13,7 @@ from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.names import asset_text
 from tests.market.features.corporate_actions.encumbered import loan, price
+from tests.market.features.corporate_actions.open_contracts import forward, payment, repo
 from tests.market.features.corporate_actions.reorganising import (
     NEW_SHARE,
     Kind,
@@ -22,9 +23,8 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.corporate_actions.test_reorganised_business import forward, payment, repo
-from tests.market.interplay.test_event_order import tasks
-from tests.market.interplay.test_failing_seller_of_rights import (
+from tests.market.interplay.linked_events import tasks
+from tests.market.interplay.owed_rights import (
     ALICE,
     BOB,
     DAVE,

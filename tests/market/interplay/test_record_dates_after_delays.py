@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from tests.market.features.ballots import test_ballots as ballots
+from tests.market.features.ballots import ballots
 from tests.market.features.cap_table.company import GRANT, ISSUER, company
 from tests.market.features.corporate_actions.reorganising import (
     NEW_SHARE,
@@ -14,7 +14,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
 from tests.market.market_world import CASH, DAY_MS, SHARE, account, founded
 from tests.market.trading import TODAY, at, salt
 

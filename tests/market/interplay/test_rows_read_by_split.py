@@ -32,7 +32,7 @@ from tests.market.features.corporate_actions.reorganising import MANDATORY, NEW_
 from tests.market.features.cross_ledger import ledgers
 from tests.market.features.exchange import venue
 from tests.market.features.netting import house
-from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.obligations.obligations import owed
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
 from tests.market.trading import TODAY, affirm, instruct, leg, offer, salt
 

@@ -9,6 +9,7 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation, owe
 from p2pledger.market.features.restrictions import terms
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
+from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.confidential import ClosePool, EnterPool, PayPoolIncome, collected_id, pool_account
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -22,11 +23,11 @@ from p2pledger.primitives.responses.rscoin import RscoinRedemption
 from tests.client.confidential.cheap import cheap_leg
 from tests.market.authority import by_authority, release
 from tests.market.features.confidential import notes
-from tests.market.features.confidential.test_market import announced, pool, tasks
+from tests.market.features.confidential.notes import announced, pool, tasks
 from tests.market.features.corporate_actions.reorganising import NEW_SHARE
 from tests.market.features.programs.assembly import call, deploy, deployment, functions, pay
-from tests.market.features.programs.test_calls import PURSE, allow, purse
-from tests.market.features.rscoin import test_rules as rscoin
+from tests.market.features.programs.sample_programs import PURSE, allow, purse
+from tests.market.features.rscoin import periods
 from tests.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHARE, account, founded, with_money
 
 ALICE, BOB, DAVE, BROKER, CSDC = map(account, ("alice", "bob", "dave", "broker", "csdc"))
@@ -197,23 +198,23 @@ def test_no_rights_are_distributed_on_money_that_a_pool_can_hold(has_income):
 
 
 def test_a_redemption_that_a_holder_rule_refuses_outlives_the_banks_debts_and_the_scheme():
-    world = rscoin.issued()
+    world = periods.issued()
 
     def refusal():
-        return rscoin.asked(world, RscoinRedemption, "rscoin_redemption", BASE_CASH, CMBC, 700, by="cmbc").reason
+        return periods.asked(world, RscoinRedemption, "rscoin_redemption", BASE_CASH, CMBC, 700, by="cmbc").reason
 
-    world.do(rscoin.period(2, entries=1, total=1_000), "pboc")
+    world.do(periods.period(2, entries=1, total=1_000), "pboc")
     assert refusal() == ""
     world.do(SetHolderRules(BANK, BASE_CASH, required=("reserves",)), "pboc")
     assert refusal() == "ineligible"
     indebt(world, BANK, ICBC, BASE_CASH, 5_000)  # It is older, and the bank has no free money.
-    world.do(rscoin.redemption(), "cmbc")
+    world.do(periods.redemption(), "cmbc")
     [held] = debts(world)
-    world.refuse("note_redeemed", rscoin.redemption(), "cmbc")
+    world.refuse("note_redeemed", periods.redemption(), "cmbc")
     world.refuse("bad_obligation", PayObligation(BANK, held, BASE_CASH, 700), "pboc")
     world.do(EndRscoin(BANK, BASE_CASH), "pboc")
     world.do(by_authority(power=Power.CLAWBACK, party=BANK, target=ICBC, catches_later=True), *AUTHORITY)
-    world.wait_until(world.now_ms + rscoin.rscoin.NOTICE_MS)
+    world.wait_until(world.now_ms + rscoin.NOTICE_MS)
     world.do(EndRscoin(BANK, BASE_CASH), "pboc")
     world.do(SetHolderRules(BANK, BASE_CASH), "pboc")
     world.pass_days(1)

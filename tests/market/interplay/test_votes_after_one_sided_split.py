@@ -12,7 +12,7 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.responses.cap_table import CapTable
-from tests.market.features.ballots.test_ballots import (
+from tests.market.features.ballots.ballots import (
     ALICE,
     BOB,
     ISSUER,
@@ -38,7 +38,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.interplay.test_company_limits_in_two_registers import SECOND, described, with_second
+from tests.market.interplay.two_registers import SECOND, described, with_second
 from tests.market.market_world import DAY_MS, SHARE, founded
 from tests.market.trading import salt
 

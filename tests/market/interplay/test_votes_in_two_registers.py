@@ -10,11 +10,11 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.names import AssetKind
-from tests.market.features.ballots import test_ballots as ballots
-from tests.market.features.ballots.test_ballots import SHARE_ACROSS
+from tests.market.features.ballots import ballots
+from tests.market.features.ballots.ballots import SHARE_ACROSS
 from tests.market.features.corporate_actions.reorganising import VOLUNTARY, Kind, announce, outturn, terms_of
 from tests.market.interplay.delays import Faults, delay, run_to
-from tests.market.interplay.test_event_order import ALICE, ISSUER, cash, gains, market
+from tests.market.interplay.linked_events import ALICE, ISSUER, cash, gains, market
 from tests.market.market_world import CASH, SHARE
 from tests.market.trading import TODAY, at
 

@@ -34,7 +34,7 @@ from tests.market.features.corporate_actions.reorganising import (
 )
 from tests.market.features.exchange import venue
 from tests.market.features.netting import house
-from tests.market.features.orders.test_stop import REGULATORS, stopped
+from tests.market.features.orders.stops import REGULATORS, stopped
 from tests.market.interplay.delays import Faults, run_to
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar, instruct, lock, salt

@@ -1,7 +1,6 @@
 """Views: what is told about the market, from one version of the state, and to whom."""
 
 import random
-from typing import TypeVar
 
 import pytest
 
@@ -60,24 +59,16 @@ from tests.market.market_world import (
     founded,
     with_money,
 )
+from tests.market.reading.queries import seen
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, lock, offer
 
-T = TypeVar("T")
 ALICE, BOB, CAROL, DAVE = (account(name) for name in ("alice", "bob", "carol", "dave"))
 
 
 @pytest.fixture
 def world() -> World:
     return founded()
-
-
-def seen(world: World, kind: type[T], name: str, *arguments: Value, reader: str = "alice") -> T:
-    """A view as a client gets it, through its bytes, of the newest state at the time of its block."""
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    statement = unpack(kind, view(world.version, place, key(reader).public_key, name, arguments))
-    assert unpack(kind, pack(statement)) == statement
-    return statement
 
 
 def positions(world: World, name: str) -> dict[bytes, PositionLine]:

@@ -37,20 +37,17 @@ from p2pledger.primitives.responses.trading import VenueStanding
 from p2pledger.primitives.responses.views import InstructionList, Shortages, unpack
 from tests.market.authority import by_authority
 from tests.market.closing import close, reopen
-from tests.market.features.ballots import test_ballots
+from tests.market.features.ballots import ballots
 from tests.market.features.cap_table import company
 from tests.market.features.exchange import venue
 from tests.market.features.programs import assembly
-from tests.market.features.repo import test_repos
+from tests.market.features.repo import repos
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, World, account, founded
+from tests.market.reading.queries import reader
 from tests.market.small_market import key
-from tests.market.trading import affirm, calendar, dvp, instruct, leg, lock
+from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, lock
 
 ALICE, BOB, BROKER, CCDC, CSDC = (account(name) for name in ("alice", "bob", "broker", "ccdc", "csdc"))
-
-
-def reader(world: World, name: str, session: str = "client") -> Reader:
-    return Reader(world.version, key(name).public_key, session)
 
 
 @pytest.fixture
@@ -179,15 +176,15 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     }  # fmt: skip
     loan = AgreeContract(ALICE, BOB, bytes(16), Terms.read(terms).encode())
     closed.do([loan, SecureContract(loan.id, ALICE, BOND, 1)], "alice", "bob")
-    repo = test_repos.repo(start_day=test_repos.TODAY + 2)
-    test_repos.publish(closed, 0, "1")
-    closed.do([replace(test_repos.TERMS, calendar=""), repo], "alice", "bob")
+    repo = repos.repo(start_day=TODAY + 2)
+    repos.publish(closed, 0, "1")
+    closed.do([replace(repos.TERMS, calendar=""), repo], "alice", "bob")
     too_much = encode(Transfer(ALICE, BOB, BOND, 10**9).values())
     draft = PostDraft(BOB, bytes(16), (too_much,), closed.now_ms + DAY_MS)
     closed.do(draft, "bob")
     ask = venue.ask("alice", 1, 100)
     venue.listed(closed).do([AdmitTrader(venue.SSE, ALICE, True), ask], "sse", "alice")
-    vote = test_ballots.call(closed, assets=(BOND,))
+    vote = ballots.call(closed, assets=(BOND,))
     company.define(closed, stock := company.PREFERRED)
     options = replace(company.GRANT, asset=stock, holder=ALICE)
     closed.do([replace(company.COMMON, asset=stock), Issue(stock, ALICE, 1), options], "issuer")

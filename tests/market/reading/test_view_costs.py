@@ -24,11 +24,11 @@ from p2pledger.primitives.market.recovery import SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
 from tests.market.authority import by_authority, release
 from tests.market.credit_world import grant
-from tests.market.features.indexes.test_indexes import without_indexes
+from tests.market.features.indexes.unindexed import without_indexes
 from tests.market.features.netting.house import NET, SSE, house, join, run, trade, traded
-from tests.market.features.payments.test_payments import pay
+from tests.market.features.payments.payments import pay
 from tests.market.market_world import BASE_CASH, BOND, CASH, SHARE, account, founded, with_money
-from tests.market.reading.test_view_pages import write
+from tests.market.reading.full_market import write
 from tests.market.small_market import key
 from tests.market.trading import dvp, instruct, leg
 

@@ -22,12 +22,13 @@ from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
-from tests.market.features.contracts.test_contracts import agreed, begun
-from tests.market.features.contracts.test_contracts import loan as loan_terms
+from tests.market.features.contracts.contracts import agreed, begun
+from tests.market.features.contracts.contracts import loan as loan_terms
 from tests.market.market_world import BASE_CASH, CASH, DAY_MS, account, founded
 from tests.market.trading import TODAY, at, calendar
 from tests.market.walk.books.contracts import Contracts
 from tests.market.walk.books.records import Block, Task
+from tests.market.walk.episode_runs import play
 from tests.market.walk.episodes import (
     ISSUER,
     MARKET,
@@ -38,7 +39,6 @@ from tests.market.walk.episodes import (
     clawback,
     closure,
     cycle,
-    draw_episode,
     forward,
     income,
     loan,
@@ -76,14 +76,6 @@ CASES = [
     (Gate.EVENTS_HAPPEN_ONCE, loan, [closure, closure], 4, "an event was repeated or skipped"),
 ]
 """The fix, the business and disturbances of an episode, its seed, and the finding."""
-
-
-def play(business, disturbances, seed):
-    walker = Walker.on("pos", SeededDice.of(seed), Tally(), is_fast=True)
-    for _ in walker.play(draw_episode(walker.room, business, disturbances), kinds=()):
-        pass
-    walker.finish()
-    return walker
 
 
 @pytest.mark.slow

@@ -11,10 +11,10 @@ from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from tests.market.market_world import CASH, account
 from tests.market.walk import stage
+from tests.market.walk.episode_runs import play as play_episode
 from tests.market.walk.episodes import ISSUER, MARKET, POOL, custody, draw_episode, late_events, repo
 from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
-from tests.market.walk.test_books import play as play_episode
 from tests.market.walk.walker import Walker, cached_rows
 
 pytestmark = pytest.mark.slow

@@ -8,9 +8,8 @@ from p2pledger import _reference
 from p2pledger.market.features.exchange.rows import rank_of
 from p2pledger.primitives.frozen_records import replace
 from tests.market.walk import sessions, stage
-from tests.market.walk.room import SeededDice
+from tests.market.walk.session_runs import play
 from tests.market.walk.tally import Tally
-from tests.market.walk.walker import Walker, cached_rows
 
 ENDS = (
     "book_closed", "expelled", "expired", "expired at the close", "holder_limit", "ineligible", "not_filled",
@@ -23,16 +22,6 @@ WANTED = {
     "continuous fills", "auction fills over several pages", "fills of a large order in later blocks",
     "halts by an obstacle", "phases set by book_timetable", "replacements that kept their priority",
 }  # fmt: skip
-
-
-def play(seed, tally, kind=None, *, in_python=False):
-    walker = Walker.on("pos", SeededDice.of(seed), tally, is_fast=in_python)
-    if in_python:
-        walker.stage.version = walker.stage.reference
-    with cached_rows():
-        for _ in walker.trade(sessions.draw_session(walker.room, kind)):
-            pass
-        walker.finish()
 
 
 @pytest.mark.slow

@@ -14,7 +14,7 @@ from p2pledger.market.overview.views import response_of
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.market.reading.indexes import SUBJECT_BYTES, stored_entries
 from p2pledger.oversight.reports.exposure import exposures
-from tests.market.features.indexes.test_indexes import without_indexes
+from tests.market.features.indexes.unindexed import without_indexes
 from tests.market.market_world import account
 from tests.market.small_market import key
 from tests.market.walk.episodes import draw_episode

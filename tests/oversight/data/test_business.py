@@ -24,19 +24,22 @@ from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.actions import FundAction
 from p2pledger.primitives.market.business_causes import BusinessCause
+from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
 from p2pledger.primitives.market.repos import RollRepo
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.history import without_cause_details
 from p2pledger.primitives.text.dates import day_text
-from tests.market.features.contracts import test_contracts
-from tests.market.features.corporate_actions import test_servicing
-from tests.market.features.repo import test_repos
+from tests.market.features.contracts import contracts
+from tests.market.features.corporate_actions import servicing
+from tests.market.features.repo import repos
 from tests.market.index.contents import rewrite_as_legacy
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, dvp, leg, salt
+from tests.oversight.data.tables import pick, read
 from tests.oversight.data.trading_days import ALICE, BOB, HELD_DAYS, NODE_KEY, made, trading_days
 
 pytestmark = pytest.mark.slow
@@ -52,10 +55,8 @@ def days(tmp_path_factory):
         halves = [made(0, "OWN", dvp(price=77), *sides) for sides in (("alice", "bob"), ("bob", "alice"))]
         basket = [Transfer(ALICE, BOB, BOND, 1), Transfer(ALICE, BOB, SHARE, 1), Transfer(BOB, ALICE, CASH, 9)]
         cycle = {"cycleAnchorDateOfInterestPayment": day_text(TODAY + 2), "cycleOfInterestPayment": "P1D"}
-        terms = test_contracts.loan(
-            contractID="L-7", maturityDate=day_text(TODAY + 3), dayCountConvention="A360", **cycle
-        )
-        repo = test_repos.repo(end_day=TODAY + 2, rate=test_repos.DAILY)
+        terms = contracts.loan(contractID="L-7", maturityDate=day_text(TODAY + 3), dayCountConvention="A360", **cycle)
+        repo = repos.repo(end_day=TODAY + 2, rate=repos.DAILY)
         days.block(
             at(TODAY, 8),
             ([Issue(CASH, account("issuer"), 10**9), Issue(SHARE, ALICE, 5)], "icbc issuer"),
@@ -66,11 +67,11 @@ def days(tmp_path_factory):
             ([made(0, "FEE", [*dvp(price=55), leg("bob", "sse", CASH, 4)])], "sse"),
             (basket, "alice bob"),
             ([Transfer(ALICE, BOB, SHARE, 1)], "alice"),
-            ([test_contracts.agreed(**terms)], "alice bob"),
-            ([coupon := test_servicing.coupon()], "issuer csdc"),
-            ([test_servicing.FundAction(coupon.id, CASH, 10**8)], "issuer"),
-            ([test_repos.PublishValue(account("auditor"), ISIN, TODAY - 1, "1")], "auditor"),
-            ([replace(test_repos.TERMS, calendar="DAY"), repo], "alice bob"),
+            ([contracts.agreed(**terms)], "alice bob"),
+            ([coupon := servicing.coupon()], "issuer csdc"),
+            ([FundAction(coupon.id, CASH, 10**8)], "issuer"),
+            ([PublishValue(account("auditor"), ISIN, TODAY - 1, "1")], "auditor"),
+            ([replace(repos.TERMS, calendar="DAY"), repo], "alice bob"),
         )
         days.play()
         days.block(at(TODAY + 1, 8), ([RollRepo(repo.id, TODAY + 3)], "alice bob"))
@@ -78,17 +79,6 @@ def days(tmp_path_factory):
         assert days.world.books.row(InstructionRow, halves[0].id) is None
         days.close_network()
     return days
-
-
-def read(days, name, first=0, last=0, directory=None, **filters):
-    with closing(Past.beside(directory or days.directory)) as past:
-        table, source = TABLES[name], Source(past, Selection(first, last or days.world.height, **filters))
-        return [dict(zip((each.name for each in table.columns), row, strict=True)) for row in table.rows(source)]
-
-
-def pick(rows, names, **equal):
-    wanted = (row for row in rows if all(row[name] == value for name, value in equal.items()))
-    return [tuple(row[name] for name in names.split()) for row in wanted]
 
 
 def test_postings_lead_to_the_register_and_all_have_a_cause(days):

@@ -11,10 +11,10 @@ from p2pledger.primitives.market.programs import DeployProgram
 from p2pledger.primitives.responses.programs import ProgramRuns, ProgramTrace
 from p2pledger.primitives.responses.views import unpack
 from tests.market.features.programs import assembly as asm
-from tests.market.features.programs.test_calls import PURSE, allow
+from tests.market.features.programs.sample_programs import PURSE, allow
 from tests.market.market_world import CASH, account
 from tests.market.small_market import key
-from tests.oversight.data.test_business import pick, read
+from tests.oversight.data.tables import pick, read
 from tests.oversight.data.trading_days import ALICE, BOB, CAROL, trading_days
 
 pytestmark = pytest.mark.slow

@@ -22,8 +22,7 @@ from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at, dvp
-from tests.oversight.data.test_business import pick, read
-from tests.oversight.data.test_rare_business import finish
+from tests.oversight.data.tables import finish, pick, read
 from tests.oversight.data.trading_days import ALICE, BOB, CAROL, made, trading_days
 
 pytestmark = pytest.mark.slow

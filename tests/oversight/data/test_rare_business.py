@@ -13,19 +13,19 @@ from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart, part_id
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, SetHold
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.market.authority import by_authority
-from tests.market.features.contracts import test_contracts
 from tests.market.features.corporate_actions.reorganising import outturn, terms_of
 from tests.market.features.netting.house import NET
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, dvp, leg, state
-from tests.oversight.data.test_business import pick, read
+from tests.oversight.data.tables import finish, pick, read
 from tests.oversight.data.trading_days import ALICE, BOB, CAROL, DAVE, made, trading_days
 
 pytestmark = pytest.mark.slow
@@ -37,13 +37,6 @@ def days(tmp_path):
         yield days
 
 
-def finish(days, day=TODAY):
-    for hour in (10, 14, 16, 23):
-        for second in range(2):
-            days.block(at(day, hour, 0, second))
-    days.index()
-
-
 def pair(name, price, giver, **terms):
     """Return Alice's and Bob's instruction. Only ``giver`` gives the reference."""
     halves = [made(0, name, dvp(price=price), *sides, **terms) for sides in (("alice", "bob"), ("bob", "alice"))]
@@ -53,7 +46,7 @@ def pair(name, price, giver, **terms):
 @pytest.mark.parametrize("giver", [ALICE, BOB])
 def test_a_novated_side_keeps_its_own_reference(days, giver):
     sale, purchase = pair("NET", 1_000, giver, calendar=NET)
-    price = test_contracts.PublishValue(account("auditor"), asset_text(BOND), TODAY, "1")
+    price = PublishValue(account("auditor"), asset_text(BOND), TODAY, "1")
     days.block(at(TODAY, 9), ([price], "auditor"), ([sale], "alice"), ([purchase], "bob"))
     days.block(at(TODAY, 9, 30), ([SetHold(purchase.id, BOB, True)], "bob"))
     finish(days)

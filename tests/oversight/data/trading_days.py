@@ -22,6 +22,7 @@ from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.market.reading.readers import ENTITLED, READERS
+from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
@@ -187,3 +188,11 @@ def trading_days(directory: Path, **parameters: int) -> Iterator[TradingDays]:
         days = TradingDays(directory, world, store, Follower(config, beginning, finals, index))
         days.found()
         yield days
+
+
+def wait(days: TradingDays, end_ms: int) -> None:
+    """Make the blocks of an idle network, and one more, whose header has the last root."""
+    while (due_ms := next_work_ms(days.world.version)) <= end_ms:
+        days.block(max(due_ms, days.world.now_ms + 1))
+    days.block(max(end_ms, days.world.now_ms + 1))
+    days.index()

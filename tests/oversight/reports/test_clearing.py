@@ -8,6 +8,7 @@ import pytest
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, Market, at_noon
+from tests.oversight.reports.waiting import catch_up
 
 pytestmark = pytest.mark.slow
 
@@ -42,13 +43,6 @@ def trade(cluster: Cluster, market: Market, name: str, seller: str, buyer: str, 
     ]
     terms = {"trade_day": market.day(0), "settle_day": market.day(0), "calendar": name, "reference": name}
     do.instruct(by="VENUE-A", origin="venue", tolerance=0, leg_count=2, legs=legs, **terms).check()
-
-
-def catch_up(cluster: Cluster) -> None:
-    """Wait until the scheduled tasks have run and are indexed."""
-    ledger = cluster.ledger("CSDC")
-    height = max(ledger.transfer("broker-8", "broker-7", CASH, 1).height for _ in range(2))
-    list(ledger.events("CSDC", after=height, until=height + 1))
 
 
 def test_netted_cash_is_owed_until_its_cycle_closes(cluster: Cluster, market: Market) -> None:

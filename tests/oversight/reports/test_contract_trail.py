@@ -20,7 +20,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.sync import Cluster
 from tests.oversight.data.markets import node_of
 from tests.oversight.reports.conftest import CASH, Market, at_noon
-from tests.oversight.reports.test_trail import changes, rewritten
+from tests.oversight.reports.trails import changes, rewritten
 
 pytestmark = pytest.mark.slow
 

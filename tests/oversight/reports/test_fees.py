@@ -11,7 +11,7 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, Market, at_noon
-from tests.oversight.reports.test_clearing import catch_up
+from tests.oversight.reports.waiting import catch_up
 from tests.services.web.conftest import bearer, keypair, served
 
 pytestmark = pytest.mark.slow

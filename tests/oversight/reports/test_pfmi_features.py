@@ -31,10 +31,10 @@ from tests.market.closing import close
 from tests.market.features.confidential.notes import pooled
 from tests.market.features.cross_ledger.ledgers import linked, sale
 from tests.market.features.governance.council import council, enact
-from tests.market.features.instruments.test_mirrors import DIGEST, TODAY, mirrored
-from tests.market.features.orders.test_stop import REGULATORS, release, stopped
-from tests.market.features.rscoin.test_rules import period
-from tests.market.features.settlement import test_fails as fails
+from tests.market.features.instruments.mirrors import DIGEST, TODAY, mirrored
+from tests.market.features.orders.stops import REGULATORS, release, stopped
+from tests.market.features.rscoin.periods import period
+from tests.market.features.settlement import fails
 from tests.market.market_world import (
     BASE_CASH,
     BOND,

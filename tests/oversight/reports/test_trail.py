@@ -22,24 +22,15 @@ from p2pledger.oversight.reports.trail.proof import (
     proved_steps,
     read_records,
     records_of,
-    write_records,
 )
 from p2pledger.oversight.reports.trail.replay import trail
 from p2pledger.oversight.reports.trail.subject import find_subject
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import account_named
 from tests.oversight.reports.conftest import BOND, JUDGMENT, SHARE, Market
+from tests.oversight.reports.trails import changes, rewritten
 
 pytestmark = pytest.mark.slow
-
-
-def changes(step: dict[str, Any], record: str) -> dict[tuple[str, str], tuple[str, str]]:
-    return {
-        (change["of"], each["field"]): (each["before"], each["after"])
-        for change in step["changes"]
-        for each in change["fields"]
-        if change["record"] == record
-    }
 
 
 def test_a_forced_transfer_shows_who_ordered_it_on_which_document(market: Market) -> None:
@@ -105,13 +96,6 @@ def proof(market: Market, tmp_path_factory: pytest.TempPathFactory) -> bytes:
     assert market.run("audit", "trail", "broker-6", "--proof", path).code == 0
     assert check_trail(io.BytesIO(path.read_bytes())).finality.header.epoch >= 2
     return path.read_bytes()
-
-
-def rewritten(records: list[Any]) -> io.BytesIO:
-    """With a new sum, as a forger would write it."""
-    file = io.BytesIO()
-    write_records(file, records)
-    return file
 
 
 def flipped(data: bytes, at: int) -> bytes:

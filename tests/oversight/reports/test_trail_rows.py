@@ -6,8 +6,8 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.repo.rows import AgreementRow, RepoRow
 from p2pledger.oversight.reports.trail.rows import change_of
 from p2pledger.primitives.names import asset_id
-from tests.market.features.contracts.test_contract_defaults import repo_market
-from tests.market.features.repo import test_repos as repos
+from tests.market.features.contracts.defaults import repo_market
+from tests.market.features.repo import repos
 from tests.market.market_world import founded
 
 

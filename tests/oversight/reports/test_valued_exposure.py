@@ -19,9 +19,9 @@ from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from tests.market.features.confidential.notes import pooled
 from tests.market.features.exchange.venue import FEN, ask, bid, enter, listed
-from tests.market.features.netting.test_members import capped
+from tests.market.features.netting.house import capped
 from tests.market.features.restrictions import company
-from tests.market.features.rscoin.test_rules import issued
+from tests.market.features.rscoin.periods import issued
 from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account, founded
 from tests.market.small_market import key
 from tests.market.trading import TODAY

@@ -12,8 +12,8 @@ import trio
 from p2pledger.services.fix.codec import Framer, encode
 from p2pledger.services.fix.dictionary import FIX44
 from p2pledger.services.fix.standard import standard_dictionary
+from tests.services.fix.echo_server import assert_echoes, serving
 from tests.services.fix.harness import report
-from tests.services.fix.test_acceptor import assert_echoes, serving
 
 COUNT = 20_000
 

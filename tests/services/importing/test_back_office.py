@@ -1,6 +1,5 @@
 """A back office's own file: what can change an amount, a date or an owner is applied or refused."""
 
-import zipfile
 from datetime import date, datetime
 from decimal import Decimal
 from pathlib import Path
@@ -18,7 +17,7 @@ from p2pledger.services.importing import Format, Problem, read_rows, vocabulary
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.reading import stage
 from p2pledger.services.importing.staging import Staging
-from tests.services.importing.test_reading import problems, read, rewritten
+from tests.services.importing.files import problems, read, rewritten, with_part
 
 ROW = {
     "Ref": "T-1",
@@ -342,16 +341,6 @@ def test_a_cells_format_is_applied_or_refused(tmp_path: Path, place: str, value,
     book.active[place] = value
     book.active[place].number_format = format
     expect(saved(book, tmp_path), expected)
-
-
-def with_part(path: Path, part: str, old: bytes, new: bytes) -> Path:
-    with zipfile.ZipFile(path) as archive:
-        parts = {name: archive.read(name) for name in archive.namelist()}
-    assert old in parts[part]
-    with zipfile.ZipFile(path, "w") as archive:
-        for name, data in (parts | {part: parts[part].replace(old, new)}).items():
-            archive.writestr(name, data)
-    return path
 
 
 @pytest.mark.parametrize("number", [27, 31, 36, 57, 58, 81])

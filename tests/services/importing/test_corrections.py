@@ -18,23 +18,11 @@ from p2pledger.client.api.client import Client, Refused
 from p2pledger.client.light.client import LightClient
 from p2pledger.primitives.names import account_named
 from p2pledger.services.importing import Counts, Format, Report, import_market_sync
-from tests.services.importing.test_back_office import with_part
-from tests.services.importing.test_import import (
-    ANN,
-    BO,
-    BOND,
-    HEADERS,
-    MARKET,
-    TODAY,
-    Desk,
-    desk,
-    places,
-    started,
-    trade,
-)
+from tests.services.importing.files import with_part
+from tests.services.importing.imports import ANN, BO, BOND, HEADERS, MARKET, TODAY, Desk, places, started, trade
+from tests.services.importing.imports import desk as desk
 from tests.services.venues.files import directory_of
 
-__all__ = ["desk"]
 pytestmark = pytest.mark.slow
 
 SCANS = pytest.mark.parametrize("scans", [True, False], ids=["by a scan", "one by one"])

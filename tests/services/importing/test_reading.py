@@ -13,8 +13,9 @@ from openpyxl import Workbook
 from openpyxl.xml.constants import SHARED_STRINGS, SHEET_MAIN_NS
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.services.importing import Format, Problem, read_rows, write_sample, write_template
+from p2pledger.services.importing import read_rows, write_sample, write_template
 from p2pledger.services.importing.workbook import _cell, sheets
+from tests.services.importing.files import problems, read, rewritten
 
 HEADER = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
 PLAIN = f"""{HEADER}
@@ -30,16 +31,6 @@ ROWS = [
 
 def dates(pattern: str, text: str = SEMICOLONS) -> str:
     return re.sub(r"\d{4}-\d\d-\d\d", lambda found: date.fromisoformat(found[0]).strftime(pattern), text)
-
-
-def read(folder: Path, content: str | bytes, **format) -> list:
-    path = folder / "t.csv"
-    path.write_bytes(content.encode() if isinstance(content, str) else content)
-    return list(read_rows(path, Format(**format)))
-
-
-def problems(found: list) -> list[tuple[int, str, str]]:
-    return [(each.row, each.column, each.cause) for each in found if isinstance(each, Problem)]
 
 
 SAVED = {
@@ -107,16 +98,6 @@ def workbook(path: Path, *rows: list) -> Path:
         book.active.append(row)
     book.create_sheet("empty")
     book.save(path)
-    return path
-
-
-def rewritten(path: Path, old: bytes, new: bytes) -> Path:
-    with zipfile.ZipFile(path) as archive:
-        parts = {name: archive.read(name) for name in archive.namelist()}
-    assert old in parts["xl/worksheets/sheet1.xml"]
-    with zipfile.ZipFile(path, "w", zipfile.ZIP_DEFLATED) as archive:
-        for name, data in parts.items():
-            archive.writestr(name, data.replace(old, new) if name.endswith("sheet1.xml") else data)
     return path
 
 

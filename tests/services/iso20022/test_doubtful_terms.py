@@ -10,10 +10,11 @@ from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, LEI, SHARE
+from tests.services.iso20022.back_office import Office
+from tests.services.iso20022.back_office import cluster as cluster
+from tests.services.iso20022.back_office import office as office
 from tests.services.iso20022.official import validated
-from tests.services.iso20022.test_messages import Office, cluster, office
 
-__all__ = ["cluster", "office"]
 pytestmark = pytest.mark.slow
 
 OTHER_LEI = "5493001KJTIIGC8Y1R12"

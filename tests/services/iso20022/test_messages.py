@@ -4,98 +4,31 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing
 from dataclasses import replace
 from datetime import timedelta
 from decimal import Decimal
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from p2pledger.client.access.consortium import Consortium, MemberPlan
+from p2pledger.client.access.consortium import Consortium
 from p2pledger.market.features.settlement.reasons import MEANINGS
 from p2pledger.market.index.past import Past
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import account_named, account_opened
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.iso20022 import inbox
-from p2pledger.services.iso20022.example import example
 from p2pledger.services.iso20022.outgoing import Recipient, status_advice
-from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings
-from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
-from tests.oversight.reports.conftest import BOND, CASH, LEI, SHARE, Market, at_noon
+from tests.oversight.reports.conftest import BOND, CASH, LEI, SHARE, at_noon
+from tests.services.iso20022.back_office import Office, code
+from tests.services.iso20022.back_office import cluster as cluster
+from tests.services.iso20022.back_office import office as office
 from tests.services.iso20022.official import validated
 
 pytestmark = pytest.mark.slow
-
-
-class Office(Market):
-    def file(self, name: str, *edits: str, delivers: bool = True) -> Path:
-        """The example with TxId ``name``-S or -B and reference ``name``; ``edits``: old, new, old, new ..."""
-        text = example(self.day(0), delivers=delivers).decode()
-        text = text.replace("SELL-1", f"{name}-S").replace("BUY-1", f"{name}-B").replace("TRADE-1", name)
-        for old, new in zip(edits[::2], edits[1::2], strict=True):
-            assert old in text
-            text = text.replace(old, new)
-        path = self.directory / "message.xml"
-        path.write_text(text, encoding="utf-8")
-        return path
-
-    def send(self, path: Path, *options: str) -> dict[str, Any]:
-        done = self.run("message", "in", path, *options, "--json")
-        assert "lines" in done.values, done.talk
-        [line] = done.values["lines"]
-        assert done.code == (line["outcome"] == "queued")
-        return line
-
-    def enter(self, name: str, *edits: str, delivers: bool = True) -> str:
-        line = self.send(self.file(name, *edits, delivers=delivers))
-        assert line["outcome"] == "entered", line
-        return line["instruction"]
-
-    def out(self, kind: str, *arguments: object) -> Any:
-        done = self.run("message", "out", kind, *arguments)
-        assert done.code == 0, done.talk
-        return validated(done.data.encode())
-
-    def cancel(self, tx_id: str, account: str, *options: str, movement: str = "DELI") -> dict[str, Any]:
-        target = {"TxId": tx_id, "SctiesMvmntTp": movement, "Pmt": "APMT"}
-        content = {"AcctOwnrTxId/SctiesSttlmTxId": target, "SfkpgAcct/Id": account}
-        (path := self.directory / "cancel.xml").write_bytes(write(CANCELLATION, {"SctiesTxCxlReq": content}))
-        validated(path.read_bytes())
-        return self.send(path, *options)
-
-    def answer_to(self, line: dict[str, Any], kind: str = "cancellation") -> tuple[str, str]:
-        [status] = self.out(kind, line["number"]).PrcgSts.iterchildren()
-        return status.tag.rpartition("}")[2], code(status)
-
-    @contextmanager
-    def settings(self, text: str) -> Iterator[None]:
-        (path := self.directory / SETTINGS_FILE).parent.mkdir(exist_ok=True)
-        path.write_text(text)
-        try:
-            yield
-        finally:
-            path.unlink()
-
-
-def code(status: Any) -> str:
-    return status.Rsn.Cd.Cd.text
-
-
-@pytest.fixture(scope="module")
-def cluster() -> Iterator[Cluster]:
-    regulators = [MemberPlan(name, ("regulator",)) for name in ("CSRC", "CBIRC")]
-    with Cluster(1, seed=7, index=True, processes=False, members=regulators) as made:
-        yield made
-
-
-@pytest.fixture(scope="module")
-def office(cluster: Cluster) -> Office:
-    return Office(cluster.directory, at_noon(cluster))
 
 
 def test_two_messages_match_settle_and_are_confirmed(office: Office, cluster: Cluster) -> None:

@@ -12,8 +12,8 @@ from p2pledger.services.iso20022.schemas import write
 from p2pledger.services.iso20022.versions import CANCELLATION
 from p2pledger.sync import Cluster
 from tests.oversight.reports.conftest import BOND, CASH, SHARE, at_noon
+from tests.services.iso20022.back_office import Office, code
 from tests.services.iso20022.official import validated
-from tests.services.iso20022.test_messages import Office, code
 
 pytestmark = pytest.mark.slow
 

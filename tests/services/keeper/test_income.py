@@ -1,6 +1,5 @@
 """Coupons and redemptions reach the holders of record once, whatever happens to the keeper."""
 
-import time
 from dataclasses import replace
 from decimal import Decimal
 
@@ -10,47 +9,11 @@ import trio
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.confidential.wallet import Wallet
 from p2pledger.primitives.market.confidential import ReplacePoolKey
-from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.services.keeper.signing import Keeper
-from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
+from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
+from tests.services.keeper.income import announce, cash, issue, logged
 
 pytestmark = pytest.mark.slow
-
-
-async def issue(desk):
-    """Leave 100 units of the bond, all in notes: 67 of A and 33 of B."""
-    ledger = desk.ledger
-    for party, asset in ((A, BOND), (A, "CND100000017@CCDC"), (B, BOND), (C, BOND)):
-        (await ledger.do("redeem", asset=asset, source=party, amount=10**6 - 100 * (party == A))).check()
-    (await ledger.transfer(C, "CCDC", CNY, 50_000)).check()
-    (await ledger.enter_pool(A, BOND, 100)).check()
-    await ledger.lodge_tickets(B, BOND)
-    (await ledger.transfer(A, B, BOND, 33, confidential=True)).check()
-
-
-async def announce(desk, kind, amount, days):
-    market, today = desk.ledger.market, time.time_ns() // 1_000_000 // DAY_MS
-    dates = {"record_day": day_text(today + days), "payment_day": day_text(today + days + 7)}
-    terms = {"by": "CCDC", "asset": BOND, "money": CNY, "per": "100", "amount": amount}
-    action = (await market.announce_action(kind=kind, **terms, **dates)).check().made
-    (await market.fund_action(action=action, money=CNY, amount=amount)).check()
-
-
-async def logged(caplog, text, times=1):
-    with trio.fail_after(120):
-        while caplog.text.count(text) < times:  # noqa: ASYNC110
-            await trio.sleep(0.05)
-
-
-async def eventually(holds):
-    with trio.fail_after(120):
-        while not await holds():  # noqa: ASYNC110
-            await trio.sleep(0.1)
-
-
-async def cash(desk, party):
-    """Return a broker's income in notes, and in public."""
-    return await desk.held(party, CNY), (await desk.ledger.holdings(party))[CNY] - 10**7
 
 
 @pytest.mark.parametrize("rules", [5, 6])

@@ -8,8 +8,7 @@ from p2pledger.primitives.market.changes import ActivateRules
 from p2pledger.primitives.market.confidential import collected_id, pool_account
 from p2pledger.primitives.names import asset_id
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
-from tests.services.keeper.test_income import announce, cash, eventually, issue, logged
-from tests.services.keeper.test_successor_keeper_pays_no_coupon import enact
+from tests.services.keeper.income import announce, cash, enact, eventually, issue, logged
 
 pytestmark = pytest.mark.slow
 

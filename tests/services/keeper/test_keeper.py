@@ -26,8 +26,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.keeper import tickets
 from p2pledger.services.keeper.register import FILE, Register, open_store
 from tests.client.confidential.cheap import pool_keys, viewing_key
-from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
-from tests.client.confidential.test_wallet import code_of
+from tests.client.confidential.desk import BOND, CNY, A, B, C, code_of, open_desk
 
 ORDER = {"authority": "CSRC", "approver": "CBIRC"}
 

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from tests.client.confidential.desk import BOND, CNY, A, B, C, open_desk
-from tests.services.keeper.test_income import announce, cash, eventually, issue, logged
+from tests.services.keeper.income import announce, cash, eventually, issue, logged
 
 OWN_BOND = "DE0005140008@CSDC"
 

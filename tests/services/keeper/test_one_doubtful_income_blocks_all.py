@@ -10,7 +10,7 @@ from p2pledger.primitives.market.confidential import PayPoolIncome
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
-from tests.services.keeper.test_income import cash, eventually, issue
+from tests.services.keeper.income import cash, eventually, issue
 
 pytestmark = pytest.mark.slow
 

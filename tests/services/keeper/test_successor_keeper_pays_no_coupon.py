@@ -10,25 +10,16 @@ import pytest
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember, NameSuccessor
 from p2pledger.primitives.market.confidential import PayPoolIncome, collected_id
-from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.services.keeper.signing import Keeper
 from tests.client.confidential.desk import CNY, A, B, C, open_desk
-from tests.services.keeper.test_income import cash, eventually, logged
+from tests.services.keeper.income import cash, enact, eventually, logged
 
 BOND = "CND100000017@CCDC"
 
 
 pytestmark = pytest.mark.slow
-
-
-async def enact(desk, *changes):
-    ledger, voter = desk.ledger, desk.account("CSDC")
-    made = Propose(voter, bytes(16), "A change", (Option("yes", tuple(each.encode() for each in changes)),))
-    operations = [made, CastVote(voter, made.id, (1,))]
-    (await ledger.client.transact(operations, *await ledger.signing(operations))).check()
-    (await ledger.transfer(C, "CCDC", CNY, 1)).check()  # The next block enacts it.
 
 
 async def replace_keeper(desk):

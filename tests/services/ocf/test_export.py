@@ -29,16 +29,18 @@ from tests.market.features.cap_table.company import (
     DAVE,
     GRANT,
     ISSUER,
+    MILESTONES,
     PREFERRED,
+    SAFE,
+    WARRANT,
+    WITH_WINDOWS,
     company,
     define,
+    founders_vesting,
     journal,
     records,
     table,
 )
-from tests.market.features.cap_table.test_grants import MILESTONES
-from tests.market.features.cap_table.test_leavers import WITH_WINDOWS
-from tests.market.features.cap_table.test_records import SAFE, WARRANT, founders_vesting
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,

@@ -5,7 +5,7 @@ import pytest
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import LinkLedger
 from p2pledger.services.relay.descriptions import Description
-from tests.cluster.test_restart import Survivors
+from tests.cluster.restarts import Survivors
 
 
 def test_a_restart_within_an_epoch_names_the_new_validators():

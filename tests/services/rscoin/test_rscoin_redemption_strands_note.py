@@ -8,7 +8,7 @@ from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services.rscoin.committee import address_text
 from p2pledger.services.rscoin.protocol import RscoinFailed
-from tests.services.rscoin.test_wallet import Market
+from tests.services.rscoin.market import Market
 
 pytestmark = pytest.mark.slow
 

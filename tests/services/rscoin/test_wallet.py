@@ -10,7 +10,7 @@ import trio
 
 from p2pledger.cluster.local import Cluster
 from p2pledger.engine.storage.files import write_durably
-from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY, found_money
+from p2pledger.lab.demo.rscoin import CENTRAL_BANK, MONEY
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services.rscoin import bank as bank_module
 from p2pledger.services.rscoin import wallet as wallet_module
@@ -18,8 +18,8 @@ from p2pledger.services.rscoin.bank import Bank
 from p2pledger.services.rscoin.committee import Committee, address_text
 from p2pledger.services.rscoin.party import Party
 from p2pledger.services.rscoin.protocol import RscoinFailed
-from p2pledger.services.rscoin.server import serve
 from p2pledger.services.rscoin.wallet import Wallet
+from tests.services.rscoin.market import Market
 
 
 class Killed(OSError):
@@ -60,42 +60,6 @@ class Killer:
             await call()
         was_killed, self.left = self.left == 0, -1
         return was_killed
-
-
-class Market:
-    async def start(self, cluster, nursery, folder):
-        self.ledger, self.nursery, self.folder, self.scopes = await cluster.ledger(), nursery, folder, {}
-        await found_money(self.ledger, "broker-1")
-        keys = cluster.consortium.member_keys
-        self.parties = [await Party.of(self.ledger, who, MONEY, keys[who]) for who in ("PBOC", "broker-1", "broker-2")]
-        self.bank, self.payer, self.payee = (
-            Bank(self.parties[0], folder),
-            *(Wallet(x, folder) for x in self.parties[1:]),
-        )
-        self.addresses = [await nursery.start(self.mintette, number, 0) for number in range(8)]
-
-    async def mintette(self, number, port, task_status):
-        bank, self.scopes[number] = self.parties[0], (trio.CancelScope(), trio.Event())
-        scope, ended = self.scopes[number]
-        with scope:
-            keys = bank.scheme_id, bank.keypair.public_key
-            await serve(self.folder / str(number), *keys, "127.0.0.1", port, task_status.started)
-        ended.set()
-
-    async def stop(self, *numbers):
-        for scope, ended in map(self.scopes.get, numbers):
-            scope.cancel()
-            await ended.wait()
-
-    async def restart(self, *numbers):
-        for number in numbers:
-            await self.nursery.start(self.mintette, number, self.addresses[number].port)
-
-    async def held(self):
-        """Return the payer's and the payee's notes, which must equal the reserve."""
-        held = [(await each.balance()).spendable for each in (self.payer, self.payee)]
-        assert sum(held) == self.parties[0].amount((await self.parties[0].scheme()).reserve)
-        return held
 
 
 async def refused(code, call, kind=InvalidInput):

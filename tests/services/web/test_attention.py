@@ -10,6 +10,7 @@ from p2pledger.market.reading.readers import Reader
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.instructions import Leg, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault
 from p2pledger.primitives.market.orders import Power
@@ -19,18 +20,19 @@ from p2pledger.services.web.read_context import Look
 from p2pledger.services.web.records import json_of
 from tests.market.authority import by_authority
 from tests.market.closing import close
-from tests.market.features.contracts import test_contracts, test_margin
-from tests.market.features.corporate_actions import test_bonds, test_servicing
-from tests.market.features.faults.test_parked_tasks import break_task, escrow  # noqa: F401
-from tests.market.features.instruments.test_mirrors import Reconcile, mirrored
+from tests.market.features.contracts import contracts, margin
+from tests.market.features.corporate_actions import bonds, servicing
+from tests.market.features.faults.broken_tasks import break_task as break_task
+from tests.market.features.faults.broken_tasks import escrow
+from tests.market.features.instruments.mirrors import mirrored
 from tests.market.features.netting import house
-from tests.market.features.netting.test_debts import short_of_cover
-from tests.market.features.payments import test_payments
-from tests.market.features.payments.test_payments import short  # noqa: F401
-from tests.market.features.recovery import test_recovery
-from tests.market.features.repo import test_repos
-from tests.market.features.repo.test_repos import world  # noqa: F401
-from tests.market.features.settlement import test_fails
+from tests.market.features.netting.house import short_of_cover
+from tests.market.features.payments import payments
+from tests.market.features.payments.payments import short as short
+from tests.market.features.recovery import recoveries
+from tests.market.features.repo import repos as repos_support
+from tests.market.features.repo.repos import world as world
+from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, account, founded, with_money
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, matched
@@ -92,66 +94,64 @@ def test_collateral_and_debts_name_their_market():
 
 
 def test_an_issuer_that_has_not_paid():
-    market = test_servicing.market()
-    test_servicing.fund(market, test_servicing.announced(market), 10_000)
+    market = servicing.market()
+    servicing.fund(market, servicing.announced(market), 10_000)
     assert reported(market) == {}
-    test_bonds.live(market, TODAY + 2)
+    bonds.live(market, TODAY + 2)
     assert reported(market) == {"unfunded_action": [("issuer", "200.00")]}
 
 
 def test_a_bond_that_waits_for_its_fixing():
-    market = test_servicing.market()
-    market.do(test_bonds.bond(**test_bonds.FLOATING), "issuer", "csdc")
-    market.wait_until(at(test_bonds.SEPTEMBER - 1))
-    test_bonds.live(market, test_bonds.SEPTEMBER + 1)
+    market = servicing.market()
+    market.do(bonds.bond(**bonds.FLOATING), "issuer", "csdc")
+    market.wait_until(at(bonds.SEPTEMBER - 1))
+    bonds.live(market, bonds.SEPTEMBER + 1)
     assert reported(market)["waiting_bond"] == [("issuer", "0")]
 
 
 def test_a_fail_its_penalty_and_an_unmatched_instruction():
-    market = test_fails.market()
-    market.do(test_fails.mandate(test_fails.ALICE, 0), "alice")
-    test_fails.sold(market)
+    market = fails.market()
+    market.do(fails.mandate(fails.ALICE, 0), "alice")
+    fails.sold(market)
     market.do(instruct("carol", dvp("carol", "dave"), "dave"), "carol")
-    test_fails.run(market, at(TODAY, 18))
+    fails.run(market, at(TODAY, 18))
     close(market)
     fail = {"failing_instruction": [("alice", "0")], "penalty": [("alice", "50.00")]}
     unmatched = {"blocked_instruction": [("carol", "0")]}
     assert [reported(market, name) for name in ("regulator", "bob", "dave")] == [fail | unmatched, fail, unmatched]
 
 
-def test_a_repo_margin_call_and_a_failed_repurchase(world):  # noqa: F811
-    identifier = test_repos.called(world)
+def test_a_repo_margin_call_and_a_failed_repurchase(world):
+    identifier = repos_support.called(world)
     close(world)
     assert [reported(world, name) for name in ("bob", "carol")] == [{"margin_call": [("alice", "18.00")]}, {}]
     found = repos.repo(look_at(world, "bob"), identifier)
     assert (found.valuation.exposure, found.valuation.collateral, found.valuation.shortfall) == (9_000, 7_200, 1_800)
     assert repos.repo(look_at(world, "bob"), found.agreement.agreement).lines == (found.repo,)
     assert [len(repos.repos(look_at(world, name)).lines) for name in ("regulator", "bob", "carol")] == [1, 1, 0]
-    test_repos.publish(world, 2, "1")
-    test_repos.spend(world)
-    test_repos.until(world, 7)
+    repos_support.publish(world, 2, "1")
+    repos_support.spend(world)
+    repos_support.until(world, 7)
     assert reported(world)["late_repo"] == [("alice", "0")]
 
 
 def test_a_contract_with_a_margin_call_and_one_that_is_late():
-    market, _ = test_margin.margined()
-    test_margin.publish(market, 1, "900")
-    test_bonds.live(market, TODAY + 2)
+    market, _ = margin.margined()
+    margin.publish(market, 1, "900")
+    bonds.live(market, TODAY + 2)
     assert [party for party, _ in reported(market)["margin_call"]] == ["bob"]
     market = founded()
-    test_contracts.begun(
-        market, test_contracts.agreed(**test_contracts.loan(notionalPrincipal="600", gracePeriod="P5D"))
-    )
-    test_bonds.live(market, TODAY + 2)
+    contracts.begun(market, contracts.agreed(**contracts.loan(notionalPrincipal="600", gracePeriod="P5D")))
+    bonds.live(market, TODAY + 2)
     assert reported(market) == {"late_contract": [("alice", "600.00")]}
 
 
-def test_a_queued_payment(short):  # noqa: F811
-    short.do(test_payments.pay("alice", "carol", 5_000), "alice")
+def test_a_queued_payment(short):
+    short.do(payments.pay("alice", "carol", 5_000), "alice")
     assert reported(short) == {"queued_payment": [("alice", "50.00")]}
 
 
-def test_a_quarantine_a_break_an_order_and_a_parked_task(break_task):  # noqa: F811
+def test_a_quarantine_a_break_an_order_and_a_parked_task(break_task):
     market = with_money(founded())
     mirrored(market, BOND_ACROSS)
     market.do(Issue(BOND_ACROSS, account("carol"), 700), "issuer")
@@ -174,7 +174,7 @@ def test_a_hold_and_a_fail_are_found_among_more_trades_than_other_kinds_may_read
     trades = [matched(market, settle_day=TODAY + 2) for _ in range(20)]
     market.do(SetHold(trades[7], account("bob"), True), "bob")
     matched(market, dvp(quantity=10**9), settle_day=TODAY + 1)
-    test_bonds.live(market, TODAY + 1)
+    bonds.live(market, TODAY + 1)
     for kind in ("failing_instruction", "blocked_instruction"):
         [group] = attention.attention(look_at(market), kind).lines
         assert (group.count, group.is_complete) == (1, True)
@@ -192,9 +192,9 @@ def test_a_venues_instruction_is_blocked_until_all_have_affirmed_it():
 
 def test_a_pending_recovery_is_shown_to_its_owner_and_guardians():
     market = founded()
-    market.do(test_recovery.GUARDIANS, "alice")
-    test_recovery.wait(market, 49)
-    market.do(test_recovery.START, "broker", "icbc")
+    market.do(recoveries.GUARDIANS, "alice")
+    recoveries.wait(market, 49)
+    market.do(recoveries.START, "broker", "icbc")
     close(market)
     pending = {"recovery": [("alice", "0")]}
     assert [reported(market, name) for name in ("regulator", "alice", "cmbc", "dave")] == [pending] * 3 + [{}]

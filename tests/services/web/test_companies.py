@@ -10,8 +10,8 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.sync import Cluster
+from tests.services.web.clients import closed as closed
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
-from tests.services.web.test_tokens import closed  # noqa: F401
 
 pytestmark = pytest.mark.slow
 
@@ -51,7 +51,7 @@ def company(cluster: Cluster, web: Web) -> None:
 
 
 @pytest.fixture
-def readers(cluster: Cluster, web: Web, closed: None) -> list[dict[str, str]]:  # noqa: F811
+def readers(cluster: Cluster, web: Web, closed: None) -> list[dict[str, str]]:
     """The company, a holder and a stranger."""
     return [bearer(web, keypair(cluster, name), name) for name in ("broker-8", "broker-1", "broker-5")]
 

@@ -1,14 +1,12 @@
 """Events as they happen: each once, in order, for many readers, and for those who were away."""
 
-import json
 import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
-from http.client import HTTPConnection, HTTPResponse, IncompleteRead
+from contextlib import ExitStack, suppress
+from http.client import IncompleteRead
 from itertools import pairwise
 from typing import Any
-from urllib.parse import urlsplit
 
 import pytest
 from starlette.datastructures import Headers
@@ -17,37 +15,10 @@ from p2pledger.cluster.index_folder import folder_of
 from p2pledger.services.web import live
 from p2pledger.services.web.guard import Reach
 from p2pledger.sync import Cluster
+from tests.services.web.clients import reading
 from tests.services.web.conftest import CND, CNY, Web, served
 
 pytestmark = pytest.mark.slow
-
-
-@contextmanager
-def reading(web: Web, query: str, **headers: str) -> Iterator[Iterator[dict[str, Any]]]:
-    """The events of a stream; ends it."""
-    place = urlsplit(web.address)
-    connection = HTTPConnection(place.hostname or "", place.port, timeout=60)
-    connection.request(
-        "GET", f"/api/v1/live{query}", headers={name.replace("_", "-"): headers[name] for name in headers}
-    )
-    response = connection.getresponse()
-    assert response.status == 200, response.read()
-    try:
-        yield _events(response)
-    finally:
-        response.close()
-        connection.close()
-
-
-def _events(response: HTTPResponse) -> Iterator[dict[str, Any]]:
-    fields: dict[str, Any] = {}
-    for line in response:
-        name, _, value = line.decode().rstrip("\n").partition(": ")
-        if name:
-            fields[name] = value
-        elif "event" in fields:
-            yield {**json.loads(fields["data"]), "event": fields["event"], "id": fields.get("id")}
-            fields = {}
 
 
 def trade(cluster: Cluster, count: int = 1) -> int:

@@ -17,9 +17,9 @@ from p2pledger.services.web.guard import MOST_BODY_BYTES, Guard, Reach
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_session import Desk
 from p2pledger.sync import Cluster
+from tests.services.web.clients import signed
 from tests.services.web.conftest import CNY, Web, bearer, keypair, served
 from tests.services.web.proxies import NAME, PATIENCE_S, Proxy, documented, proxied
-from tests.services.web.test_submitting import signed
 
 pytestmark = pytest.mark.slow
 

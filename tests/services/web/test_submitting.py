@@ -14,14 +14,10 @@ from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
 from p2pledger.services.web import draft_store
 from p2pledger.sync import Cluster
+from tests.services.web.clients import signed
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair, served_apart
 
 pytestmark = pytest.mark.slow
-
-
-def signed(cluster: Cluster, amount: str) -> bytes:
-    draft = cluster.ledger("broker-1").draft("transfer", source="broker-1", target="broker-2", asset=CNY, amount=amount)
-    return draft.sign(keypair(cluster, "broker-1")).signed
 
 
 def test_a_signed_transaction_is_simulated_submitted_and_found(cluster: Cluster, web: Web) -> None:

@@ -21,6 +21,7 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.services.web.app import RESOURCES
 from p2pledger.services.web.tokens import LONGEST_MS, Token, read_token
 from p2pledger.sync import Cluster
+from tests.services.web.clients import closed as closed
 from tests.services.web.conftest import CND, CNY, Web, bearer, keypair
 
 pytestmark = pytest.mark.slow
@@ -61,24 +62,6 @@ def test_others_are_refused_by_name(text: str, code: str) -> None:
     with pytest.raises(InvalidInput) as refusal:
         taken(text)
     assert refusal.value.code == code
-
-
-@pytest.fixture
-def closed(cluster: Cluster, web: Web) -> Iterator[None]:
-    """The network while each reads what concerns him."""
-    ledger, keepers = cluster.ledger("CCDC"), ("CCDC", "CSDC", "ICBC")
-    said = [{"issuer": keeper, "subject": keeper, "topic": "readers"} for keeper in keepers]
-    trusted = [("trust_issuer", {"by": "CCDC", "topic": "readers", "issuer": keeper, "on": True}) for keeper in keepers]
-    ledger.all_of([*trusted, *(("issue_claim", {**each, "value": "entitled"}) for each in said)]).check()
-    wait_for(web, is_closed=True)
-    yield
-    ledger.all_of([("revoke_claim", each) for each in said]).check()
-    wait_for(web, is_closed=False)
-
-
-def wait_for(web: Web, *, is_closed: bool) -> None:
-    while web.get("status")["is_closed"] is not is_closed:
-        pass
 
 
 def test_in_a_closed_network_each_reads_what_concerns_him(cluster: Cluster, web: Web, closed: None) -> None:

@@ -7,7 +7,7 @@ import pytest
 from p2pledger.engine.ledger.elections import pos
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Stake
-from tests.engine.ledger.elections.test_stake_total import ALICE, PRODUCER, send
+from tests.engine.ledger.elections.staking import ALICE, PRODUCER, send
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
 from tests.market.small_market import key
 

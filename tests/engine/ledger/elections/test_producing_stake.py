@@ -22,10 +22,10 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, encoded
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
-from tests.engine.ledger.elections.test_stake_total import ALICE, PRODUCER, founded, send, stake, total
+from tests.engine.ledger.elections.staking import ALICE, PRODUCER, founded, send, stake, total
 from tests.engine.ledger.engines import Chain, network
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain_genesis
-from tests.market.features.validators.test_frozen_stakes import NEW, OLD, frozen
+from tests.market.features.validators.frozen_stakes import NEW, OLD, frozen
 from tests.market.small_market import key
 
 WINDOW, UPGRADE_HEIGHT, SEED = 7, 4, 1

@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.elections.dpos import Schedule
 from p2pledger.engine.ledger.elections.ranking import Ranked, Ranking, check_ranking
 from p2pledger.primitives.chain import transactions as tx
 from tests.engine.ledger.engines import Chain, network
-from tests.market.execution.test_bounded import Metered
+from tests.market.execution.metering import Metered
 from tests.market.small_market import account
 
 ALICE = account("alice")

@@ -4,9 +4,8 @@ import pytest
 
 from p2pledger.engine.ledger.elections import pos
 from p2pledger.primitives.chain import transactions as tx
-from tests.engine.ledger.elections import test_stake_slowdown as slowdown
-from tests.engine.ledger.elections.test_stake_total import ALICE, PRODUCER, founded, send, stake
-from tests.engine.ledger.elections.test_stake_total_with_others import predicted_and_executed
+from tests.engine.ledger.elections import production
+from tests.engine.ledger.elections.staking import ALICE, PRODUCER, founded, predicted_and_executed, send, stake
 from tests.engine.ledger.engines import PRODUCERS
 from tests.market.small_market import key
 
@@ -15,16 +14,16 @@ IDLE_KEY = bytes(32)
 
 @pytest.mark.parametrize(("amounts", "steps"), [([160] * 100, ()), ([16_000], (1_000, 63, 4, 1))])
 def test_idle_stake_does_not_let_the_producing_stake_leave_in_pieces(amounts, steps):
-    chain = slowdown.founded(amounts, coin_age_cap=30)
-    slowdown.produce(chain, stake(2_000, 40, IDLE_KEY))
+    chain = production.founded(amounts, coin_age_cap=30)
+    production.produce(chain, stake(2_000, 40, IDLE_KEY))
     for _ in range(130):
-        slowdown.produce(chain)
-    operations = slowdown.withdrawals(chain)
+        production.produce(chain)
+    operations = production.withdrawals(chain)
     for number, amount in enumerate(steps):
         smaller = stake(amount, number)
         operations.insert(-1, smaller)
         operations.append(tx.Unstake(ALICE, smaller.id))
-    slowdown.produce(chain, *operations)
+    production.produce(chain, *operations)
     assert sum(row.amount for _, row in pos.stakes_of(chain.version, PRODUCER)) >= 16_000 // 32
 
 

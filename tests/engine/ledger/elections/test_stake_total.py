@@ -12,43 +12,20 @@ from p2pledger.engine.ledger.elections.stake_total import (
     StakeTotal,
     add_to_total,
     advance_total,
-    check_total,
     stake_total,
 )
 from p2pledger.engine.node import stakes
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Stake
-from p2pledger.primitives.names import stake_id
+from tests.engine.ledger.elections.staking import ALICE, PRODUCER, founded, send, stake, total
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
-from tests.market.small_market import account, key
+from tests.market.small_market import key
 
-ALICE, PRODUCER = account("alice"), key(PRODUCERS[0]).public_key
 WINDOW = 45
-
-
-def founded(*amounts, engine="pos", rules_version=5):
-    """Return a chain whose only stakes are Alice's, and their withdrawals."""
-    genesis = replace(network(engine), stakes=tuple(Stake(ALICE, amount, PRODUCER) for amount in amounts))
-    withdrawals = [tx.Unstake(ALICE, stake_id(ALICE, n.to_bytes(16, "big"))) for n in range(len(amounts))]
-    return Chain(genesis, rules_version=rules_version), withdrawals
-
-
-def send(chain, *operations):
-    receipts = chain.block(*(chain.signed(one, "alice") for one in operations), at=chain.header(producer=PRODUCER))
-    assert check_total(chain.version) == []
-    return [each.reason.title for each in receipts]
-
-
-def stake(amount, number=0, behind=PRODUCER):
-    return tx.Stake(ALICE, amount, bytes([number + 1]) * 16, behind)
 
 
 def dust(count):
     return [stake(1, n, bytes([n]) * 32) for n in range(count)]
-
-
-def total(chain):
-    return stake_total(Books(chain.version))
 
 
 def test_the_last_stake_stays_until_a_16th_of_it_is_staked():

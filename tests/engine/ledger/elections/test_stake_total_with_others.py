@@ -6,21 +6,12 @@ import pytest
 
 from p2pledger.engine.ledger.elections import pos
 from p2pledger.engine.ledger.elections.stake_total import check_total
-from p2pledger.market.execution.transition import simulate
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Money, Stake
-from tests.engine.ledger.elections.test_stake_slowdown import founded as founded_with
-from tests.engine.ledger.elections.test_stake_slowdown import produce
-from tests.engine.ledger.elections.test_stake_total import ALICE, PRODUCER, founded, send, stake, total
+from tests.engine.ledger.elections.production import founded as founded_with
+from tests.engine.ledger.elections.production import produce
+from tests.engine.ledger.elections.staking import ALICE, PRODUCER, founded, predicted_and_executed, send, stake, total
 from tests.engine.ledger.engines import Chain, network
-
-
-def predicted_and_executed(chain, operation):
-    signed, header = chain.signed(operation, "alice"), chain.header(producer=PRODUCER)
-    context = {"height": header.height, "time_ms": header.time_ms, "rules_version": chain.rules_version}
-    predicted = simulate(chain.version, signed, spec=chain.spec, **context).receipt
-    (executed,) = chain.block(signed, at=header)
-    return predicted.reason.title, executed.reason.title
 
 
 def test_simulation_refuses_to_withdraw_the_last_stake_in_the_first_block_of_rules_5():

@@ -1,7 +1,6 @@
 """Holders' votes: who has the votes, how ballots count, the results, the bounds, and who sees what."""
 
 from dataclasses import replace
-from itertools import count
 
 import pytest
 
@@ -10,37 +9,53 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.corporate_actions import ActionRow, Entitled
 from p2pledger.market.features.ballots import views as ballot_views
 from p2pledger.market.features.ballots.results import result_of, threshold_of
-from p2pledger.market.features.ballots.rows import Tally, VoteStatus, require_vote
+from p2pledger.market.features.ballots.rows import Tally, VoteStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.market.overview import views
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import FundAction, WithdrawAction
-from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBallot, MajorityBase, WithdrawVote
+from p2pledger.primitives.market.ballots import AppointProxy, MajorityBase, WithdrawVote
 from p2pledger.primitives.market.instruments import Describe, Nature
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import RepoKind
-from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.responses.ballots import Ballots, HoldersVote, Votes
+from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.responses.ballots import Ballots, Votes
 from p2pledger.primitives.responses.identifiers import Identifiers
-from p2pledger.primitives.responses.views import Actions, Income, Tasks, unpack
+from p2pledger.primitives.responses.views import Actions, Income, Tasks
 from tests.market.closing import close
+from tests.market.features.ballots.ballots import (
+    ALICE,
+    BOB,
+    BROKER,
+    CAROL,
+    CSDC,
+    DAVE,
+    ISSUER,
+    SHARE_ACROSS,
+    ask,
+    ballot,
+    call,
+    cast,
+    opened,
+    rights,
+    shown,
+    tally,
+    terms_in,
+    until,
+    votes_of,
+    with_pool,
+)
 from tests.market.features.corporate_actions import reorganising
-from tests.market.features.corporate_actions.test_servicing import market
-from tests.market.features.repo import test_repos
+from tests.market.features.corporate_actions.servicing import market
+from tests.market.features.repo import repos
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account, founded
-from tests.market.small_market import key
 from tests.market.trading import calendar
 
-ALICE, BOB, CAROL, DAVE, BROKER, ISSUER, CSDC = map(
-    account, ["alice", "bob", "carol", "dave", "broker", "issuer", "csdc"]
-)
-SHARE_ACROSS = asset_id("US0378331005@CCDC")
 BOARD = {"candidates": ("Ann", "Bo", "Cy", "Di"), "seats": 3}
 AUTHORITIES = account("regulator"), account("court")
-_SALTS = count()
 
 
 @pytest.fixture
@@ -51,70 +66,10 @@ def world():
     assert check_invariants(world.version) == []
 
 
-def terms_in(world, **changes):
-    today = world.now_ms // DAY_MS
-    terms = CallVote(ISSUER, next(_SALTS).to_bytes(16), "Merge?", (SHARE,), today, (today + 3) * DAY_MS)
-    return replace(terms, **changes)
-
-
-def call(world, **changes):
-    terms = terms_in(world, **changes)
-    world.do(terms, "issuer", "csdc")
-    return terms
-
-
-def until(world, terms, status=VoteStatus.OPEN):
-    while require_vote(world.books, terms.id).status < status:
-        world.wait_until(max(next_work_ms(world.version), world.now_ms + 1))
-    return terms
-
-
-def opened(world, **changes):
-    return until(world, call(world, **changes))
-
-
-def ballot(terms, by, *choices, asset=SHARE, holder=b"", omnibus=b"", **votes):
-    return CastBallot(account(by), terms.id, asset, choices or tuple(votes), tuple(votes.values()), holder, omnibus)
-
-
-def cast(world, terms, by, *choices, **more):
-    world.do(ballot(terms, by, *choices, **more), by)
-
-
-def ask(world, reader, kind, view, *arguments):
-    return unpack(kind, views.view(world.version, world.place, key(reader).public_key, view, arguments))
-
-
-def shown(world, terms, reader="dave"):
-    return ask(world, reader, HoldersVote, "vote", terms.id)
-
-
-def tally(world, terms):
-    [line] = shown(world, terms).classes
-    return line.eligible, line.present, {each.choice: each.amount for each in line.choices if each.amount}
-
-
-def rights(world, terms, name, reader=""):
-    return ask(world, reader or name, Ballots, "voting_rights", terms.id, account(name), b"").lines
-
-
-def votes_of(world, terms, *names):
-    return [sum(line.available for line in rights(world, terms, name)) for name in names]
-
-
 def tasks(world, name, reader=""):
     return [
         line for line in ask(world, reader or name, Tasks, "tasks", account(name)).lines if line.what == "cast_ballot"
     ]
-
-
-def with_pool(world):
-    """The broker's omnibus account holds 600 of Alice's shares: 200 for Bob, 100 for Dave, 50 for the issuer."""
-    pool = world.open("broker", "pool")
-    world.do(RegisterAccount(pool, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
-    shares = [Allocate(pool, b"", who, SHARE, units) for who, units in ((BOB, 200), (DAVE, 100), (ISSUER, 50))]
-    world.do([Transfer(ALICE, pool, SHARE, 600), *shares], "alice", "broker")
-    return pool
 
 
 def test_a_resolution_from_its_call_to_its_retirement():
@@ -245,11 +200,11 @@ def test_encumbered_shares_vote_and_those_of_the_issuer_or_a_mirror_do_not(world
 @pytest.mark.parametrize("kind", RepoKind)
 def test_shares_on_repo_vote_with_their_title(kind):
     world = market()
-    world.do([calendar(), test_repos.TERMS], "operator", "alice", "bob")
-    test_repos.publish(world, 0, "1")
-    test_repos.started(world, kind)
+    world.do([calendar(), repos.TERMS], "operator", "alice", "bob")
+    repos.publish(world, 0, "1")
+    repos.started(world, kind)
     terms = opened(world, assets=(BOND,))
-    lent = 100 * (kind is test_repos.TITLE)
+    lent = 100 * (kind is repos.TITLE)
     assert votes_of(world, terms, "alice", "bob") == [1_000 - lent, 1_000 + lent]
 
 

@@ -5,18 +5,43 @@ from dataclasses import replace
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.overview import views
-from p2pledger.primitives.chain.transactions import Define
-from p2pledger.primitives.market.cap_table import GrantOptions, SetShareClass
+from p2pledger.primitives.chain.transactions import Define, Issue, Lock
+from p2pledger.primitives.market.cap_table import (
+    AddRecord,
+    ExerciseOptions,
+    ExerciseWindow,
+    GrantOptions,
+    LeavingReason,
+    PeriodUnit,
+    RecordKind,
+    SetOptionPool,
+    SetShareClass,
+)
+from p2pledger.primitives.market.vesting import Trigger, VestingCondition
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses import cap_table as lines
 from p2pledger.primitives.responses.views import unpack
-from tests.market.market_world import CASH, SHARE, account, founded, key
+from tests.market.features.corporate_actions.reorganising import with_outturns
+from tests.market.market_world import CASH, DAY_MS, SHARE, START_MS, account, founded, key
 
 ISSUER, ALICE, BOB, CAROL, DAVE = map(account, ("issuer", "alice", "bob", "carol", "dave"))
 PREFERRED = asset_id("US0231351067@CSDC")
 COMMON = SetShareClass(SHARE, "Common", "CS", 10_000)
 GRANT = GrantOptions(SHARE, "EC-1", BOB, 480, 25 * 10**6, CASH, months=48, cliff_months=12)
 """Options at 0.25, of which 120 vest after a year."""
+MILESTONES = (
+    VestingCondition("start", Trigger.START, next=("abandoned", "half")),
+    VestingCondition("abandoned", Trigger.EVENT),
+    VestingCondition("half", Trigger.DAYS, 1, 2, after="start", length=10, next=("launch",)),
+    VestingCondition("launch", Trigger.EVENT, 1, 1, of_remainder=True),
+)
+TODAY = START_MS // DAY_MS
+RESIGNED, DIED = LeavingReason.VOLUNTARY_OTHER, LeavingReason.INVOLUNTARY_DEATH
+WINDOWS = ExerciseWindow(LeavingReason.ANY, 10, PeriodUnit.DAYS), ExerciseWindow(DIED, 1, PeriodUnit.YEARS)
+WITH_WINDOWS = replace(GRANT, start_day=TODAY - 366, expiry_day=TODAY + 900, windows=WINDOWS)
+"""120 of its 480 options have vested."""
+SAFE = AddRecord(ISSUER, "SAFE-1", RecordKind.SAFE, DAVE, paid="250000 USD", terms="cap 8000000 USD")
+WARRANT = AddRecord(ISSUER, "W-1", RecordKind.WARRANT, CAROL, SHARE, 101, "", "1 USD", TODAY + 8)
 
 
 def company(**parameters):
@@ -74,3 +99,19 @@ def journal(world, of=ISSUER, reader="issuer"):
     while page := view(world, lines.JournalPage, "cap_table_journal", of, len(found) + 1, reader=reader).lines:
         found += page
     return found
+
+
+def with_options():
+    """Bob has exercised 20 of his 120 vested options. Some of Alice's two certificates are locked."""
+    world = with_outturns(company())
+    grant = replace(GRANT, pool="Plan", start_day=START_MS // DAY_MS - 366)
+    world.do([SetOptionPool(SHARE, "Plan", 1_000), grant, Issue(SHARE, ALICE, 3)], "issuer")
+    world.do([ExerciseOptions(SHARE, "EC-1", 20), Lock(ALICE, SHARE, 6, CAROL)], "bob", "alice")
+    return world
+
+
+def founders_vesting(world, **more):
+    """Of Alice's 1,000 shares, 250 have vested."""
+    [label] = [each.certificates[0].label for each in table(world).stakes if each.account == ALICE]
+    terms = AddRecord(ISSUER, label, RecordKind.STOCK_VESTING, ALICE, SHARE, 1_000)
+    return replace(terms, **{"start_day": TODAY - 366, "months": 48, "cliff_months": 12, **more})

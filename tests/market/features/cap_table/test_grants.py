@@ -13,6 +13,7 @@ from tests.market.features.cap_table.company import (
     BOB,
     GRANT,
     ISSUER,
+    MILESTONES,
     certificate,
     company,
     held,
@@ -26,12 +27,6 @@ from tests.market.market_world import CASH, DAY_MS, OTHER_CASH, SHARE, START_MS
 TODAY = START_MS // DAY_MS
 PAST_CLIFF = replace(GRANT, start_day=TODAY - 366)
 POOL = SetOptionPool(SHARE, "2026 Plan", 500)
-MILESTONES = (
-    VestingCondition("start", Trigger.START, next=("abandoned", "half")),
-    VestingCondition("abandoned", Trigger.EVENT),
-    VestingCondition("half", Trigger.DAYS, 1, 2, after="start", length=10, next=("launch",)),
-    VestingCondition("launch", Trigger.EVENT, 1, 1, of_remainder=True),
-)
 
 
 def exercise(quantity, **more):

@@ -7,12 +7,9 @@ import pytest
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.cap_table import (
     ImportedHolding,
-    ImportHistory,
     IssueImported,
-    PastEntry,
-    SetShareClass,
 )
-from p2pledger.primitives.market.cap_table_events import Certificates, NewCertificate, Occasion, encode_event
+from p2pledger.primitives.market.cap_table_events import Certificates, NewCertificate, Occasion
 from tests.market.features.cap_table.company import (
     ALICE,
     BOB,
@@ -22,27 +19,12 @@ from tests.market.features.cap_table.company import (
     ISSUER,
     PREFERRED,
     certificate,
-    define,
     held,
     table,
 )
+from tests.market.features.cap_table.imports import CLASS, FIRST, history, importing
 from tests.market.features.corporate_actions.reorganising import MANDATORY, announce, carry_out, outturn
-from tests.market.market_world import DAY_MS, START_MS, founded
-
-CLASS = SetShareClass(PREFERRED, "Founders", "F")
-FIRST = NewCertificate("F-7", PREFERRED, ALICE, 100)
-
-
-def history(first, *events, day=18_000, company=ISSUER):
-    encoded = (each if isinstance(each, bytes) else encode_event(each) for each in events)
-    return ImportHistory(company, first, tuple(PastEntry(day, each) for each in encoded))
-
-
-def importing():
-    world = founded()
-    define(world, PREFERRED)
-    world.do(history(1, CLASS, Certificates(Occasion.ISSUE, (), (FIRST,))), "issuer")
-    return world
+from tests.market.market_world import DAY_MS, START_MS
 
 
 def test_imported_certificates_keep_their_dates_and_get_their_shares_once():

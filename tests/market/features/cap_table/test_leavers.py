@@ -9,22 +9,27 @@ from p2pledger.primitives.market.cap_table import (
     ExerciseOptions,
     ExerciseWindow,
     GrantKind,
-    LeavingReason,
     PeriodUnit,
     RecordLeaver,
     SetOptionPool,
 )
 from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_of_text, day_text
-from tests.market.features.cap_table.company import BOB, GRANT, company, table, vesting, view
-from tests.market.features.cap_table.test_history import history, importing
-from tests.market.market_world import DAY_MS, SHARE, START_MS
+from tests.market.features.cap_table.company import (
+    BOB,
+    DIED,
+    GRANT,
+    RESIGNED,
+    TODAY,
+    WITH_WINDOWS,
+    company,
+    table,
+    vesting,
+    view,
+)
+from tests.market.features.cap_table.imports import history, importing
+from tests.market.market_world import DAY_MS, SHARE
 
-TODAY = START_MS // DAY_MS
-RESIGNED, DIED = LeavingReason.VOLUNTARY_OTHER, LeavingReason.INVOLUNTARY_DEATH
-WINDOWS = ExerciseWindow(LeavingReason.ANY, 10, PeriodUnit.DAYS), ExerciseWindow(DIED, 1, PeriodUnit.YEARS)
-WITH_WINDOWS = replace(GRANT, start_day=TODAY - 366, expiry_day=TODAY + 900, windows=WINDOWS)
-"""120 of its 480 options have vested."""
 LEAVE = RecordLeaver(SHARE, "EC-1", RESIGNED)
 
 

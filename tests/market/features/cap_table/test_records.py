@@ -14,22 +14,25 @@ from p2pledger.primitives.market.cap_table import (
     RecordKind,
     VestRecord,
 )
-from tests.market.features.cap_table.company import ALICE, BOB, CAROL, DAVE, ISSUER, company, journal, records, table
-from tests.market.features.cap_table.test_certificates import close
-from tests.market.features.cap_table.test_history import PREFERRED, history, importing
+from tests.market.closing import close
+from tests.market.features.cap_table.company import (
+    ALICE,
+    BOB,
+    DAVE,
+    ISSUER,
+    PREFERRED,
+    SAFE,
+    TODAY,
+    WARRANT,
+    company,
+    founders_vesting,
+    journal,
+    records,
+    table,
+)
+from tests.market.features.cap_table.imports import history, importing
 from tests.market.features.corporate_actions.reorganising import MANDATORY, outturn, reorganise, with_outturns
-from tests.market.market_world import BOND, DAY_MS, SHARE, START_MS
-
-TODAY = START_MS // DAY_MS
-SAFE = AddRecord(ISSUER, "SAFE-1", RecordKind.SAFE, DAVE, paid="250000 USD", terms="cap 8000000 USD")
-WARRANT = AddRecord(ISSUER, "W-1", RecordKind.WARRANT, CAROL, SHARE, 101, "", "1 USD", TODAY + 8)
-
-
-def founders_vesting(world, **more):
-    """Of Alice's 1,000 shares, 250 have vested."""
-    [label] = [each.certificates[0].label for each in table(world).stakes if each.account == ALICE]
-    terms = AddRecord(ISSUER, label, RecordKind.STOCK_VESTING, ALICE, SHARE, 1_000)
-    return replace(terms, **{"start_day": TODAY - 366, "months": 48, "cliff_months": 12, **more})
+from tests.market.market_world import BOND, SHARE
 
 
 def test_records_follow_a_split_and_count_in_no_total():

@@ -4,8 +4,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.primitives.chain.transactions import Issue, Lock
-from p2pledger.primitives.market.cap_table import ExerciseOptions, SetOptionPool, SetShareClass
+from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.market.cap_table import ExerciseOptions, SetShareClass
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.features.cap_table.company import (
@@ -22,6 +22,7 @@ from tests.market.features.cap_table.company import (
     table,
     vesting,
     view,
+    with_options,
 )
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
@@ -31,18 +32,8 @@ from tests.market.features.corporate_actions.reorganising import (
     outturn,
     reorganise,
     terms_of,
-    with_outturns,
 )
-from tests.market.market_world import DAY_MS, SHARE, START_MS
-
-
-def with_options():
-    """Bob has exercised 20 of his 120 vested options. Some of Alice's two certificates are locked."""
-    world = with_outturns(company())
-    grant = replace(GRANT, pool="Plan", start_day=START_MS // DAY_MS - 366)
-    world.do([SetOptionPool(SHARE, "Plan", 1_000), grant, Issue(SHARE, ALICE, 3)], "issuer")
-    world.do([ExerciseOptions(SHARE, "EC-1", 20), Lock(ALICE, SHARE, 6, CAROL)], "bob", "alice")
-    return world
+from tests.market.market_world import SHARE
 
 
 @pytest.mark.parametrize("name", MANDATORY)

@@ -19,8 +19,9 @@ from p2pledger.primitives.market.orders import StopMarket
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.responses.channels import Channels
 from p2pledger.primitives.responses.packing import unpack
+from tests.market.closing import close
 from tests.market.market_world import CASH, account, founded
-from tests.market.reading.test_readers import close, reader
+from tests.market.reading.queries import reader
 from tests.market.small_market import header, key
 
 ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))

@@ -9,7 +9,8 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.pools import pool_of
 from p2pledger.market.features.confidential.rows import NoteRow
 from p2pledger.market.overview.views import view
-from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.chain.transactions import Issue, SignedTransaction
+from p2pledger.primitives.market.actions import AnnounceAction, FundAction
 from p2pledger.primitives.market.confidential import (
     EnterPool,
     OpenPool,
@@ -18,14 +19,16 @@ from p2pledger.primitives.market.confidential import (
     WithdrawNote,
     note_id,
 )
-from p2pledger.primitives.responses.views import unpack
+from p2pledger.primitives.responses.confidential import PoolLine
+from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.client.confidential.cheap import cheap_leg, pool_keys, seed_of, viewing_key
-from tests.market.market_world import BOND, CASH, ROLES, account, founded, key
+from tests.market.market_world import BOND, CASH, DAY_MS, ROLES, account, founded, key
 
 REGULATORS = account("regulator"), account("court")
 NOTE_KEYS = {key(f"note of {name}").public_key: f"note of {name}" for name in ROLES}
 _HOLDERS = "alice", "bob", "carol", "dave", "csdc"
 _VIEWERS = [(who, version) for who in ("regulator", "keeper") for version in (1, 2)]
+ALICE, BOB, CAROL, DAVE, CSDC, ISSUER = map(account, ("alice", "bob", "carol", "dave", "csdc", "issuer"))
 
 
 @cache
@@ -139,3 +142,20 @@ def balances(world, asset):
 
 def asked(world, kind, name, *arguments, by="dave"):
     return unpack(kind, view(world.version, world.place, key(by).public_key, name, arguments))
+
+
+def pool(world, asset=BOND):
+    return asked(world, PoolLine, "pool", asset)
+
+
+def tasks(world, name):
+    return [line.what for line in asked(world, Tasks, "tasks", account(name), by=name).lines]
+
+
+def announced(world, kind, amount, funds):
+    """Announce a payment for each of the 2,000 bonds, with today as its record date."""
+    today = world.now_ms // DAY_MS
+    action = AnnounceAction(ISSUER, world.height.to_bytes(16), kind, BOND, 1, CASH, amount, today, today + 1)
+    world.do([Issue(CASH, ISSUER, funds), action], "issuer", "csdc", "icbc")
+    world.do(FundAction(action.id, CASH, funds), "issuer")
+    return action.id

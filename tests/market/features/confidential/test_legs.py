@@ -27,7 +27,7 @@ from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.reasons import Reason
 from tests.market.features.confidential import notes
 from tests.market.features.confidential.notes import balances, leg, note_of, notes_of, pooled, transfer
-from tests.market.features.drafts.test_drafts import posting
+from tests.market.features.drafts.drafts import posting
 from tests.market.market_world import BOND, CASH, SHARE, account, founded, in_bulk, key
 
 ALICE, BOB, CSDC = map(account, ("alice", "bob", "csdc"))

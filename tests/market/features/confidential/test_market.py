@@ -32,28 +32,34 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.names import AssetKind
-from p2pledger.primitives.responses.confidential import Notes, PoolLine
-from p2pledger.primitives.responses.views import Tasks
+from p2pledger.primitives.responses.confidential import Notes
 from tests.client.confidential.cheap import cheap_leg, viewing_key
 from tests.market.authority import by_authority, release
 from tests.market.closing import close
-from tests.market.features.ballots.test_ballots import terms_in
+from tests.market.features.ballots.ballots import terms_in
 from tests.market.features.confidential import notes
 from tests.market.features.confidential.notes import (
+    ALICE,
+    BOB,
+    CSDC,
+    DAVE,
+    ISSUER,
     REGULATORS,
+    announced,
     asked,
     balances,
     leg,
     note_of,
     notes_of,
+    pool,
     pooled,
+    tasks,
     transfer,
 )
 from tests.market.features.corporate_actions import reorganising
 from tests.market.features.governance.council import council, enact
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, account, founded, with_money
 
-ALICE, BOB, CAROL, DAVE, CSDC, ISSUER = map(account, ("alice", "bob", "carol", "dave", "csdc", "issuer"))
 SELLER, AUTHORITY = ("csdc", "note of alice"), ("regulator", "court")
 
 
@@ -69,23 +75,6 @@ def leaving(world):
     return LeavePool(
         DAVE, BOND, 70, leg(world.books, BOND, dict([note_of(world, BOND, 70)]), ("alice", 0), ("alice", 0))
     )
-
-
-def pool(world, asset=BOND):
-    return asked(world, PoolLine, "pool", asset)
-
-
-def tasks(world, name):
-    return [line.what for line in asked(world, Tasks, "tasks", account(name), by=name).lines]
-
-
-def announced(world, kind, amount, funds):
-    """Announce a payment for each of the 2,000 bonds, with today as its record date."""
-    today = world.now_ms // DAY_MS
-    action = AnnounceAction(ISSUER, world.height.to_bytes(16), kind, BOND, 1, CASH, amount, today, today + 1)
-    world.do([Issue(CASH, ISSUER, funds), action], "issuer", "csdc", "icbc")
-    world.do(FundAction(action.id, CASH, funds), "issuer")
-    return action.id
 
 
 # Withdrawals and orders

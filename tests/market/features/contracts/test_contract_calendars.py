@@ -26,7 +26,7 @@ from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import Contracts
 from p2pledger.primitives.text.dates import day_text
-from tests.market.features.contracts.test_contracts import (
+from tests.market.features.contracts.contracts import (
     agreed,
     begun,
     changes,
@@ -37,8 +37,8 @@ from tests.market.features.contracts.test_contracts import (
     publish,
     row_of,
 )
-from tests.market.features.corporate_actions.test_bonds import bond, live, paid
-from tests.market.features.corporate_actions.test_servicing import market, told
+from tests.market.features.corporate_actions.bonds import bond, live, paid
+from tests.market.features.corporate_actions.servicing import market, told
 from tests.market.market_world import BOND, account, founded
 from tests.market.trading import TODAY, at, calendar
 

@@ -14,7 +14,7 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
-from p2pledger.primitives.market.contracts import Eligible, ReleaseCollateral
+from p2pledger.primitives.market.contracts import ReleaseCollateral
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.repos import ChangeRepoRate
@@ -22,8 +22,8 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market.features.contracts import test_margin as margin
-from tests.market.features.contracts.test_contracts import (
+from tests.market.features.contracts import margin
+from tests.market.features.contracts.contracts import (
     PEOPLE,
     agreed,
     begun,
@@ -37,31 +37,18 @@ from tests.market.features.contracts.test_contracts import (
     publish,
     row_of,
 )
-from tests.market.features.corporate_actions.test_bonds import live, tasks
-from tests.market.features.corporate_actions.test_redemption import called
-from tests.market.features.corporate_actions.test_servicing import announced, market
-from tests.market.features.repo import test_repos as repos
-from tests.market.features.repo.test_repo_cases import line
+from tests.market.features.contracts.defaults import COSTLY, NO_COUPON, repo_market, short_loan
+from tests.market.features.corporate_actions.bonds import live, tasks
+from tests.market.features.corporate_actions.servicing import announced, called, market
+from tests.market.features.repo import repos
+from tests.market.features.repo.repos import line
 from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, founded, with_money
 from tests.market.trading import TODAY, at, calendar, offer
-
-COSTLY = {"gracePeriod": "P0D", "delinquencyPeriod": "P3D", "delinquencyRate": "3.65"}
-"""1 % a day, for three days."""
-NO_COUPON = {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None, "dayCountConvention": "A365"}
 
 
 def debts(world: World) -> dict[tuple[str, bytes], int]:
     names = {account(name): name for name in PEOPLE}
     return {(names[row.debtor], row.asset): row.amount for _, row in world.books.rows(Obligation)}
-
-
-def short_loan(world: World, **terms: Any) -> bytes:
-    """Bob has borrowed 100.00 without interest, has spent all his money, and must repay tomorrow."""
-    given = loan(maturityDate=day_text(TODAY + 2), nominalInterestRate="0", gracePeriod="P0D", **NO_COUPON) | terms
-    identifier = begun(world, agreed(publishers=("auditor",), age=9, **given))
-    live(world, TODAY + 1)
-    emptied(world, "bob")
-    return identifier
 
 
 def quarantine(world: World, is_on: bool) -> None:
@@ -362,14 +349,6 @@ def test_the_seller_of_a_called_bond_delivers_its_proceeds(pledged: int) -> None
 
 
 # Repos
-
-
-def repo_market(**parameters: int) -> World:
-    """A bond is worth 0.01, and has no haircut."""
-    world = market(**parameters)
-    world.do([calendar(), replace(repos.TERMS, eligible=(Eligible(BOND, NO_RATE),))], "operator", *repos.BOTH)
-    repos.publish(world, 0, "0.01")
-    return world
 
 
 def late_seller(**parameters: int) -> World:

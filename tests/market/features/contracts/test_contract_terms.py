@@ -8,7 +8,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.text.dates import day_text
-from tests.market.features.contracts.test_contracts import (
+from tests.market.features.contracts.contracts import (
     agreed,
     begun,
     changes,
@@ -19,8 +19,8 @@ from tests.market.features.contracts.test_contracts import (
     publish,
     run,
 )
-from tests.market.features.corporate_actions.test_bonds import SEPTEMBER, bond, live, paid, tasks
-from tests.market.features.corporate_actions.test_servicing import gains, market, money_of, told
+from tests.market.features.corporate_actions.bonds import SEPTEMBER, bond, live, paid, tasks
+from tests.market.features.corporate_actions.servicing import gains, market, money_of, told
 from tests.market.market_world import BOND, account, founded
 from tests.market.trading import TODAY, calendar
 

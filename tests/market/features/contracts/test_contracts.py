@@ -6,12 +6,11 @@ import json
 import random
 from contextlib import suppress
 from dataclasses import replace
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.custody import beneficiaries_of
@@ -41,75 +40,28 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.views import Contracts, Tasks, UnitsLine, unpack
+from p2pledger.primitives.responses.views import Contracts, Tasks, UnitsLine
 from p2pledger.primitives.text.dates import day_text, time_text
 from tests.market.authority import by_authority
-from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded, opened
-from tests.market.small_market import key
+from tests.market.features.contracts.contracts import (
+    MONEY,
+    TOMORROW,
+    agreed,
+    begun,
+    changes,
+    emptied,
+    everything,
+    forward,
+    loan,
+    option,
+    pledge,
+    publish,
+    row_of,
+    run,
+    told,
+)
+from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded, opened
 from tests.market.trading import TODAY, at, calendar, salt
-
-Told = TypeVar("Told")
-
-MONEY = asset_text(CASH)
-TOMORROW = day_text(TODAY + 1)
-PEOPLE = ("alice", "bob", "carol", "dave")
-
-
-def loan(**terms: Any) -> dict[str, Any]:
-    """100.00 CNY from tomorrow on for five years, at 3 % each half-year."""
-    return {
-        "contractType": "PAM",
-        "contractRole": "RPA",
-        "statusDate": day_text(TODAY),
-        "currency": MONEY,
-        "initialExchangeDate": TOMORROW,
-        "maturityDate": "2031-03-03",
-        "notionalPrincipal": "100",
-        "nominalInterestRate": "0.03",
-        "dayCountConvention": "AAICMA",
-        "cycleAnchorDateOfInterestPayment": "2026-09-03",
-        "cycleOfInterestPayment": "P6M",
-        "gracePeriod": "P3D",
-        **terms,
-    }
-
-
-def agreed(by: str = "alice", other: str = "bob", publishers: tuple[str, ...] = (), age: int = 0, **terms: Any) -> Any:
-    given = Terms.read({name: value for name, value in terms.items() if value is not None})
-    return AgreeContract(
-        account(by), account(other), salt(), given.encode(), tuple(account(name) for name in publishers), age
-    )
-
-
-def begun(world: World, contract: AgreeContract) -> bytes:
-    names = {account(name): name for name in PEOPLE}
-    world.do(contract, names[contract.by], names[contract.other])
-    return contract.id
-
-
-def row_of(world: World, identifier: bytes) -> ContractRow:
-    row = world.row(ContractRow, ContractRow.key(identifier))
-    assert row is not None
-    return row
-
-
-def run(world: World, identifier: bytes, until_ms: int = 2**62) -> ContractRow:
-    """A block at each moment at which the ledger wants to look at it, up to a time, or to its end."""
-    while 0 < (row := row_of(world, identifier)).next_ms <= until_ms:
-        world.wait_until(max(row.next_ms, world.now_ms))
-    return row
-
-
-def everything(world: World) -> dict[tuple[str, str], int]:
-    return {
-        (name, what): world.holding(name, asset).total
-        for name in PEOPLE
-        for what, asset in (("cash", CASH), ("bond", BOND), ("share", SHARE))
-    }
-
-
-def changes(world: World, before: dict[tuple[str, str], int]) -> dict[tuple[str, str], int]:
-    return {what: held - before[what] for what, held in everything(world).items() if held != before[what]}
 
 
 def test_a_loan_runs_from_signature_to_end_while_both_sleep() -> None:
@@ -170,28 +122,6 @@ def test_a_swap_pays_differences_by_published_rates() -> None:
     assert changes(world, before) == {("alice", "cash"): -5_000, ("bob", "cash"): 5_000}
 
 
-def option(**terms: Any) -> dict[str, Any]:
-    """The right to what a share is worth above 50.00 in a month."""
-    return {
-        "contractType": "OPTNS",
-        "contractRole": "BUY",
-        "statusDate": day_text(TODAY),
-        "currency": MONEY,
-        "maturityDate": day_text(TODAY + 30),
-        "optionType": "C",
-        "optionStrike1": "50",
-        "contractStructure": [{"object": {"marketObjectCode": "ACME"}, "referenceType": "MOC", "referenceRole": "UDL"}],
-        "purchaseDate": TOMORROW,
-        "priceAtPurchaseDate": "1.20",
-        "gracePeriod": "P0D",
-        **terms,
-    }
-
-
-def publish(world: World, day: int, value: str, by: str = "auditor", name: str = "ACME") -> None:
-    world.do(PublishValue(account(by), name, day, value), by)
-
-
 def test_an_option_is_exercised_by_itself_if_that_pays() -> None:
     world = founded()
     before = everything(world)
@@ -235,14 +165,6 @@ def test_a_forward_exchanges_bonds_for_money_whole_or_not_at_all() -> None:
         ("bob", "bond"): 20,
         ("carol", "bond"): -10,
     }
-
-
-def emptied(world: World, name: str) -> None:
-    world.do(Transfer(account(name), account("dave"), CASH, world.free(name, CASH)), name)
-
-
-def pledge(world: World, contract: bytes, who: str, asset: bytes, amount: int) -> None:
-    world.do(SecureContract(contract, account(who), asset, amount), who)
 
 
 def test_who_does_not_pay_loses_what_he_has_pledged_up_to_what_he_owes() -> None:
@@ -326,22 +248,6 @@ def test_a_lender_who_does_not_lend_keeps_what_he_has_pledged() -> None:
     assert run(world, identifier).status is ContractStatus.DEFAULTED
     assert changes(world, before) == {}
     assert (world.holding("alice", SHARE).locked, world.holding("alice", CASH).locked) == (0, 0)
-
-
-def forward(**terms: Any) -> dict[str, Any]:
-    """20 bonds for 99.50 in a week."""
-    return {
-        "contractType": "FXOUT",
-        "contractRole": "RPA",
-        "statusDate": day_text(TODAY),
-        "currency": asset_text(BOND),
-        "currency2": MONEY,
-        "notionalPrincipal": "20",
-        "notionalPrincipal2": "99.50",
-        "maturityDate": day_text(TODAY + 7),
-        "gracePeriod": "P2D",
-        **terms,
-    }
 
 
 def test_nobody_gets_what_he_may_not_hold_and_nobody_loses_by_that() -> None:
@@ -549,11 +455,6 @@ def test_a_contract_survives_a_snapshot() -> None:
     run(world, identifier, at(TODAY + 2))
     world.version = import_chunks(export_chunks(world.version), root=world.version.root())
     assert run(world, identifier).status is ContractStatus.ENDED
-
-
-def told(world: World, kind: type[Told], name: str, about: bytes) -> Told:
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    return unpack(kind, view(world.version, place, key("alice").public_key, name, (about,)))
 
 
 def test_both_sides_see_their_contracts_and_whoever_is_needed_has_a_task() -> None:

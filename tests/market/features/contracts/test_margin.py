@@ -10,34 +10,17 @@ import pytest
 from p2pledger.market.features.contracts.execution import ContractStatus
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, PublishValue, SecureContract
+from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, SecureContract
 from p2pledger.primitives.market.money import Quarantine
-from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import read_rate
-from tests.market.features.contracts.test_contracts import agreed, begun, changes, everything, loan, option, row_of
-from tests.market.features.corporate_actions.test_bonds import live, tasks
-from tests.market.features.corporate_actions.test_redemption import called
+from tests.market.features.contracts.contracts import agreed, begun, changes, everything, loan, row_of
+from tests.market.features.contracts.margin import BONDS, margined, publish
+from tests.market.features.corporate_actions.bonds import live, tasks
+from tests.market.features.corporate_actions.servicing import called
 from tests.market.market_world import BOND, CASH, OTHER_CASH, World, account, founded, with_money
 from tests.market.trading import TODAY
 
 BOB = account("bob")
-BONDS = (Eligible(BOND, read_rate("10%")),)
-
-
-def publish(world: World, days: int, value: str, name: str = "MARK") -> None:
-    world.do(PublishValue(account("auditor"), name, TODAY + days, value), "auditor")
-
-
-def margined(age: int = 30, **terms: Any) -> tuple[World, bytes]:
-    """Alice has bought an option from bob, which ends in ten days. A bond costs 2.00."""
-    world = founded()
-    bought = option(gracePeriod="P2D", purchaseDate=None, priceAtPurchaseDate=None, maturityDate=day_text(TODAY + 10))
-    identifier = begun(world, agreed(publishers=("auditor",), age=age, **bought))
-    publish(world, 0, "0")
-    publish(world, 0, "2", asset_text(BOND))
-    world.do(AgreeMargin(identifier, CASH, mark="MARK", eligible=BONDS, **terms), "alice", "bob")
-    return world, identifier
 
 
 def pledged(world: World) -> tuple[int, int]:

@@ -33,7 +33,7 @@ from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.authority import by_authority, release
 from tests.market.features.corporate_actions.reorganising import NEW_SHARE, with_outturns
-from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.obligations.obligations import owed
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, World, account, founded
 from tests.market.small_market import header, key
 from tests.market.trading import TODAY, salt

@@ -11,16 +11,9 @@ from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.offerings import LeaveCampaign, Milestone, Verdict, VoteInCampaign
 from p2pledger.primitives.market.restrictions import AcceptSale, OfferSale
+from tests.market.features.corporate_actions.actions import ACTIONS, SAME, announced, terms_of, units, until
 from tests.market.features.corporate_actions.encumbered import ASSETS, UNITS, balances
 from tests.market.features.corporate_actions.reorganising import MANDATORY, price, with_outturns
-from tests.market.features.corporate_actions.test_actions_by_encumbrance import (
-    ACTIONS,
-    SAME,
-    announced,
-    terms_of,
-    units,
-    until,
-)
 from tests.market.features.offerings import raising
 from tests.market.features.restrictions import company
 from tests.market.features.restrictions.company import BOB, DAVE

@@ -3,20 +3,17 @@
 One world for each action runs all objects to their ends, and each cell then checks the two accounts of its object.
 """
 
-from collections import Counter
 from copy import copy
 from dataclasses import replace
 from functools import cache
 
 import pytest
 
-from p2pledger.market.catalogue import ENCUMBRANCERS, check_invariants
+from p2pledger.market.catalogue import ENCUMBRANCERS
 from p2pledger.market.conditions.corporate_actions import ActionStatus, require_action
 from p2pledger.market.conditions.held import disposable
-from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.conditions.reorganisations import converting_assets
-from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.market.features.repo.feature import REPO
@@ -25,14 +22,23 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market import repos
-from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.contracts import Eligible, ReleaseCollateral, SecureContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
 from p2pledger.primitives.market.obligations import PayObligation, WriteOffObligation
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market.features.corporate_actions import test_actions_by_trade
+from tests.market.features.corporate_actions import open_trades
+from tests.market.features.corporate_actions.actions import (
+    ACTIONS,
+    DAVE,
+    NOTHING,
+    PAYMENTS,
+    SAME,
+    announced,
+    units,
+    until,
+)
 from tests.market.features.corporate_actions.encumbered import (
     ASSETS,
     BUILDERS,
@@ -48,40 +54,10 @@ from tests.market.features.corporate_actions.encumbered import (
     shares,
 )
 from tests.market.features.corporate_actions.reorganising import MANDATORY, NEW_SHARE, VOLUNTARY, announce, carry_out
-from tests.market.market_world import CASH, DAY_MS, HOUR_MS, SHARE, account
+from tests.market.market_world import CASH, DAY_MS, SHARE, account
 from tests.market.small_market import key
 from tests.market.trading import TODAY, salt
 
-ISSUER, CAROL, DAVE = map(account, ("issuer", "carol", "dave"))
-
-
-def units(share=0, new=0, cash=0):
-    return Counter(dict(zip(ASSETS, (share, new, cash), strict=True)))
-
-
-SAME, NOTHING = units(UNITS), units()
-ACTIONS = {
-    # What replaces a position of 305 units, and the income of its holder of record. Cash is in hundredths.
-    "split": (units(610), NOTHING),
-    "reverse_split": (units(43, cash=4 * 624 // 7), NOTHING),
-    "stock_dividend": (units(305 + 33, cash=8 * 300 // 9), NOTHING),
-    "spin_off": (units(305, 87, 1 * 500 // 7), NOTHING),
-    "merger": (units(0, 130, 305 * 125 + 5 * 500 // 7), NOTHING),
-    "cash_merger": (units(cash=305 * 250), NOTHING),
-    "partial_call": (units(244, cash=61 * 103), NOTHING),
-    "forced_conversion": (units(0, 101, 2 * 400 // 3), NOTHING),
-    "lapse_of_rights": (NOTHING, NOTHING),
-    "tender": (SAME, NOTHING),
-    "conversion": (SAME, NOTHING),
-    "dividend": (SAME, units(cash=305 * 7)),
-    "rights": (SAME, units(new=305 * 2)),
-    "redemption": (units(cash=305 * 99), NOTHING),
-}
-PAYMENTS = {
-    "dividend": (ActionKind.DIVIDEND, CASH, 7),
-    "rights": (ActionKind.RIGHTS, NEW_SHARE, 2),
-    "redemption": (ActionKind.REDEMPTION, CASH, 99),
-}
 OWNER, OTHER, BOTH = (1, 0), (0, 1), (1, 1)
 FATES = {
     # Who has the outturns in the end, who has the income, and the cash that ``other`` has paid to the owner.
@@ -106,33 +82,6 @@ def begin(action):
     tender = announce(world, replace(VOLUNTARY["tender"], min_units=500), 0 if action in MANDATORY else 2)
     world.do(Elect(cases["election"].owner, tender.id, SHARE, UNITS), *SIDES)
     return world, cases, announced(world, action)
-
-
-def terms_of(world, action):
-    if action in PAYMENTS:
-        kind, money, amount = PAYMENTS[action]
-        return AnnounceAction(ISSUER, bytes(16), kind, SHARE, 1, money, amount, TODAY + 1, TODAY + 2)
-    terms = (MANDATORY | VOLUNTARY)[action]
-    if action == "partial_call":  # A fifth divides every position; ``test_reorganised_business.py`` has an odd share.
-        terms = replace(terms, units=circulating(world.books, SHARE) // 5)
-    return terms
-
-
-def announced(world, action):
-    terms = terms_of(world, action)
-    if action in PAYMENTS:
-        world.do(terms, "issuer", "csdc")
-        world.do(FundAction(terms.id, terms.money, terms.amount * circulating(world.books, SHARE)), "issuer")
-        return terms
-    terms = announce(world, terms, 1)
-    if action in VOLUNTARY:
-        world.do(Elect(CAROL, terms.id, SHARE, 600), "carol")
-    return terms
-
-
-def until(world, day):
-    world.pass_days(((TODAY + day) * DAY_MS + HOUR_MS - world.now_ms) / DAY_MS)
-    assert check_invariants(world.version) == check_conservation(world.version) == []
 
 
 def end_all(world, cases, action):
@@ -273,7 +222,7 @@ OUTSIDE_THE_TABLES = {
 def test_every_encumbrancer_has_a_column():
     assert {each.name for each in ENCUMBRANCERS} == {*COLUMNS, *TRADE_COLUMNS, *COMPANY_COLUMNS, *OUTSIDE_THE_TABLES}
     assert set(COLUMNS.values()) <= BUILDERS.keys()
-    assert set(TRADE_COLUMNS.values()) <= {story.__name__ for story in test_actions_by_trade.OBJECTS}
+    assert set(TRADE_COLUMNS.values()) <= {story.__name__ for story in open_trades.OBJECTS}
 
 
 @pytest.mark.parametrize("action", ["merger", "rights"])

@@ -3,58 +3,19 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
-from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, ServiceBond, WithdrawAction
 from p2pledger.primitives.market.contracts import PublishValue
-from p2pledger.primitives.responses.views import Actions, Tasks
+from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.text.dates import DAY_MS, day_text
-from tests.market.features.contracts.test_contracts import loan
-from tests.market.features.corporate_actions.test_servicing import (
-    ISSUER,
-    announced,
-    fund,
-    gains,
-    market,
-    money_of,
-    told,
-)
-from tests.market.market_world import BOND, CASH, World, account
+from tests.market.features.corporate_actions.bonds import FLOATING, SEPTEMBER, bond, live, paid, tasks
+from tests.market.features.corporate_actions.servicing import ISSUER, announced, fund, gains, market, money_of, told
+from tests.market.market_world import BOND, CASH, account
 from tests.market.trading import TODAY, at, calendar
-
-SEPTEMBER = TODAY + 185
-"""The day of the first coupon."""
-FLOATING = {
-    "maturityDate": "2027-09-03",
-    "cycleAnchorDateOfRateReset": "2026-09-03",
-    "cycleOfRateReset": "P6M",
-    "marketObjectCodeOfRateReset": "SHIBOR",
-}
-
-
-def bond(**terms: Any) -> ServiceBond:
-    """1,000 bonds are a loan of 100.00 CNY for five years, at 3 % in two parts a year."""
-    return ServiceBond(ISSUER, BOND, 1_000, Terms.read(loan(**terms)).encode(), publishers=(account("auditor"),))
-
-
-def live(world: World, until_day: int = TODAY + 3_000) -> None:
-    """A block whenever something is due, up to the beginning of a day."""
-    while (time_ms := next_due_ms(world.version)) is not None and time_ms <= at(until_day):
-        world.wait_until(max(time_ms, world.now_ms))
-
-
-def paid(world: World) -> list[int]:
-    lines = told(world, Actions, "actions", BOND).lines
-    return [line.paid for line in reversed(lines) if (line.kind, line.status) == ("interest", "paid")]
-
-
-def tasks(world: World, name: str) -> list[str]:
-    return [line.sentence for line in told(world, Tasks, "tasks", account(name)).lines]
 
 
 @pytest.mark.parametrize("role", ["RPA", "RPL"])

@@ -11,7 +11,7 @@ from p2pledger.market.conditions.custody import beneficiaries_of, misallocations
 from p2pledger.market.conditions.holders import miscounts
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
-from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
+from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink, Cross
@@ -19,9 +19,11 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.responses.views import Actions, Income
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions.test_servicing import (
+from tests.market.features.corporate_actions.servicing import (
+    AT_PAR,
     ISSUER,
     announced,
+    called,
     coupon,
     fund,
     gains,
@@ -35,14 +37,6 @@ from tests.market.market_world import BOND, BOND_ACROSS, CASH, OTHER_CASH, World
 from tests.market.trading import TODAY, at, dvp, lock, matched, salt
 
 ALICE, BOB, CAROL, DAVE, CSDC = map(account, ("alice", "bob", "carol", "dave", "csdc"))
-AT_PAR: dict[str, Any] = {"kind": ActionKind.REDEMPTION, "per": 1, "amount": 10}
-
-
-def called(world: World, **terms: Any) -> AnnounceAction:
-    """0.10 CNY for each bond, tomorrow."""
-    action = announced(world, **AT_PAR | terms)
-    fund(world, action, 25_000)
-    return action
 
 
 @pytest.mark.parametrize("budget", [1, 1_024])

@@ -15,6 +15,8 @@ from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.market.repos import OpenRepo, RepoKind, RollRepo
 from tests.market.features.corporate_actions.encumbered import price
+from tests.market.features.corporate_actions.open_contracts import AGREEMENT, payment
+from tests.market.features.corporate_actions.open_trades import check, gains, run_to
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -27,10 +29,8 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
-from tests.market.features.corporate_actions.test_actions_by_trade import check, gains, run_to
-from tests.market.features.corporate_actions.test_reorganised_business import AGREEMENT, payment
 from tests.market.features.netting import house
-from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.obligations.obligations import owed
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar, leg, salt
 

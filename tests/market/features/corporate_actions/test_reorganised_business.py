@@ -30,7 +30,7 @@ from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transf
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, ServiceBond
-from p2pledger.primitives.market.contracts import AgreeMargin, Eligible, PublishValue, SecureContract
+from p2pledger.primitives.market.contracts import AgreeMargin, PublishValue, SecureContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instruments import (
     Accredit,
@@ -45,7 +45,6 @@ from p2pledger.primitives.market.parties import Effect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.market.repos import (
     Adjusted,
-    AgreeRepoTerms,
     DeliverRepoPart,
     MoveRepoMargin,
     OpenRepo,
@@ -55,10 +54,22 @@ from p2pledger.primitives.market.repos import (
 )
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
-from p2pledger.primitives.text.rates import read_rate
 from tests.market.authority import by_authority, release
-from tests.market.features.contracts import test_contracts
+from tests.market.features.contracts import contracts
 from tests.market.features.corporate_actions.encumbered import AUDITOR, REGULATORS, contract, loan, price
+from tests.market.features.corporate_actions.open_contracts import (
+    AGREEMENT,
+    ALICE,
+    BOB,
+    BOTH,
+    CAROL,
+    CSDC,
+    DAVE,
+    ISSUER,
+    forward,
+    payment,
+    repo,
+)
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -71,14 +82,10 @@ from tests.market.features.corporate_actions.reorganising import (
     with_outturns,
 )
 from tests.market.features.governance.council import council, enact
-from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.obligations.obligations import owed
 from tests.market.market_world import BOND, CASH, DAY_MS, OTHER_CASH, SHARE, account, founded
 from tests.market.small_market import header, key
 from tests.market.trading import TODAY, affirm, instruct, leg, salt
-
-ALICE, BOB, CAROL, DAVE, ISSUER, CSDC = map(account, ("alice", "bob", "carol", "dave", "issuer", "csdc"))
-BOTH = ("alice", "bob")
-AGREEMENT = AgreeRepoTerms(ALICE, BOB, CASH, (Eligible(SHARE, read_rate("20%")),), (AUDITOR,), 30)
 
 
 @pytest.fixture
@@ -96,20 +103,6 @@ def free(world, name):
 
 def debts(world):
     return {row.asset: row.amount for _, row in world.books.rows(Obligation)}
-
-
-def repo(world, kind=RepoKind.PLEDGED_REPO, days=9):
-    """100 shares for 160.00, which is all that they cover."""
-    world.do([AGREEMENT, made := OpenRepo(ALICE, BOB, salt(), kind, SHARE, 100, CASH, end_day=TODAY + days)], *BOTH)
-    world.pass_days(0.1)
-    return made.id
-
-
-def payment(world, kind, money, days=0):
-    """Announce and fund 3 for each share, with the record date so many days after the first."""
-    terms = AnnounceAction(ISSUER, bytes([days + 1]) * 16, kind, SHARE, 1, money, 3, TODAY + days, TODAY + days + 1)
-    world.do(terms, "issuer", "csdc")
-    world.do(FundAction(terms.id, money, 12_000), "issuer")
 
 
 # Prices and margin
@@ -318,14 +311,6 @@ def test_a_price_under_the_name_of_a_pair_follows(world, is_inverse):
     assert values == [ONE, ONE // 2 if is_inverse else 2 * ONE]
 
 
-def forward(world, seller, days):
-    legs = {"currency": asset_text(SHARE), "currency2": asset_text(CASH), "maturityDate": day_text(TODAY + days)}
-    amounts = {"notionalPrincipal": "70", "notionalPrincipal2": "140", "gracePeriod": "P9D"}
-    made = contract(BOB, account(seller), contractType="FXOUT", contractRole="RPA", **legs | amounts)
-    world.do(made, "bob", seller)
-    return made.id
-
-
 def test_a_forward_follows_a_merger_and_then_a_split_of_the_successor(world):
     forward(world, "alice", 4)
     reorganise(world, MANDATORY["merger"])
@@ -502,7 +487,7 @@ def test_issue_size_and_holder_counts_follow(world):
 def test_a_split_does_not_change_what_a_serviced_bond_pays(new, old, lapses):
     """An uneven one lapses under rules version 5."""
     world = with_outturns(founded(rules_version=5 if lapses else 6))
-    terms = Terms.read(test_contracts.loan(maturityDate="2027-03-03"))
+    terms = Terms.read(contracts.loan(maturityDate="2027-03-03"))
     world.do(ServiceBond(ISSUER, BOND, 1_000, terms.encode()), "issuer", "csdc")
     world.pass_days(2)
     lapsed = carry_out(world, announce(world, terms_of(Kind.SPLIT, outturn(BOND, new, old), asset=BOND))).lapsed
@@ -512,7 +497,7 @@ def test_a_split_does_not_change_what_a_serviced_bond_pays(new, old, lapses):
 
 
 def test_a_serviced_bond_follows_uneven_splits_until_it_gets_new_terms(world):
-    terms = Terms.read(test_contracts.loan(maturityDate="2027-03-03")).encode()
+    terms = Terms.read(contracts.loan(maturityDate="2027-03-03")).encode()
     world.do([Issue(BOND, BOB, 800), ServiceBond(ISSUER, BOND, 1_000, terms)], "issuer", "csdc")
     world.pass_days(2)
     for _ in range(2):

@@ -7,20 +7,18 @@ import math
 import os
 from dataclasses import replace
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import AssetFlag, Holding, Table, holding_key
-from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payment_for
+from p2pledger.market.conditions.corporate_actions import ActionStatus, payment_for
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.corporate_actions.servicing import RULES
 from p2pledger.market.holdings.buckets import Spot, amount_in
-from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding, WithdrawAction
@@ -28,9 +26,22 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.responses.views import Actions, Income, Tasks, unpack
+from p2pledger.primitives.responses.views import Actions, Income, Tasks
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 from tests.market.authority import by_authority
+from tests.market.features.corporate_actions.servicing import (
+    ISSUER,
+    PEOPLE,
+    announced,
+    coupon,
+    fund,
+    gains,
+    market,
+    money_of,
+    row_of,
+    run_to,
+    told,
+)
 from tests.market.market_world import (
     BOND,
     BOND_ACROSS,
@@ -40,77 +51,11 @@ from tests.market.market_world import (
     SHARE,
     World,
     account,
-    founded,
     in_bulk,
     opened,
 )
-from tests.market.small_market import key
 from tests.market.trading import TODAY, at, calendar, dvp, lock, matched, salt
 from tests.sizes import sized
-
-T = TypeVar("T")
-
-ISSUER = account("issuer")
-PEOPLE = ("alice", "bob", "carol", "dave")
-
-
-def coupon(**terms: Any) -> AnnounceAction:
-    """1.50 CNY for each 10 bonds, to the holders of today, paid tomorrow."""
-    given: dict[str, Any] = {
-        "kind": ActionKind.INTEREST,
-        "asset": BOND,
-        "per": 10,
-        "money": CASH,
-        "amount": 150,
-        "record_day": TODAY,
-        "payment_day": TODAY + 1,
-        **terms,
-    }
-    return AnnounceAction(ISSUER, given.pop("salt", None) or salt(), **given)
-
-
-def market(**parameters: int) -> World:
-    """The issuer has 1,000.00 CNY."""
-    world = founded(**parameters)
-    world.do(Issue(CASH, ISSUER, 100_000), "icbc")
-    return world
-
-
-def announced(world: World, **terms: Any) -> AnnounceAction:
-    made = coupon(**terms)
-    world.do(made, "issuer", "csdc")
-    return made
-
-
-def fund(world: World, action: AnnounceAction, amount: int = 40_000) -> None:
-    world.do(FundAction(action.id, action.money, amount), "issuer")
-
-
-def row_of(world: World, action: AnnounceAction) -> ActionRow:
-    row = world.row(ActionRow, ActionRow.key(action.id))
-    assert row is not None
-    return row
-
-
-def money_of(world: World) -> dict[str, int]:
-    return {name: world.holding(name, CASH).total for name in PEOPLE}
-
-
-def gains(world: World, before: dict[str, int]) -> dict[str, int]:
-    return {name: held - before[name] for name, held in money_of(world).items() if held != before[name]}
-
-
-def told(world: World, kind: type[T], name: str, *about: bytes | int) -> T:
-    """What a view says to alice."""
-    place = BlockContext(world.height, world.now_ms, world.spec, world.rules_version)
-    return unpack(kind, view(world.version, place, key("alice").public_key, name, about))
-
-
-def run_to(world: World, time_ms: int) -> None:
-    """Blocks from that time on until nothing is due any more."""
-    world.wait_until(time_ms)
-    while world.outcome(()).due.cost:
-        pass
 
 
 def test_the_holders_of_the_record_day_are_paid_and_the_rest_goes_back() -> None:

@@ -12,12 +12,11 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.text.dates import day_text
-from tests.market.features.contracts.test_contracts import agreed, begun, emptied, forward, pledge, row_of
-from tests.market.features.corporate_actions.test_bonds import live
-from tests.market.features.corporate_actions.test_servicing import announced, run_to
-from tests.market.features.corporate_actions.test_unpaid_income import issuer_with, owed_by_issuer
-from tests.market.features.obligations.test_obligations import ALICE, BOB, DAVE, owed
-from tests.market.features.repo import test_repos as repos
+from tests.market.features.contracts.contracts import agreed, begun, emptied, forward, pledge, row_of
+from tests.market.features.corporate_actions.bonds import live
+from tests.market.features.corporate_actions.servicing import announced, run_to
+from tests.market.features.obligations.obligations import ALICE, BOB, DAVE, issuer_with, owed, owed_by_issuer
+from tests.market.features.repo import repos
 from tests.market.market_world import BOND, CASH, World, account
 from tests.market.trading import TODAY, at, calendar
 

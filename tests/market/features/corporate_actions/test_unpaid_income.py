@@ -20,7 +20,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, WithdrawAction
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.responses.views import Income
-from tests.market.features.corporate_actions.test_servicing import (
+from tests.market.features.corporate_actions.servicing import (
     ISSUER,
     announced,
     fund,
@@ -31,22 +31,21 @@ from tests.market.features.corporate_actions.test_servicing import (
     run_to,
     told,
 )
-from tests.market.features.obligations.test_obligations import ALICE, BOB, CAROL, DAVE, debts, omnibus, owed, retry
-from tests.market.features.settlement.test_market_claims import claims, dividend, sold
-from tests.market.market_world import BOND, CASH, SHARE, World, founded, in_bulk
+from tests.market.features.obligations.obligations import (
+    ALICE,
+    BOB,
+    CAROL,
+    DAVE,
+    debts,
+    issuer_with,
+    omnibus,
+    owed,
+    owed_by_issuer,
+    retry,
+)
+from tests.market.features.settlement.market_claims import claims, dividend, sold
+from tests.market.market_world import BOND, CASH, SHARE, founded, in_bulk
 from tests.market.trading import TODAY, at, settle
-
-
-def issuer_with(amount: int, **parameters: int) -> World:
-    world = founded(**parameters)
-    world.do(Issue(CASH, ISSUER, amount), "icbc")
-    return world
-
-
-def owed_by_issuer(world: World) -> dict[bytes, int]:
-    found = debts(world)
-    assert {debtor for debtor, _, _ in found} <= {ISSUER}
-    return {creditor: amount for _, creditor, amount in found}
 
 
 def test_a_seller_that_was_one_share_short_owes_the_whole_dividend() -> None:

@@ -12,16 +12,26 @@ from functools import cache
 
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.tables import Table, validators_key
+from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.cross_ledger import LedgerLink, VoteRow, trade_of
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
+from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.market.changes import LinkLedger
-from p2pledger.primitives.market.cross_ledger import CrossLeg, CrossTerms, LedgerPart, RelayValidators
+from p2pledger.primitives.market.cross_ledger import (
+    CheckpointLink,
+    CrossLeg,
+    CrossTerms,
+    LedgerPart,
+    RefuseTrade,
+    RelayValidators,
+)
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.names import AssetKind
+from p2pledger.primitives.responses.views import unpack
 from tests.market.features.governance.council import YES, proposal, status
 from tests.market.market_world import BOND, CASH, HOUR_MS, OTHER_CASH, ROLES, SHARE, World, account, genesis
 from tests.market.small_market import header, key
@@ -31,6 +41,7 @@ ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))
 SEATED = ("csdc", "ccdc", "pboc", "icbc")
 NAMES = {account(name): name for name in ROLES}
 _KEYS = {}
+CSDC, COURT = account("csdc"), account("court")
 
 
 def seat(ledger_name, name):
@@ -153,3 +164,28 @@ def sale(a, b, units=10, price=1_000, asset=BOND, deadline_ms=None):
 
 def relay(source, target, *trades):
     target.do(source.votes(*trades), "dave")
+
+
+def earmarked(a, b, asset=SHARE, deliverer=ALICE):
+    terms = trade((a, (deliverer, BOB, asset, 10)), (b, (BOB, ALICE, CASH, 1_000)))
+    a.earmark(terms)
+    return terms
+
+
+def finish(a, b, terms, settles=True):
+    b.do(terms.earmark(b.hash) if settles else terms.refusal(b.hash, BOB), "bob")
+    relay(b, a, terms.id)
+    assert (a.status(terms), check_invariants(a.version)) == ("settled" if settles else "returned", [])
+
+
+def expiry(terms, by=DAVE):
+    return RefuseTrade(by, terms.deadline_ms, terms.digests)
+
+
+def acknowledge(source, target):
+    source.do(CheckpointLink(target.hash), "dave")
+    target.do(source.votes(checkpoint_for=target), "dave")
+
+
+def ask(world, kind, name, *arguments, who="alice"):
+    return unpack(kind, view(world.version, world.place, key(who).public_key, name, arguments))

@@ -16,6 +16,7 @@ from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.responses.cross_ledger import CrossTrade
+from tests.market.features.corporate_actions.actions import ACTIONS, PAYMENTS
 from tests.market.features.corporate_actions.encumbered import ASSETS, UNITS
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
@@ -25,9 +26,7 @@ from tests.market.features.corporate_actions.reorganising import (
     carry_out,
     with_outturns,
 )
-from tests.market.features.corporate_actions.test_actions_by_encumbrance import ACTIONS, PAYMENTS
-from tests.market.features.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, linked, relay, sale, trade
-from tests.market.features.cross_ledger.test_views import ask
+from tests.market.features.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, ask, linked, relay, sale, trade
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 
 BROKER = account("broker")

@@ -5,7 +5,6 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.tables import Holding
-from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.held import disposable
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.changes import ExpelMember
@@ -22,10 +21,19 @@ from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermissio
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.names import AssetKind
 from tests.market.authority import by_authority
-from tests.market.features.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, linked, relay, trade
+from tests.market.features.cross_ledger.ledgers import (
+    ALICE,
+    BOB,
+    CAROL,
+    COURT,
+    CSDC,
+    DAVE,
+    earmarked,
+    finish,
+    linked,
+    trade,
+)
 from tests.market.market_world import BASE_CASH, BOND, CASH, SHARE, account, with_money
-
-CSDC, COURT = account("csdc"), account("court")
 
 
 def order(world, power, **terms):
@@ -51,18 +59,6 @@ OBSTACLES = {
     "expelled deliverer": ("expelled", lambda a: a.enact(ExpelMember(ALICE))),
     "expelled receiver": ("expelled", lambda a: a.enact(ExpelMember(BOB))),
 }
-
-
-def earmarked(a, b, asset=SHARE, deliverer=ALICE):
-    terms = trade((a, (deliverer, BOB, asset, 10)), (b, (BOB, ALICE, CASH, 1_000)))
-    a.earmark(terms)
-    return terms
-
-
-def finish(a, b, terms, settles=True):
-    b.do(terms.earmark(b.hash) if settles else terms.refusal(b.hash, BOB), "bob")
-    relay(b, a, terms.id)
-    assert (a.status(terms), check_invariants(a.version)) == ("settled" if settles else "returned", [])
 
 
 @pytest.mark.parametrize("settles", [True, False])

@@ -8,10 +8,22 @@ from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from tests.market.features.confidential.notes import open_pool
-from tests.market.features.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, linked, relay, sale, trade
-from tests.market.features.cross_ledger.test_market_rules import CSDC, earmarked, finish
-from tests.market.features.cross_ledger.test_trades import acknowledge, expiry
-from tests.market.features.obligations.test_obligations import debts, owed
+from tests.market.features.cross_ledger.ledgers import (
+    ALICE,
+    BOB,
+    CAROL,
+    CSDC,
+    DAVE,
+    acknowledge,
+    earmarked,
+    expiry,
+    finish,
+    linked,
+    relay,
+    sale,
+    trade,
+)
+from tests.market.features.obligations.obligations import debts, owed
 from tests.market.features.programs.assembly import deploy
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account
 

@@ -19,10 +19,21 @@ from p2pledger.primitives.market.cross_ledger import (
     CrossLeg,
     CrossTerms,
     LedgerPart,
-    RefuseTrade,
     TradeVote,
 )
-from tests.market.features.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, linked, relay, sale, trade, unlinked
+from tests.market.features.cross_ledger.ledgers import (
+    ALICE,
+    BOB,
+    CAROL,
+    DAVE,
+    acknowledge,
+    expiry,
+    linked,
+    relay,
+    sale,
+    trade,
+    unlinked,
+)
 from tests.market.features.governance.council import proposal
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, OTHER_CASH, SHARE, START_MS, account
 from tests.market.trading import calendar
@@ -40,10 +51,6 @@ def settle(terms, a, b):
     relay(b, a, terms.id)
     assert (a.status(terms), b.status(terms)) == ("settled", "settled")
     assert check_invariants(a.version) == check_invariants(b.version) == []
-
-
-def expiry(terms, by=DAVE):
-    return RefuseTrade(by, terms.deadline_ms, terms.digests)
 
 
 def test_the_identifier_and_the_rows_that_other_ledgers_verify_never_change():
@@ -223,11 +230,6 @@ def test_a_ledger_halts_for_a_day_and_nothing_is_lost():
     b.do(expiry(lonely), "dave", at_ms=a.now_ms)
     relay(b, a, agreed.id, lonely.id)
     assert (a.holding("alice", BOND), a.free("bob", BOND), b.free("alice", CASH)) == (Holding(990), 10, 1_000)
-
-
-def acknowledge(source, target):
-    source.do(CheckpointLink(target.hash), "dave")
-    target.do(source.votes(checkpoint_for=target), "dave")
 
 
 def test_a_vote_retires_only_when_the_other_ledger_no_longer_needs_it():

@@ -16,16 +16,12 @@ from p2pledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.primitives.market.changes import AssetCap, UnlinkLedger
 from p2pledger.primitives.market.cross_ledger import CheckpointLink, RefuseTrade
 from p2pledger.primitives.responses import cross_ledger as responses
-from p2pledger.primitives.responses.views import Positions, Tasks, unpack
+from p2pledger.primitives.responses.views import Positions, Tasks
 from p2pledger.services.web.ladder import ladder
-from tests.market.features.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, linked, relay, sale, trade
+from tests.market.closing import close
+from tests.market.features.cross_ledger.ledgers import ALICE, BOB, CAROL, DAVE, ask, linked, relay, sale, trade
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE
-from tests.market.reading.test_readers import close
 from tests.market.small_market import key
-
-
-def ask(world, kind, name, *arguments, who="alice"):
-    return unpack(kind, view(world.version, world.place, key(who).public_key, name, arguments))
 
 
 def test_parties_see_where_a_trade_stands_and_what_it_waits_for():

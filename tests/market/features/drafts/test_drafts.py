@@ -10,7 +10,7 @@ from p2pledger.market.features.drafts.rules import KEPT_MS, MOST_OPEN
 from p2pledger.market.overview.views import NoView, view
 from p2pledger.primitives.chain.transactions import Operation, SetPolicy, Transaction, Transfer
 from p2pledger.primitives.market.changes import SetParameter
-from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
@@ -19,8 +19,9 @@ from p2pledger.primitives.responses.keys import DraftLine, DraftList
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.market.authority import by_authority
 from tests.market.closing import close
+from tests.market.features.drafts.drafts import posting
 from tests.market.features.governance import council
-from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, ROLES, World, account, founded
+from tests.market.market_world import BOND, CASH, DAY_MS, ROLES, World, account, founded
 from tests.market.small_market import key
 from tests.market.trading import affirm, dvp, instruct
 
@@ -31,11 +32,6 @@ TRADE = (Transfer(ALICE, BOB, BOND, 10), Transfer(BOB, ALICE, CASH, 500))
 @pytest.fixture
 def world() -> World:
     return founded()
-
-
-def posting(world: World, *operations: Operation, by: str = "alice") -> PostDraft:
-    world.salt += 1
-    return PostDraft(account(by), world.salt.to_bytes(16), encoded(operations), world.now_ms + 8 * HOUR_MS)
 
 
 def posted(world: World, *operations: Operation, by: str = "alice") -> bytes:

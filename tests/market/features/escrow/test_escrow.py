@@ -2,44 +2,26 @@
 
 from __future__ import annotations
 
-import hashlib
 from dataclasses import replace
 
 import pytest
 
 from p2pledger.market.conditions.orders import orders_over
-from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
+from p2pledger.market.features.escrow.rules import EscrowStatus
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
-from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
+from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority, release
+from tests.market.features.escrow.escrows import ALICE, BOB, CAROL, DAVE, SECRET, frozen, hashed, opening, row_of
 from tests.market.market_world import BOND, DAY_MS, START_MS, World, account, founded
 
-ALICE, BOB, CAROL, DAVE = (account(name) for name in ("alice", "bob", "carol", "dave"))
-SECRET = b"what the other ledger has shown"
 HOUR_MS = 3_600_000
-
-
-def opening(amount: int = 300, salt: int = 0, **terms: object) -> OpenEscrow:
-    fields: dict[str, object] = {"expires_ms": START_MS + DAY_MS, **terms}
-    return OpenEscrow(ALICE, salt.to_bytes(16, "big"), BOND, amount, BOB, **fields)  # type: ignore[arg-type]
 
 
 def signers(*names: str) -> tuple[bytes, ...]:
     return tuple(sorted(account(name) for name in names))
-
-
-def hashed(salt: int = 0, **terms: object) -> OpenEscrow:
-    return opening(salt=salt, preimage_hash=hashlib.sha256(SECRET).digest(), **terms)
-
-
-def row_of(world: World, opened: OpenEscrow) -> EscrowRow:
-    row = world.row(EscrowRow, opened.id)
-    assert row is not None
-    assert EscrowRow.decode(row.encode()) == row
-    return row
 
 
 @pytest.fixture
@@ -172,12 +154,6 @@ def test_a_hundred_expire_in_one_block_within_the_budget_and_the_rest_in_the_nex
 
 
 # Orders
-
-
-def frozen(world: World, **terms: object) -> Order:
-    order = by_authority(**{"power": Power.FREEZE, "account": ALICE, "catches_later": True, **terms})
-    world.do(order, "regulator", "court")
-    return order
 
 
 def test_while_an_order_stops_it_the_time_does_not_run_against_the_beneficiary(world: World) -> None:

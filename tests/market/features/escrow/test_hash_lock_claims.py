@@ -35,13 +35,12 @@ from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.responses.escrow import HashLock
 from tests.market.authority import by_authority, release
 from tests.market.closing import close
-from tests.market.features.corporate_actions import reorganising
-from tests.market.features.corporate_actions import test_servicing as servicing
-from tests.market.features.escrow.test_escrow import ALICE, BOB, CAROL, SECRET, frozen, hashed, row_of
+from tests.market.features.corporate_actions import reorganising, servicing
+from tests.market.features.escrow.escrows import ALICE, BOB, CAROL, SECRET, frozen, hashed, row_of
 from tests.market.features.netting import house
-from tests.market.features.orders.test_stop import stopped
-from tests.market.features.settlement.test_fees import asked
+from tests.market.features.orders.stops import stopped
 from tests.market.market_world import BASE_CASH, BOND, CASH, DAY_MS, SHARE, account, founded, with_money
+from tests.market.reading.queries import asked
 from tests.market.small_market import header, key
 from tests.market.trading import TODAY, at, calendar, instruct, leg
 

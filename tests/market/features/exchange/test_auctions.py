@@ -16,15 +16,17 @@ from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.trading import AuctionRule, BookPhase, HaltBook, PhaseChange, SetBookPhase, TimeInForce
 from p2pledger.primitives.text.rates import read_rate
-from tests.market.features.exchange.test_matching import FOK, IOC, by_regulator
 from tests.market.features.exchange.venue import (
     BOOK,
     FEN,
+    FOK,
+    IOC,
     SSE,
     TERMS,
     ask,
     bid,
     book,
+    by_regulator,
     cancel,
     depth,
     enter,

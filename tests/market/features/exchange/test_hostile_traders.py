@@ -25,7 +25,7 @@ from tests.market.features.exchange.venue import (
     phase,
     run,
 )
-from tests.market.features.obligations.test_obligations import debts, owed, retry
+from tests.market.features.obligations.obligations import debts, owed, retry
 from tests.market.market_world import BOND, CASH, DAY_MS, account, founded, in_bulk
 from tests.market.trading import TODAY, at
 

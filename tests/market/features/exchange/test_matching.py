@@ -12,17 +12,20 @@ from p2pledger.market.features.exchange.rows import FinishedOrder, finished_orde
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
-from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
-from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, HaltBook, SelfTradePolicy, TimeInForce
+from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, HaltBook, SelfTradePolicy
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.features.exchange.venue import (
     BOOK,
     FEN,
+    FOK,
+    IOC,
     SSE,
     TERMS,
     ask,
     bid,
+    by_regulator,
     cancel,
     depth,
     enter,
@@ -31,16 +34,8 @@ from tests.market.features.exchange.venue import (
     run,
 )
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
-from tests.market.trading import salt
 
-IOC, FOK = {"time_in_force": TimeInForce.IOC}, {"time_in_force": TimeInForce.FOK}
 LIMITS = {"reference_price": 100 * FEN, "price_limit": read_rate("10%")}
-
-
-def by_regulator(world, power, name, **scope):
-    order = Order(account("regulator"), account("court"), salt(), power, account=account(name), **scope)
-    world.do(order, "regulator", "court")
-    return order
 
 
 def test_price_then_time_and_each_fill_settles_at_the_resting_price():

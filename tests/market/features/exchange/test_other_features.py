@@ -23,8 +23,6 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.market.trading import BookPhase, HaltBook, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.responses.views import Positions, Tasks
-from tests.market.features.exchange.test_matching import by_regulator
-from tests.market.features.exchange.test_views import indicative, read
 from tests.market.features.exchange.venue import (
     BOOK,
     SSE,
@@ -32,11 +30,14 @@ from tests.market.features.exchange.venue import (
     ask,
     bid,
     book,
+    by_regulator,
     cancel,
     enter,
+    indicative,
     listed,
     outcome_of,
     phase,
+    read,
     run,
 )
 from tests.market.features.governance.council import council, enact

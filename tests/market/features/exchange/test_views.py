@@ -11,18 +11,25 @@ from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import AdmitTrader, HaltBook, TimeInForce
 from p2pledger.primitives.responses.identifiers import Identifiers
 from p2pledger.primitives.responses.trading import BookDepth, BookList, Traders, TradingOrderLine, TradingOrders
-from p2pledger.primitives.responses.views import Positions, Tasks, unpack
+from p2pledger.primitives.responses.views import Positions, Tasks
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.closing import close
-from tests.market.features.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, enter, listed, phase
+from tests.market.features.exchange.venue import (
+    BOOK,
+    FEN,
+    LEI,
+    SSE,
+    TERMS,
+    ask,
+    bid,
+    cancel,
+    enter,
+    indicative,
+    listed,
+    phase,
+    read,
+)
 from tests.market.market_world import BOND, SHARE, account
-from tests.market.small_market import key
-
-LEI = "5493001KJTIIGC8Y1R12"
-
-
-def read(world, kind, name, *arguments, reader="carol"):
-    return unpack(kind, views.view(world.version, world.place, key(reader).public_key, name, arguments))
 
 
 def pages(world, kind, name, *arguments):
@@ -32,10 +39,6 @@ def pages(world, kind, name, *arguments):
         lines += page.lines
         if not (after := page.next):
             return lines
-
-
-def indicative(world):
-    return astuple(read(world, BookDepth, "book", BOOK, 0).indicative)
 
 
 def test_a_book_shows_its_terms_ticker_and_anonymous_depth():

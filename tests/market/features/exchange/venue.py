@@ -1,12 +1,16 @@
 """A book of bonds at the venue sse, in the world of ``market_world.py``. Prices are written in fen."""
 
-from dataclasses import replace
+from dataclasses import astuple, replace
 
+from p2pledger.engine.ledger.rule import BlockContext, MatchBudget
 from p2pledger.market.catalogue import check_invariants
+from p2pledger.market.execution import transition
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.rows import finished_order, open_order
 from p2pledger.market.holdings.due import next_due_ms
+from p2pledger.market.overview import views
 from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.trading import (
     BookPhase,
     CancelTradingOrder,
@@ -14,15 +18,21 @@ from p2pledger.primitives.market.trading import (
     SetBook,
     SetBookPhase,
     Side,
+    TimeInForce,
 )
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.trading import BookDepth
+from p2pledger.primitives.responses.views import unpack
 from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.small_market import key
 from tests.market.trading import salt
 
 FEN = 10**6
 SSE = account("sse")
 TERMS = SetBook(SSE, "BOND", BOND, CASH, FEN, 1)
 BOOK = TERMS.id
+IOC, FOK = {"time_in_force": TimeInForce.IOC}, {"time_in_force": TimeInForce.FOK}
+LEI = "5493001KJTIIGC8Y1R12"
 
 
 def listed(world=None, **terms):
@@ -87,3 +97,24 @@ def outcome_of(world, order):
     row = finished_order(world.books, world.now_ms, order.id)
     found = row.status.name.lower(), row.order.filled, row.order.value
     return (*found, Reason(row.reason).title) if row.reason else found
+
+
+def limit_matches(monkeypatch, count):
+    def context(*given, **named):
+        return BlockContext(*given, **named, matches=MatchBudget(count))
+
+    monkeypatch.setattr(transition, "BlockContext", context)
+
+
+def by_regulator(world, power, name, **scope):
+    order = Order(account("regulator"), account("court"), salt(), power, account=account(name), **scope)
+    world.do(order, "regulator", "court")
+    return order
+
+
+def read(world, kind, name, *arguments, reader="carol"):
+    return unpack(kind, views.view(world.version, world.place, key(reader).public_key, name, arguments))
+
+
+def indicative(world):
+    return astuple(read(world, BookDepth, "book", BOOK, 0).indicative)

@@ -4,7 +4,6 @@ import pytest
 
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.rule import Refused
-from p2pledger.market import agenda
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions import corporate_actions
 from p2pledger.market.features.corporate_actions import record_dates
@@ -17,40 +16,20 @@ from p2pledger.market.overview.views import NoView, view
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import WithdrawAction
 from p2pledger.primitives.market.changes import SetParameter
-from p2pledger.primitives.market.escrow import OpenEscrow, ReturnEscrow
+from p2pledger.primitives.market.escrow import ReturnEscrow
 from p2pledger.primitives.market.faults import CancelTask, RetryTask
-from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.faults import ParkedTasks
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.market.closing import close
-from tests.market.features.contracts import test_contracts
-from tests.market.features.corporate_actions import test_servicing
+from tests.market.features.contracts import contracts
+from tests.market.features.corporate_actions import servicing
+from tests.market.features.faults.broken_tasks import ALICE, BOB, CAROL, OPERATOR, escrow
+from tests.market.features.faults.broken_tasks import break_task as break_task
 from tests.market.features.governance import council
-from tests.market.features.settlement import test_fails
+from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, CASH, HOUR_MS, SHARE, account, founded
 from tests.market.small_market import copy_into, key
-from tests.market.trading import TODAY, at, calendar, dvp, matched, salt, settle, state
-
-ALICE, BOB, CAROL, OPERATOR = map(account, ("alice", "bob", "carol", "operator"))
-
-
-@pytest.fixture
-def break_task(monkeypatch):
-    """Make the handler of a kind do its work and then fail, for all references or the given ones."""
-
-    def inject(world, kind, *references, error=KeyError):
-        handler = agenda.HANDLERS[kind]
-
-        def faulty(books, place, reference):
-            cost = handler(books, place, reference)
-            if not references or reference in references:
-                raise error(Reason.OVERFLOW)
-            return cost
-
-        monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, kind: faulty})
-        world.may_fault = True
-
-    return inject
+from tests.market.trading import TODAY, at, calendar, dvp, matched, settle, state
 
 
 def parked_rows(world):
@@ -65,12 +44,6 @@ def ask(world, kind, name, who, *arguments, reader=None):
 def parked(world, who="operator"):
     assert check_invariants(world.version) == []
     return ask(world, ParkedTasks, "parked_tasks", who, b"").lines
-
-
-def escrow(world):
-    opened = OpenEscrow(ALICE, salt(), BOND, 10, BOB, after_height=10**6, expires_ms=at(TODAY, 1))
-    world.do(opened, "alice")
-    return opened.id
 
 
 @pytest.fixture
@@ -121,15 +94,15 @@ def test_a_retried_task_is_parked_again_until_it_succeeds(stuck, monkeypatch):
 
 
 def test_the_days_for_which_an_attempt_was_parked_are_not_lost_for_the_market(break_task, monkeypatch):
-    world = test_fails.market()
-    test_fails.sold(world)
+    world = fails.market()
+    fails.sold(world)
     world.witnessed = False  # Without the core, a fault in settlement stops the node.
     break_task(world, DueKind.SETTLE)
-    test_fails.run(world, at(TODAY + 2, 9))
+    fails.run(world, at(TODAY + 2, 9))
     monkeypatch.undo()
     world.do(RetryTask(BOB, parked(world)[0].task), "bob")
-    test_fails.run(world, at(TODAY + 2, 17))
-    assert (list(world.books.rows(Outages)), [day for day, *_ in test_fails.charges(world)]) == ([], [2])
+    fails.run(world, at(TODAY + 2, 17))
+    assert (list(world.books.rows(Outages)), [day for day, *_ in fails.charges(world)]) == ([], [2])
 
 
 def test_all_parties_must_sign_a_cancellation(stuck):
@@ -169,7 +142,7 @@ def test_faults_use_up_the_budget_and_are_listed_in_pages(break_task, monkeypatc
 
 def test_the_payment_of_a_loan_cannot_be_cancelled(break_task):
     world = founded()
-    test_contracts.begun(world, test_contracts.agreed(publishers=("auditor",), **test_contracts.loan()))
+    contracts.begun(world, contracts.agreed(publishers=("auditor",), **contracts.loan()))
     break_task(world, DueKind.CONTRACT)
     world.wait_until(at(TODAY + 2))
     [line] = parked(world, "bob")
@@ -210,8 +183,8 @@ def test_the_bulk_path_leaves_an_instruction_with_a_parked_task_to_python(break_
 @pytest.fixture
 def late_record_date(monkeypatch):
     """Two record dates end in one block, and that of the bond faults."""
-    world = test_servicing.market()
-    actions = [test_servicing.announced(world, asset=asset) for asset in (BOND, SHARE)]
+    world = servicing.market()
+    actions = [servicing.announced(world, asset=asset) for asset in (BOND, SHARE)]
     set_claim_days = corporate_actions.set_claim_days
     monkeypatch.setattr(
         record_dates, "set_claim_days", lambda books, asset: 1 // (asset != BOND) and set_claim_days(books, asset)

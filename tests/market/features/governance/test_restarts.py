@@ -13,7 +13,7 @@ from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Question
 from p2pledger.primitives.market.parties import RoleNumber
 from tests.market.features.governance.council import accept, decree, enact, propose, told
-from tests.market.features.governance.test_voted_powers import VOTERS, WEEK_S, entry, guarded, lock, seated
+from tests.market.features.governance.voted_powers import VOTERS, WEEK_S, entry, guarded, lock, seated
 from tests.market.market_world import DAY_MS, ROLES, account
 from tests.market.small_market import header, key
 

@@ -16,17 +16,15 @@ from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Method, Question
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
+from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.responses.governance import Proposals
 from p2pledger.primitives.schema.forms import operation_name
 from tests.market.authority import by_authority
 from tests.market.features.governance.council import accept, ask, council, decree, enact, propose, rules, told
+from tests.market.features.governance.voted_powers import LEIS, VOTERS, WEEK_S, entry, guarded, lock, seated
 from tests.market.market_world import BOND, DAY_MS, account, genesis
 from tests.market.small_market import key
 
-VOTERS = ("csdc", "ccdc", "pboc", "icbc")
-LEIS = {"one": "TEST0000000000000172", "two": "TEST0000000000000269"}
-WEEK_S = 7 * 86_400
 ON = to.SetParameter("voted_powers", 1)
 OFFICES = (
     RoleNumber.DEPOSITORY,
@@ -35,24 +33,6 @@ OFFICES = (
     RoleNumber.AUDITOR,
     RoleNumber.OPERATOR,
 )
-
-
-def guarded(**weights):
-    world = council(VOTERS, **weights)
-    world.set_parameters(voted_powers=1)
-    return world
-
-
-def lock(question):
-    return to.SetVotingRule(question, Method.THRESHOLD, time_lock_s=WEEK_S)
-
-
-def entry(party, name, *roles):
-    return RegisterParty(account("operator"), party, name, LEIS.get(name, LEIS["one"]), "DE", tuple(sorted(roles)))
-
-
-def seated(world):
-    return sorted(seat.name for seat in world.books.validators_in_force(10**6).members)
 
 
 def without(world, *names, by=VOTERS):

@@ -19,13 +19,14 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.overview.views import ARGUMENTS, VIEWS, view
 from p2pledger.market.reading import budget
 from p2pledger.market.reading.access import NoView, Reading
-from p2pledger.market.reading.indexes import IndexCount, IndexPage, IndexProgress, change_entries, stored_entries
+from p2pledger.market.reading.indexes import IndexPage, change_entries, stored_entries
 from p2pledger.oversight.reports.exposure import exposures
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.parties import IssueClaim
 from p2pledger.primitives.market.programs import CallProgram
 from p2pledger.primitives.responses.views import InstructionList, ReasonList, unpack
+from tests.market.features.indexes.unindexed import without_indexes
 from tests.market.features.netting.house import NET, SSE, house, run, trade, traded
 from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.small_market import key
@@ -115,13 +116,6 @@ def test_exposure_and_the_cash_ladder_read_no_more_either():
         assert [flow.amount for ladder in ladders for flow in ladder(read, {DAVE})] == [-10, 1_000]
 
     assert_independent_of_others(ask)
-
-
-def without_indexes(version):
-    with version.branch() as branch:
-        for kind in (IndexPage, IndexCount, IndexProgress):
-            branch.delete_prefix(Table.SHARED, kind.prefix())
-        return branch.commit()
 
 
 def assert_answers_as_a_scan(world):

@@ -4,25 +4,10 @@ import pytest
 
 from p2pledger.market.features.instruments.mirrors import Statement, statement_key, statements_of
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink, Cross, Reconcile
 from p2pledger.primitives.names import register_code
+from tests.market.features.instruments.mirrors import DIGEST, TODAY, mirrored
 from tests.market.market_world import BOND, BOND_ACROSS, DAY_MS, START_MS, World, account, founded
-
-TODAY = START_MS // DAY_MS
-DIGEST = bytes(range(32))
-
-
-def mirrored(world: World, asset: bytes) -> None:
-    """CCDC describes the asset as a mirror, and makes it active."""
-    ticker = f"M{asset[5:10].decode()}"
-    world.do(
-        Describe(account("ccdc"), asset, Nature.MIRROR, "DBFTFB", "XSHG", ticker, "CNY", 0, TODAY, 0, "CN", (DIGEST,)),
-        "ccdc",
-        "issuer",
-    )
-    world.do(Accredit(account("regulator"), account("issuer"), 0), "regulator")
-    world.do(SetStatus(account("ccdc"), asset, InstrumentStatus.ACTIVE), "ccdc")
 
 
 @pytest.fixture

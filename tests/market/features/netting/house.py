@@ -21,7 +21,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, L
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.netting import CycleLegs, CycleLine, CycleNets
+from p2pledger.primitives.responses.netting import CycleLegs, CycleLine, CycleNets, Losses
 from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import BOND, CASH, SHARE, World, account, founded
@@ -149,3 +149,37 @@ def closed(world: World, number: int = 1, time_ms: int = CLOSE_MS) -> CycleLine:
     before = totals(world)
     run(world, time_ms)
     return audited(world, number, before)
+
+
+def losses(world: World, name: str) -> dict[bytes, tuple[int, int, int]]:
+    lines = read(world, Losses, "losses", NET, account(name)).lines
+    return {line.creditor: (line.claim, line.recovered, line.loss) for line in lines}
+
+
+def capped(cash: int = 0) -> World:
+    """Bob's cap of 9,000 rests on 1,000 of cash and 100 shares at 100 less 20 %."""
+    world = house(NettingMode.CASH, alice={BOND: 100}, carol={BOND: 100}, bob={SHARE: 100, CASH: 1_000 + cash})
+    publish(world, SHARE, "1")
+    join(world, "alice", "carol")
+    join(world, "bob", cap=9_000, cover={SHARE: 100, CASH: 1_000})
+    return world
+
+
+def short_of_cover() -> World:
+    """Bob owes Alice 7,000, and his cover pays 3,000 of it."""
+    world = capped()
+    world.wait_until(at(TODAY, 15))
+    trade(world, "alice", "bob", 70, 7_000)
+    publish(world, SHARE, "0.2", TODAY + 1)
+    run(world, at(TODAY + 1, 10))
+    return world
+
+
+def cleared(price: str = "1") -> World:
+    """Bob has a cap of 300 and no free cash."""
+    world = house(central="dealer", alice={BOND: 100}, bob={CASH: 300}, dealer={CASH: 50_000})
+    join(world, "alice")
+    join(world, "bob", cap=300, cover={CASH: 300})
+    if price:
+        publish(world, BOND, price)
+    return world

@@ -26,8 +26,8 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions.test_bonds import live
-from tests.market.features.corporate_actions.test_servicing import announced, fund
+from tests.market.features.corporate_actions.bonds import live
+from tests.market.features.corporate_actions.servicing import announced, fund
 from tests.market.features.netting.house import NET, PEOPLE, SSE, house, join, publish, run, traded
 from tests.market.market_world import BOND, CASH, World, account, with_money
 from tests.market.trading import TODAY, at, dvp, lock, settle

@@ -38,7 +38,7 @@ from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, Netting
 from p2pledger.primitives.responses.views import InstructionReasons, Tasks
 from tests.market.authority import by_authority
 from tests.market.closing import close
-from tests.market.features.corporate_actions.test_servicing import announced, fund
+from tests.market.features.corporate_actions.servicing import announced, fund
 from tests.market.features.netting.house import (
     CLOSE_MS,
     NET,

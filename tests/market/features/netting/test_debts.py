@@ -22,23 +22,25 @@ from p2pledger.primitives.market.netting import (
 )
 from p2pledger.primitives.market.obligations import WriteOffObligation
 from p2pledger.primitives.responses.netting import Losses
-from tests.market.features.netting.house import CLOSE_MS, NET, house, join, publish, read, run, trade, traded
-from tests.market.features.netting.test_members import capped, losses
-from tests.market.features.obligations.test_obligations import owed
-from tests.market.market_world import BOND, CASH, SHARE, World, account, in_bulk, with_money
+from tests.market.features.netting.house import (
+    CLOSE_MS,
+    NET,
+    capped,
+    house,
+    join,
+    losses,
+    publish,
+    read,
+    run,
+    short_of_cover,
+    trade,
+    traded,
+)
+from tests.market.features.obligations.obligations import owed
+from tests.market.market_world import BOND, CASH, SHARE, account, in_bulk, with_money
 from tests.market.trading import TODAY, affirm, at, dvp, instruct, state
 
 ALICE, BOB, CAROL = map(account, ("alice", "bob", "carol"))
-
-
-def short_of_cover() -> World:
-    """Bob owes Alice 7,000, and his cover pays 3,000 of it."""
-    world = capped()
-    world.wait_until(at(TODAY, 15))
-    trade(world, "alice", "bob", 70, 7_000)
-    publish(world, SHARE, "0.2", TODAY + 1)
-    run(world, at(TODAY + 1, 10))
-    return world
 
 
 def test_a_shortfall_is_collected_in_parts() -> None:

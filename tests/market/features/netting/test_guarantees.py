@@ -12,22 +12,21 @@ from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket, LeaveMarket, PostCover, WithdrawCover
 from p2pledger.primitives.responses.netting import NettingMarket
-from tests.market.features.netting.house import NET, house, is_settled, join, publish, read, run, trade, traded
-from tests.market.features.netting.test_members import losses
+from tests.market.features.netting.house import (
+    NET,
+    cleared,
+    is_settled,
+    losses,
+    publish,
+    read,
+    run,
+    trade,
+    traded,
+)
 from tests.market.market_world import BOND, CASH, World, account
 from tests.market.trading import TODAY, at, dvp, leg, matched, state
 
 ALICE, BOB, DEALER = map(account, ("alice", "bob", "dealer"))
-
-
-def cleared(price: str = "1") -> World:
-    """Bob has a cap of 300 and no free cash."""
-    world = house(central="dealer", alice={BOND: 100}, bob={CASH: 300}, dealer={CASH: 50_000})
-    join(world, "alice")
-    join(world, "bob", cap=300, cover={CASH: 300})
-    if price:
-        publish(world, BOND, price)
-    return world
 
 
 def exposure(world: World) -> int:

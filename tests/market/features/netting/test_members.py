@@ -29,10 +29,12 @@ from tests.market.authority import by_authority
 from tests.market.features.netting.house import (
     NET,
     PEOPLE,
+    capped,
     closed,
     house,
     is_settled,
     join,
+    losses,
     publish,
     read,
     run,
@@ -40,25 +42,11 @@ from tests.market.features.netting.house import (
     trade,
     traded,
 )
-from tests.market.market_world import BOND, CASH, SHARE, World, account
+from tests.market.market_world import BOND, CASH, SHARE, account
 from tests.market.trading import TODAY, at, dvp, leg, lock, state
 from tests.sizes import sized
 
 ALICE, BOB, CAROL = account("alice"), account("bob"), account("carol")
-
-
-def losses(world: World, name: str) -> dict[bytes, tuple[int, int, int]]:
-    lines = read(world, Losses, "losses", NET, account(name)).lines
-    return {line.creditor: (line.claim, line.recovered, line.loss) for line in lines}
-
-
-def capped(cash: int = 0) -> World:
-    """Bob's cap of 9,000 rests on 1,000 of cash and 100 shares at 100 less 20 %."""
-    world = house(NettingMode.CASH, alice={BOND: 100}, carol={BOND: 100}, bob={SHARE: 100, CASH: 1_000 + cash})
-    publish(world, SHARE, "1")
-    join(world, "alice", "carol")
-    join(world, "bob", cap=9_000, cover={SHARE: 100, CASH: 1_000})
-    return world
 
 
 def test_a_cap_without_cover_is_refused() -> None:

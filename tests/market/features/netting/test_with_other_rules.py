@@ -14,20 +14,21 @@ from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, Join
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions.test_servicing import announced
+from tests.market.features.corporate_actions.servicing import announced
 from tests.market.features.netting.house import (
     NET,
     PEOPLE,
+    capped,
     house,
     is_settled,
     join,
+    losses,
     publish,
     run,
     run_until,
     trade,
     traded,
 )
-from tests.market.features.netting.test_members import capped, losses
 from tests.market.market_world import BOND, CASH, SHARE, World, account, with_money
 from tests.market.trading import TODAY, at, leg, lock
 

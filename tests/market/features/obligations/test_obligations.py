@@ -4,12 +4,10 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import AccountFlag, Table
-from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.features.obligations import views
-from p2pledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
+from p2pledger.market.features.obligations.rows import DebtCause, obligation_id
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.oversight.reports.exposure import exposures
@@ -20,17 +18,17 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.authority import by_authority, release
 from tests.market.closing import close
-from tests.market.features.corporate_actions.test_servicing import announced, fund, market, run_to, told
-from tests.market.features.settlement.test_market_claims import sold
+from tests.market.features.corporate_actions.servicing import announced, fund, market, run_to, told
+from tests.market.features.obligations.obligations import ALICE, BOB, CAROL, DAVE, debts, omnibus, owed, retry
+from tests.market.features.settlement.market_claims import sold
 from tests.market.market_world import (
     BOND,
     CASH,
-    DAY_MS,
     OTHER_CASH,
     World,
     account,
@@ -40,40 +38,6 @@ from tests.market.market_world import (
 )
 from tests.market.small_market import key
 from tests.market.trading import TODAY, at
-
-ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))
-
-
-def owed(world: World, *debts: tuple[bytes, bytes, int], asset: bytes = CASH, customer: bytes = b"") -> list[bytes]:
-    """Record debts as a rule would, and return their identifiers."""
-    identifiers = []
-    with world.version.branch() as branch:
-        books = Books(branch)
-        for number, (debtor, creditor, amount) in enumerate(debts):
-            reference = number.to_bytes(32, "big")
-            owe(books, world.place, debtor, creditor, asset, amount, DebtCause.CONTRACT, reference, customer)
-            identifiers.append(obligation_id(debtor, creditor, asset, DebtCause.CONTRACT, reference))
-        books.post(branch)
-        world.keep(branch)
-    return identifiers
-
-
-def debts(world: World) -> list[tuple[bytes, bytes, int]]:
-    """The open obligations, each debtor's oldest first."""
-    assert check_invariants(world.version) == []
-    rows = sorted((row for _, row in world.books.rows(Obligation)), key=lambda row: row.queue_key)
-    return [(row.debtor, row.creditor, row.amount) for row in rows]
-
-
-def retry(world: World) -> None:
-    run_to(world, world.now_ms + DAY_MS // 4)
-
-
-def omnibus(world: World) -> bytes:
-    pool = world.open("alice", "pool")
-    entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
-    world.do(entry, "broker", "pool", "csdc")
-    return pool
 
 
 def test_debts_are_collected_in_parts_oldest_first_and_leave_no_rows() -> None:

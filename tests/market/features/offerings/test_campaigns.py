@@ -18,15 +18,25 @@ from p2pledger.primitives.market.offerings import (
     Milestone,
     ReportMilestone,
     Subscribe,
-    Verdict,
     VoteInCampaign,
     WithdrawSubscription,
 )
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
-from p2pledger.primitives.responses.offerings import Campaign
 from tests.market.authority import by_authority, release
 from tests.market.features.corporate_actions import reorganising
+from tests.market.features.offerings.campaigns import (
+    DAVE,
+    REJECT,
+    RELEASE,
+    STOP,
+    cash,
+    funded,
+    report,
+    shares,
+    shown,
+    vote,
+)
 from tests.market.features.offerings.raising import (
     ALICE,
     BOB,
@@ -34,7 +44,6 @@ from tests.market.features.offerings.raising import (
     ISSUER,
     advance,
     allotted,
-    ask,
     campaign,
     crowd,
     line,
@@ -46,43 +55,10 @@ from tests.market.features.offerings.raising import (
 from tests.market.features.restrictions import company
 from tests.market.market_world import CASH, DAY_MS, SHARE, account, founded
 
-RELEASE, REJECT, STOP = Verdict.RELEASE, Verdict.REJECT, Verdict.STOP
-DAVE = account("dave")
-
 
 @pytest.fixture
 def world():
     return founded()
-
-
-def funded(world, **terms):
-    """Stakes of 60.00, 30.00 and 10.00, of which 20.00 are released."""
-    made = opened(world, campaign(world, **terms), alice=60, bob=30, carol=10)
-    advance(world, made)
-    return made
-
-
-def shown(world, made):
-    return ask(world, Campaign, "campaign", made.id)
-
-
-def report(world, made, milestone=1):
-    filed = ReportMilestone(ISSUER, made.id, milestone, world.height.to_bytes(32, "big"))
-    world.do(filed, "issuer")
-    return filed.report
-
-
-def vote(world, made, document, **verdicts):
-    world.do([VoteInCampaign(account(name), made.id, each, document) for name, each in verdicts.items()], *verdicts)
-
-
-def cash(world, *names):
-    return [world.free(name, CASH) for name in names]
-
-
-def shares(world, *names, asset=SHARE):
-    """Return free units, without the 1,000 shares that Alice and Carol had before."""
-    return [world.free(name, asset) - 1_000 * (asset == SHARE and name in ("alice", "carol")) for name in names]
 
 
 def owe_to_dave(world, debtor, amount):

@@ -20,6 +20,7 @@ from tests.market.features.corporate_actions.reorganising import (
     terms_of,
     with_outturns,
 )
+from tests.market.features.offerings.campaigns import DAVE, STOP, cash, funded, report, shares, shown, vote
 from tests.market.features.offerings.raising import (
     ALICE,
     BOB,
@@ -34,7 +35,6 @@ from tests.market.features.offerings.raising import (
     send,
     tasks,
 )
-from tests.market.features.offerings.test_campaigns import DAVE, STOP, cash, funded, report, shares, shown, vote
 from tests.market.market_world import CASH, DAY_MS, SHARE, account, founded
 
 

@@ -24,21 +24,32 @@ from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from tests.market.authority import by_authority, release
-from tests.market.conditions.test_powers import scene_of
-from tests.market.execution.test_bounded import editing, steps, with_pool  # noqa: F401
-from tests.market.features.corporate_actions import test_servicing as servicing
-from tests.market.features.escrow.test_escrow import opening
+from tests.market.conditions.bucket_scenes import scene_of
+from tests.market.execution.metering import editing, with_pool
+from tests.market.execution.metering import steps as steps
+from tests.market.features.corporate_actions import servicing
+from tests.market.features.escrow.escrows import opening
 from tests.market.features.netting import house
-from tests.market.features.orders.test_order_holds import ACCOUNTS, with_holdings, with_orders
-from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.features.orders.holds import (
+    ACCOUNTS,
+    ALICE,
+    AUDITOR,
+    BOB,
+    CAROL,
+    CSDC,
+    DAVE,
+    REGULATORS,
+    partial,
+    seizure,
+    with_holdings,
+    with_orders,
+)
+from tests.market.market_world import BOND, CASH, founded
 from tests.market.trading import TODAY, at
 from tests.market.walk.episodes import POOL
 from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
-
-ALICE, BOB, CAROL, DAVE, CSDC, AUDITOR = map(account, ("alice", "bob", "carol", "dave", "csdc", "auditor"))
-REGULATORS = ("regulator", "court")
 
 
 def names(count):
@@ -69,16 +80,8 @@ def with_customers(count, **options):
     return world, pool
 
 
-def seizure(scope, quantity, **terms):
-    return by_authority(power=Power.FORCED_TRANSFER, account=scope, asset=BOND, quantity=quantity, target=CSDC, **terms)
-
-
-def partial(quantity, **terms):
-    return by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=quantity, **terms)
-
-
 @pytest.mark.parametrize("case", ["seizure", "seizure of locks", "partial freeze", "movement", "omnibus"])
-def test_the_largest_step_is_the_same_in_a_holding_twice_as_large(case, steps):  # noqa: F811
+def test_the_largest_step_is_the_same_in_a_holding_twice_as_large(case, steps):
     def largest(count):
         world, pool = with_customers(count) if case == "omnibus" else (with_locks(count), b"")
         world.witnessed = world.checked = False

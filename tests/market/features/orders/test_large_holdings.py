@@ -16,13 +16,22 @@ from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.responses.views import OrderRecords
 from tests.market.authority import by_authority
-from tests.market.conditions import test_powers
-from tests.market.conditions.test_powers import UNITS, scene_of
-from tests.market.features.escrow.test_escrow import opening
-from tests.market.features.orders.test_bounded_orders import ALICE, BOB, CSDC, REGULATORS, partial, seizure
-from tests.market.features.orders.test_order_holds import ACCOUNTS, with_holdings, with_orders
-from tests.market.features.settlement.test_reasons import seen
+from tests.market.conditions import bucket_scenes
+from tests.market.conditions.bucket_scenes import UNITS, scene_of
+from tests.market.features.escrow.escrows import opening
+from tests.market.features.orders.holds import (
+    ACCOUNTS,
+    ALICE,
+    BOB,
+    CSDC,
+    REGULATORS,
+    partial,
+    seizure,
+    with_holdings,
+    with_orders,
+)
 from tests.market.market_world import BOND, DAY_MS, founded
+from tests.market.reading.queries import seen
 
 
 @pytest.fixture(autouse=True)
@@ -86,7 +95,7 @@ def test_a_seizure_of_named_encumbrances_is_not_listed_as_one_of_everything():
 
 def test_an_upgrade_sums_the_pledges_under_a_standing_freeze(monkeypatch):
     monkeypatch.setattr(sums, "ENCUMBRANCE_PAGE", 1)
-    monkeypatch.setattr(test_powers, "founded", lambda: founded(rules_version=4))
+    monkeypatch.setattr(bucket_scenes, "founded", lambda: founded(rules_version=4))
     world = with_pledge()
     world.do([Issue(BOND, ALICE, 100), escrow := opening(100, after_height=1)], "issuer", "alice")
     world.do(partial(101), *REGULATORS)

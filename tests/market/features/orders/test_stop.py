@@ -9,6 +9,7 @@ from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.catalogue import RULES, check_invariants
 from p2pledger.market.conditions.cross_ledger import TradeStatus, trade_of
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of
+from p2pledger.market.contracts.examples import example_of
 from p2pledger.market.features.ballots.rows import require_vote
 from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
@@ -34,25 +35,23 @@ from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
-from tests.market.features.ballots import test_ballots as ballots
+from tests.market.features.ballots import ballots
 from tests.market.features.cap_table import company as cap_table
-from tests.market.features.contracts import test_contracts as contracts
-from tests.market.features.contracts import test_margin as margin
-from tests.market.features.contracts.test_contracts import emptied, row_of
-from tests.market.features.corporate_actions import reorganising
-from tests.market.features.corporate_actions import test_servicing as servicing
-from tests.market.features.corporate_actions.test_bonds import live
+from tests.market.features.contracts import contracts, margin
+from tests.market.features.contracts.contracts import emptied, row_of
+from tests.market.features.corporate_actions import reorganising, servicing
+from tests.market.features.corporate_actions.bonds import live
 from tests.market.features.cross_ledger.ledgers import linked, relay, sale
 from tests.market.features.netting import house
-from tests.market.features.netting.test_members import capped, losses
-from tests.market.features.offerings import raising
-from tests.market.features.offerings import test_campaigns as campaigns
-from tests.market.features.programs import test_wake_ups as wake_ups
+from tests.market.features.netting.house import capped, losses
+from tests.market.features.offerings import campaigns, raising
+from tests.market.features.orders.stops import REGULATORS, release, stop, stopped
+from tests.market.features.programs import sample_programs
 from tests.market.features.programs.assembly import call
 from tests.market.features.programs.reading import slot
-from tests.market.features.repo import test_repos as repos
+from tests.market.features.repo import repos
 from tests.market.features.restrictions import company
-from tests.market.features.settlement.test_fails import charges, market, run, sold
+from tests.market.features.settlement.fails import charges, market, run, sold
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar
 from tests.market.walk.room import KINDS, SeededDice
@@ -60,21 +59,7 @@ from tests.market.walk.tally import Tally
 from tests.market.walk.walker import Walker
 
 ALICE, BOB = account("alice"), account("bob")
-REGULATORS = "regulator", "court"
 PAYMENT = Transfer(ALICE, BOB, CASH, 1)
-
-
-def stop(until_ms, by=REGULATORS):
-    return StopMarket(*map(account, by), until_ms.to_bytes(16, "big"), until_ms)
-
-
-def stopped(world, until_ms, at_ms=None):
-    world.do(order := stop(until_ms), *REGULATORS, at_ms=at_ms)
-    return order
-
-
-def release(order):
-    return Order(*map(account, REGULATORS), bytes(16), Power.RELEASE, lifts=order.id)
 
 
 def test_it_applies_from_its_own_transaction_until_it_expires():
@@ -186,7 +171,7 @@ def test_a_stop_over_its_deadline_postpones_the_default_on_a_margin_call(minutes
 
 
 def test_a_repo_is_not_closed_out_for_a_margin_call_that_a_stop_kept_open():
-    world = repos.market()
+    world = servicing.market()
     world.do([calendar(), repos.TERMS], "operator", *repos.BOTH)
     repos.publish(world, 0, "1")
     repos.called(world)
@@ -346,7 +331,7 @@ def test_a_stop_does_not_prolong_an_option():
 def test_a_loan_is_called_in_a_stop_and_its_borrower_has_time_after_it():
     world = founded()
     dates = {"statusDate": day_text(TODAY), "initialExchangeDate": contracts.TOMORROW, "maturityDate": "2031-03-03"}
-    terms = contracts.example_of("CLM")["terms"] | dates | {"currency": contracts.MONEY, "notionalPrincipal": "100"}
+    terms = example_of("CLM")["terms"] | dates | {"currency": contracts.MONEY, "notionalPrincipal": "100"}
     identifier = contracts.begun(world, contracts.agreed(**terms | {"gracePeriod": "P0D", "xDayNotice": "P1D"}))
     contracts.run(world, identifier, at(TODAY + 1, 1))
     emptied(world, "bob")
@@ -360,7 +345,7 @@ def test_a_loan_is_called_in_a_stop_and_its_borrower_has_time_after_it():
 
 
 def test_notice_on_an_open_repo_is_given_in_a_stop():
-    world = repos.market()
+    world = servicing.market()
     world.do([calendar(), repos.TERMS], "operator", *repos.BOTH)
     repos.publish(world, 0, "1")
     identifier = repos.started(world, end_day=0)
@@ -374,7 +359,7 @@ def test_notice_on_an_open_repo_is_given_in_a_stop():
 
 
 def test_a_seller_that_gets_notice_in_a_stop_has_time_to_pay_after_it():
-    world = repos.market()
+    world = servicing.market()
     world.do([calendar(), repos.TERMS], "operator", *repos.BOTH)
     repos.publish(world, 0, "1")
     identifier = repos.started(world, end_day=0)
@@ -477,7 +462,7 @@ def test_an_offering_closes_a_day_after_a_stop_and_can_be_left_during_it():
 
 def test_a_program_sees_a_stop_that_ends_just_before_its_deadline_once():
     world = founded()
-    program, due = wake_ups.alarm(world, wake_ups.OUTAGE), world.now_ms // 1_000 + 86_400
+    program, due = sample_programs.alarm(world, sample_programs.OUTAGE), world.now_ms // 1_000 + 86_400
     world.do(call(program, "set", due), "alice")
     stopped(world, 1_000 * (due - 5))
     world.pass_days(1.001)

@@ -27,6 +27,8 @@ from p2pledger.primitives.market.money import (
 from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
+from tests.market.features.payments.payments import CMBC, ICBC, PBOC, pay
+from tests.market.features.payments.payments import short as short
 from tests.market.market_world import (
     BASE_CASH,
     BOND,
@@ -40,33 +42,11 @@ from tests.market.market_world import (
 )
 
 ALICE, BOB, CAROL, DAVE = (account(name) for name in ("alice", "bob", "carol", "dave"))
-PBOC, ICBC, CMBC = account("pboc"), account("icbc"), account("cmbc")
-
-
-def pay(
-    payer: str,
-    payee: str,
-    amount: int,
-    salt: int = 0,
-    *,
-    source: bytes = CASH,
-    target: bytes = OTHER_CASH,
-    until: int = 0,
-) -> PayAcross:
-    return PayAcross(account(payer), account(payee), source, target, amount, salt.to_bytes(16, "big"), until)
 
 
 @pytest.fixture
 def world() -> World:
     return with_money(founded())
-
-
-@pytest.fixture
-def short() -> World:
-    """ICBC has 1,000 of reserves left."""
-    world = with_money(founded())
-    world.do(Transfer(ICBC, account("auditor"), BASE_CASH, 99_000), "icbc")
-    return world
 
 
 def payment_of(world: World, operation: PayAcross) -> Payment:

@@ -5,6 +5,8 @@ from p2pledger.market.features.programs.rows import Slot
 from p2pledger.market.features.programs.running import Run
 from p2pledger.market.history.report import told
 from p2pledger.market.overview import views
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.responses.programs import ProgramTrace
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.market.features.programs.assembly import word
 from tests.market.market_world import account
@@ -33,3 +35,7 @@ def runs_of(world, outcome):
 def tasks_of(world, party):
     lines = ask(world, Tasks, "tasks", account(party), reader=party).lines
     return [(line.what, line.sentence) for line in lines if line.what.endswith("_program")]
+
+
+def trace(world, operation, first=0, reader="alice"):
+    return ask(world, ProgramTrace, "program_trace", encode(operation.values()), 0, first, reader=reader)

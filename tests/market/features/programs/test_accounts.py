@@ -23,9 +23,9 @@ from p2pledger.primitives.responses.programs import ProgramRun
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions import reorganising
 from tests.market.features.programs import assembly as asm
-from tests.market.features.programs.assembly import SYSTEM, argument, call, deploy, functions, word
+from tests.market.features.programs.assembly import call, deploy, word
 from tests.market.features.programs.reading import ask, held
-from tests.market.features.programs.test_calls import ALICE, BOB, BROKER, allow, purse
+from tests.market.features.programs.sample_programs import ALICE, BOB, BROKER, DESK, allow, purse
 from tests.market.market_world import (
     BASE_CASH,
     BOND,
@@ -41,15 +41,6 @@ from tests.market.small_market import key
 from tests.market.trading import instruct
 
 KEYS = Policy.of(key("broker").public_key)
-DESK = functions(
-    deposit=asm.take(argument(0), argument(1)),
-    send=asm.pay(argument(0), argument(1), argument(2)),
-    share=f"{asm.price(BOB, asset_text(SHARE), argument(0))} {asm.RETURN_WORDS}",
-    rate=f"{asm.price(BOB, 'RATE', argument(0))} {asm.RETURN_WORDS}",
-    decimals=f"{asm.invoke(SYSTEM, 'decimals(bytes16)', argument(0))} {asm.RETURN_WORDS}",
-    holding=f"{asm.invoke(SYSTEM, 'holding(bytes16)', argument(0))} {asm.RETURN_WORDS}",
-    outturn=f"{asm.invoke(SYSTEM, 'outturn(bytes16,uint256,uint256,bytes16)', *map(argument, range(4)))} 32 0 RETURN",
-)
 
 
 def read(world, program, name, *arguments):

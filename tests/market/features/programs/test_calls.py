@@ -7,44 +7,28 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.programs import host
-from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.market.programs import Allowance, GrowProgram, PublishProgramFile, SweepProgram
+from p2pledger.primitives.market.programs import GrowProgram, PublishProgramFile, SweepProgram
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.responses.programs import ProgramEvent, ProgramFile, ProgramLine, ProgramReceipt, events_hash
+from p2pledger.primitives.responses.programs import ProgramEvent, ProgramFile, ProgramLine, events_hash
 from tests.market.authority import by_authority
 from tests.market.features.programs import assembly as asm
-from tests.market.features.programs.assembly import COUNT, SYSTEM, argument, call, deploy, functions, pay, take, word
-from tests.market.features.programs.reading import ask, held, runs_of, slot, tasks_of
-from tests.market.market_world import BOND, CASH, account, founded
-
-ALICE, BOB, BROKER = map(account, ("alice", "bob", "broker"))
-PURSE = functions(
-    deposit=f"{take(CASH, argument(0))} {COUNT} {argument(0)} 0 MSTORE CALLER 32 0 LOG1",
-    send=f"{COUNT} {pay(CASH, argument(0), argument(1))}",
-    store=f"{argument(1)} {argument(0)} SSTORE",
-    count=f"0 SLOAD 0 MSTORE {asm.RETURN_WORDS}",
-    close=asm.finish(argument(0)),
+from tests.market.features.programs.assembly import COUNT, call, deploy, functions, pay, take, word
+from tests.market.features.programs.reading import ask, held, slot, tasks_of
+from tests.market.features.programs.sample_programs import (
+    ALICE,
+    BOB,
+    BROKER,
+    HOSTILE,
+    PURSE,
+    allow,
+    purse,
+    raising,
+    receipt_of,
 )
-
-
-def allow(amount, asset=CASH):
-    return (Allowance(asset, amount),)
-
-
-def purse(world, **more):
-    program = deploy(world, PURSE, **more)
-    world.do(call(program, "deposit", 1_000, allowances=allow(1_000)), "alice")
-    return program
-
-
-def receipt_of(world, operations, signer="alice"):
-    """Execute a transaction, and return its receipt as the state has it, with the reported runs."""
-    data = world.signed(operations, signer)
-    runs = runs_of(world, world.outcome([data]))
-    signed = SignedTransaction.decode(data, limit_bytes=len(data))
-    return ask(world, ProgramReceipt, "program_receipt", signed.transaction.valid_until, signed.id), runs
+from tests.market.market_world import BOND, CASH, account, founded
 
 
 def test_a_program_takes_stores_emits_and_pays(world):
@@ -110,27 +94,6 @@ def test_a_failed_frame_undoes_its_own_movements_only(world):
     assert (line.status, line.wake_up) == ("active", ())
 
 
-HOSTILE = {
-    "endless loop": ("again: @again JUMP", "out_of_gas", "out_of_gas"),
-    "huge memory": (f"1 {2**60} MSTORE", "out_of_gas", "out_of_gas"),
-    "huge output": ("20000 0 RETURN", "program_limit", "over_limit"),
-    "depth": (asm.invoke("ADDRESS", "go()"), "program_reverted", "reverted"),
-    "stack of 1,025": ("again: 1 @again JUMP", "program_fault", "stack_overflow"),
-    "re-entry that pays": (f"{pay(CASH, BOB, 400)} {asm.invoke('ADDRESS', 'go()')}", "program_reverted", "reverted"),
-    "invalid instruction": ("INVALID", "program_fault", "invalid_opcode"),
-    "many events": ("0 0 LOG0 " * 65, "program_limit", "over_limit"),
-    "static payment": (
-        asm.invoke(SYSTEM, "pay(bytes16,address,uint256)", CASH, BOB, 1, how="STATICCALL"),
-        "program_reverted",
-        "reverted",
-    ),
-    "amount of 2^64": (pay(CASH, BOB, 2**64), "program_reverted", "reverted"),
-    "unknown payee": (pay(CASH, 7, 1), "program_reverted", "reverted"),
-    "payment to itself": (pay(CASH, "ADDRESS", 1), "program_reverted", "reverted"),
-}
-"""Name -> the body of ``go()``, the reason of the receipt, and the status."""
-
-
 @pytest.mark.parametrize("name", HOSTILE)
 def test_a_hostile_program_ends_in_a_receipt(world, name):
     program = deploy(world, functions(go=HOSTILE[name][0]))
@@ -162,13 +125,6 @@ def test_a_frozen_payee_is_paid_but_no_frozen_units_move(world):
     assert world.refuse("program_reverted", deposit, "bob").startswith("order_stops: ")
     world.do(by_authority(power=Power.FREEZE, party=BROKER), "regulator", "court")
     world.refuse("program_reverted", call(program, "send", ALICE, 1), "alice")
-
-
-def raising(error):
-    def fail(*_):
-        raise error
-
-    return fail
 
 
 @pytest.mark.parametrize("where", ["p2pledger.core.run_program", f"{host.__name__}.move"])

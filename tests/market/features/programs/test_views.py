@@ -15,24 +15,19 @@ from p2pledger.primitives.responses.programs import (
     Programs,
     ProgramSimulation,
     ProgramStorage,
-    ProgramTrace,
 )
 from p2pledger.primitives.responses.views import Shortages
 from tests.market.closing import close
 from tests.market.features.programs import assembly as asm
 from tests.market.features.programs.assembly import call, data_of, deploy, functions, word
-from tests.market.features.programs.reading import ask
-from tests.market.features.programs.test_calls import ALICE, BOB, BROKER, PURSE, allow, purse, receipt_of
+from tests.market.features.programs.reading import ask, trace
+from tests.market.features.programs.sample_programs import ALICE, BOB, BROKER, PURSE, allow, purse, receipt_of
 from tests.market.market_world import CASH, account
 from tests.market.small_market import key
 
 
 def simulation(world, operation, time_ms=0, reader="alice"):
     return ask(world, ProgramSimulation, "program_simulation", encode(operation.values()), time_ms, reader=reader)
-
-
-def trace(world, operation, first=0, reader="alice"):
-    return ask(world, ProgramTrace, "program_trace", encode(operation.values()), 0, first, reader=reader)
 
 
 def test_a_simulation_gives_the_cost_and_the_movements(world):

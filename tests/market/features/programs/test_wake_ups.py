@@ -20,17 +20,11 @@ from tests.market.features.corporate_actions import reorganising
 from tests.market.features.programs import assembly as asm
 from tests.market.features.programs.assembly import COUNT, SYSTEM, argument, call, deploy, functions, pay, wake_at
 from tests.market.features.programs.reading import ask, held, runs_of, slot, tasks_of
-from tests.market.features.programs.test_calls import ALICE, BOB, raising
+from tests.market.features.programs.sample_programs import ALICE, BOB, OUTAGE, alarm, raising
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, founded
 
 BURN = "INVALID"
 """Uses all gas, and takes no time."""
-OUTAGE = f"{asm.invoke(SYSTEM, 'outage()')} 0 MLOAD 1 ADD 0 SSTORE"
-"""Stores one more than the outage."""
-
-
-def alarm(world, body, by="broker"):
-    return deploy(world, functions(set=wake_at(argument(0)), wake=body), by=by)
 
 
 def test_a_program_runs_with_nobody_calling_it(world):

@@ -19,10 +19,8 @@ from tests.market.authority import by_authority
 from tests.market.features.corporate_actions import reorganising
 from tests.market.features.offerings.raising import ask
 from tests.market.features.programs.assembly import COUNT, call, deploy, functions, pay, take, wake_at
-from tests.market.features.programs.reading import held
-from tests.market.features.programs.test_accounts import DESK
-from tests.market.features.programs.test_calls import ALICE, BOB, BROKER, purse
-from tests.market.features.programs.test_views import trace
+from tests.market.features.programs.reading import held, trace
+from tests.market.features.programs.sample_programs import ALICE, BOB, BROKER, DESK, purse
 from tests.market.market_world import CASH, DAY_MS, SHARE, account, founded
 
 

@@ -15,18 +15,11 @@ from p2pledger.primitives.responses.keys import Recovery
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.market.closing import close
 from tests.market.features.governance.council import council, enact
+from tests.market.features.recovery.recoveries import ALICE, GUARDIANS, NEW, START, accounts, wait
 from tests.market.market_world import BOND, HOUR_MS, World, account, founded
 from tests.market.small_market import key
 
-
-def accounts(*names: str) -> tuple[bytes, ...]:
-    return tuple(sorted(map(account, names)))
-
-
-ALICE, NEW = account("alice"), Policy.of(key("new").public_key)
-GUARDIANS = SetRecovery(ALICE, accounts("broker", "icbc", "cmbc"), 2, 48)
 OTHERS = SetRecovery(ALICE, accounts("dave"), 1, 1)
-START = StartRecovery(ALICE, accounts("broker", "icbc"), NEW)
 ORDER = OrderRecovery(account("regulator"), account("court"), ALICE, NEW, bytes(32))
 
 
@@ -42,10 +35,6 @@ def working(world: World) -> list[str]:
     names, gift = ("alice", "new", "thief"), Transfer(ALICE, account("bob"), BOND, 1)
     receipts = world.block(*(world.signed(gift, name, payer="alice") for name in names))
     return [name for name, receipt in zip(names, receipts, strict=True) if receipt.succeeded]
-
-
-def wait(world: World, hours: int) -> None:
-    world.wait_until(world.now_ms + hours * HOUR_MS)
 
 
 def cancel(world: World, *by: str, number: int = 1) -> str:

@@ -32,9 +32,10 @@ from p2pledger.primitives.market.repos import (
     SubstituteRepo,
 )
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
-from p2pledger.primitives.responses.repos import RepoLine, Repos
+from p2pledger.primitives.responses.repos import Repos
 from p2pledger.primitives.text.rates import read_rate
-from tests.market.features.corporate_actions.test_servicing import told
+from tests.market.features.corporate_actions.servicing import told
+from tests.market.features.repo.repos import line
 from tests.market.market_world import World, account, founded
 from tests.market.trading import at, calendar, salt
 
@@ -83,10 +84,6 @@ def until(world: World, day: int) -> list[tuple[Any, ...]]:
         moved += world.wait_until(max(time_ms, world.now_ms)).due.told
     world.wait_until(last_ms)
     return [(each.asset, each.source, each.target, each.amount) for each in moved if isinstance(each, Movement)]
-
-
-def line(world: World, repo: bytes) -> RepoLine:
-    return told(world, Repos, "repo", repo).lines[0]
 
 
 @pytest.mark.parametrize(("rate", "price"), [("0.4%", REPURCHASE), ("-0.4%", 997_392_208)])

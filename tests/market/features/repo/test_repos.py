@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 
@@ -13,11 +12,9 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
-from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import (
-    AgreeRepoTerms,
     ChangeRepoRate,
     CloseOutRepos,
     DeliverRepoPart,
@@ -26,77 +23,41 @@ from p2pledger.primitives.market.repos import (
     MoveRepoMargin,
     NovateRepo,
     Obtained,
-    OpenRepo,
     PairOffRepos,
     RepoKind,
     RepriceRepo,
     RollRepo,
     SubstituteRepo,
 )
-from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.repos import AgreementLine, Repos
-from p2pledger.primitives.responses.views import Tasks
-from p2pledger.primitives.text.rates import read_rate
+from p2pledger.primitives.responses.repos import Repos
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions.test_servicing import announced, fund, gains, market, money_of, told
-from tests.market.features.repo.test_repo_cases import line
+from tests.market.features.corporate_actions.servicing import announced, fund, gains, money_of, told
+from tests.market.features.repo.repos import (
+    ALICE,
+    BOB,
+    BOTH,
+    CAROL,
+    CLOSE_OUT,
+    DAILY,
+    DAVE,
+    ELIGIBLE,
+    PLEDGE,
+    PLEDGED_REPO,
+    TERMS,
+    TITLE,
+    agreement,
+    called,
+    line,
+    publish,
+    repo,
+    spend,
+    started,
+    tasks,
+    until,
+)
+from tests.market.features.repo.repos import world as world
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, World, account, with_money
-from tests.market.trading import TODAY, at, calendar, salt
-from tests.market.walk.repos import check_repos
-
-ALICE, BOB, CAROL, DAVE = map(account, ("alice", "bob", "carol", "dave"))
-PLEDGE, PLEDGED_REPO, TITLE = RepoKind
-ELIGIBLE = (Eligible(BOND, read_rate("10%")), Eligible(SHARE, read_rate("20%")))
-TERMS = AgreeRepoTerms(ALICE, BOB, CASH, ELIGIBLE, (account("auditor"), account("sse")), 30, 100, calendar="TARGET")
-CLOSE_OUT = CloseOutRepos(BOB, ALICE, CASH)
-BOTH = ("alice", "bob")
-DAILY = read_rate("36.5%")
-"""0.09 a day on 90.00."""
-
-
-@pytest.fixture
-def world() -> World:
-    """A Monday. A bond costs 1.00 and a share 2.00."""
-    world = market()
-    world.do([calendar(), TERMS], "operator", *BOTH)
-    publish(world, 0, "1")
-    publish(world, 0, "2", SHARE)
-    return world
-
-
-def publish(world: World, day: int, price: str, asset: bytes = BOND, by: str = "auditor") -> None:
-    world.do(PublishValue(account(by), asset_text(asset), TODAY + day, price), by)
-
-
-def repo(kind: RepoKind = TITLE, **terms: Any) -> OpenRepo:
-    """Alice gives 100 bonds for 90.00, until Thursday."""
-    return replace(OpenRepo(ALICE, BOB, salt(), kind, BOND, 100, CASH, end_day=TODAY + 3), **terms)
-
-
-def started(world: World, kind: RepoKind = TITLE, **terms: Any) -> bytes:
-    world.do(made := repo(kind, **terms), *BOTH)
-    until(world, 0)
-    return made.id
-
-
-def until(world: World, day: int, hour: int = 14) -> None:
-    last_ms = max(at(TODAY + day, hour, 1), world.now_ms)
-    while (time_ms := next_due_ms(world.version)) is not None and time_ms <= last_ms:
-        world.wait_until(max(time_ms, world.now_ms))
-    world.wait_until(last_ms)
-    check_repos(world.books)
-
-
-def spend(world: World, name: str = "alice", asset: bytes = CASH) -> None:
-    world.do(Transfer(account(name), DAVE, asset, world.free(name, asset)), name)
-
-
-def tasks(world: World, name: str) -> list[str]:
-    return [each.what for each in told(world, Tasks, "tasks", account(name)).lines]
-
-
-def agreement(world: World) -> AgreementLine:
-    return told(world, Repos, "repos", BOB, b"").agreements[0]
+from tests.market.trading import TODAY, at, salt
 
 
 @pytest.mark.parametrize(("kind", "pledged", "paid"), [(PLEDGE, 100, 0), (PLEDGED_REPO, 100, 9_000), (TITLE, 0, 9_000)])
@@ -191,14 +152,6 @@ def test_the_seller_gets_the_money_of_collateral_that_is_redeemed(world: World, 
 
 
 # Margin
-
-
-def called(world: World, kind: RepoKind = PLEDGED_REPO, price: str = "0.8") -> bytes:
-    """On Tuesday alice is called for 18.00."""
-    identifier = started(world, kind, end_day=TODAY + 7)
-    publish(world, 1, price)
-    until(world, 1)
-    return identifier
 
 
 def test_a_call_is_met_by_securities_less_their_haircut(world: World) -> None:

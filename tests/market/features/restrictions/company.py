@@ -6,6 +6,7 @@ from functools import cache
 
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.restrictions import restriction_of
+from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.features.restrictions.rows import Phase, require_sale, status_of
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.overview.views import view
@@ -14,7 +15,7 @@ from p2pledger.primitives.chain.transactions import Issue, Redeem
 from p2pledger.primitives.market.restrictions import AcceptSale, OfferSale, ProposeDrag, RestrictTransfers
 from p2pledger.primitives.responses.views import Tasks, unpack
 from p2pledger.primitives.text.rates import read_rate
-from tests.market.features.corporate_actions.reorganising import price
+from tests.market.features.corporate_actions.reorganising import carry_out, price
 from tests.market.market_world import CASH, DAY_MS, ROLES, SHARE, account, founded
 from tests.market.small_market import key
 from tests.market.trading import salt
@@ -37,6 +38,7 @@ TERMS = RestrictTransfers(
     issuable=100,
 )
 ALL_RIGHTS = {"needs_approval": True, "company_refusal": True, "investor_refusal": True}
+NO_COUPONS = {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None, "dayCountConvention": "A365"}
 
 
 @cache
@@ -116,3 +118,9 @@ def ask(world, reader, kind, name, *arguments):
 
 def tasks(world, name):
     return {line.what: line.deadline_ms for line in ask(world, name, Tasks, "tasks", account(name)).lines}
+
+
+def take_over(world, sale):
+    assert run_to(world, sale) == "agreed"
+    action = require_reorganisation(world.books, require_sale(world.books, sale).action)
+    return carry_out(world, action.terms)

@@ -7,7 +7,6 @@ import pytest
 from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.restrictions import restriction_of
-from p2pledger.market.features.corporate_actions.reorganisation_rows import require_reorganisation
 from p2pledger.market.features.restrictions.rows import Phase, require_sale
 from p2pledger.primitives.chain.transactions import Issue, Lock, Open, Redeem, Transfer
 from p2pledger.primitives.market.actions import ActionKind
@@ -27,10 +26,10 @@ from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.restrictions import SaleLine
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
-from tests.market.features.contracts.test_contracts import agreed, loan, row_of
+from tests.market.features.contracts.contracts import agreed, loan, row_of
 from tests.market.features.corporate_actions.reorganising import Kind, announce, carry_out, dated, outturn, price
 from tests.market.features.corporate_actions.reorganising import terms_of as reorganisation
-from tests.market.features.corporate_actions.test_servicing import coupon
+from tests.market.features.corporate_actions.servicing import coupon
 from tests.market.features.restrictions.company import (
     ALICE,
     BOB,
@@ -38,6 +37,7 @@ from tests.market.features.restrictions.company import (
     CAROL,
     DAVE,
     ISSUER,
+    NO_COUPONS,
     RICH,
     TERMS,
     accepted,
@@ -50,6 +50,7 @@ from tests.market.features.restrictions.company import (
     run_to,
     send,
     shares,
+    take_over,
     tasks,
     terms_of,
     unrestricted,
@@ -60,15 +61,8 @@ from tests.market.trading import TODAY, salt
 
 CSDC = account("csdc")
 FLOOR = "floor price 10 CNY@ICBC"
-NO_COUPONS = {"cycleAnchorDateOfInterestPayment": None, "cycleOfInterestPayment": None, "dayCountConvention": "A365"}
 HELPERS = ("alice", "issuer", "csdc", "dave")
 """Even the depository and the buyer sign whatever the founder asks."""
-
-
-def take_over(world, sale):
-    assert run_to(world, sale) == "agreed"
-    action = require_reorganisation(world.books, require_sale(world.books, sale).action)
-    return carry_out(world, action.terms)
 
 
 def test_a_drag_pays_every_position_alike_and_needs_no_signature_of_the_dragged():

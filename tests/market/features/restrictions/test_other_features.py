@@ -18,10 +18,10 @@ from p2pledger.primitives.market.restrictions import ConsentToDrag, TagAlong
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.market.features.contracts.test_contracts import agreed, loan
+from tests.market.features.contracts.contracts import agreed, loan
 from tests.market.features.corporate_actions.reorganising import Kind, Step, announce, carry_out, dated, outturn
 from tests.market.features.corporate_actions.reorganising import terms_of as reorganisation
-from tests.market.features.obligations.test_obligations import owed
+from tests.market.features.obligations.obligations import owed
 from tests.market.features.restrictions.company import (
     ALICE,
     BOB,
@@ -29,6 +29,7 @@ from tests.market.features.restrictions.company import (
     DAVE,
     ISSUER,
     NAMES,
+    NO_COUPONS,
     accepted,
     drag,
     gains,
@@ -36,9 +37,9 @@ from tests.market.features.restrictions.company import (
     run_to,
     send,
     shares,
+    take_over,
     unrestricted,
 )
-from tests.market.features.restrictions.test_founder import NO_COUPONS, take_over
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account
 from tests.market.trading import TODAY, affirm, instruct, leg, salt, state
 

@@ -30,7 +30,7 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market import trading
 from tests.market.authority import by_authority
-from tests.market.features.contracts.test_contracts import agreed, forward, loan
+from tests.market.features.contracts.contracts import agreed, forward, loan
 from tests.market.features.netting import house
 from tests.market.features.restrictions.company import (
     ALICE,

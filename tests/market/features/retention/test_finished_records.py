@@ -42,10 +42,10 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.netting import CycleLegs, NettingMarket
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority, release
-from tests.market.features.contracts import test_contracts
-from tests.market.features.instruments.test_mirrors import mirrored
-from tests.market.features.repo import test_repos
-from tests.market.features.repo.test_repos import told
+from tests.market.features.contracts import contracts
+from tests.market.features.corporate_actions.servicing import told
+from tests.market.features.instruments.mirrors import mirrored
+from tests.market.features.repo import repos
 from tests.market.features.retention import lifetimes
 from tests.market.market_world import (
     BOND,
@@ -176,14 +176,14 @@ def test_a_large_cycle_leaves_whole_to_its_readers_and_in_parts_from_the_state(w
 
 
 def test_a_contract_stays_while_its_default_leaves_a_debt(world):
-    terms = test_contracts.loan(cycleAnchorDateOfInterestPayment=None, cycleOfInterestPayment=None)
-    loan = test_contracts.agreed(
+    terms = contracts.loan(cycleAnchorDateOfInterestPayment=None, cycleOfInterestPayment=None)
+    loan = contracts.agreed(
         **terms | {"maturityDate": day_text(TODAY + 3), "gracePeriod": "P0D", "dayCountConvention": "A365"}
     )
-    test_contracts.begun(world, loan)
+    contracts.begun(world, loan)
     world.pass_days(2)
-    test_contracts.emptied(world, "bob")
-    assert test_contracts.run(world, loan.id).ended_ms
+    contracts.emptied(world, "bob")
+    assert contracts.run(world, loan.id).ended_ms
     pause(world, 7)
     [(key, debt)] = world.books.rows(Obligation)
     assert count(world, ContractRow) == 1
@@ -205,7 +205,7 @@ def test_the_newest_value_stays_and_a_retired_day_is_neither_published_nor_guess
 
 def test_an_option_that_waits_for_its_payer_keeps_the_values_of_its_publisher(world):
     """The publisher is silent on the last day, so the option reads that day again and again."""
-    test_contracts.begun(world, test_contracts.agreed(publishers=("auditor",), **test_contracts.option()))
+    contracts.begun(world, contracts.agreed(publishers=("auditor",), **contracts.option()))
     publish(world, "ACME", -40, -39, 29, 31, 32)
     pause(world, 31, 200, 1)
     assert days_published(world, "ACME") == [-39, 29, 31, 32]
@@ -276,26 +276,26 @@ def test_a_dividend_stays_for_a_trade_that_settles_long_after_it(world, monkeypa
 
 
 def rolled(world, made, day):
-    test_repos.publish(world, day, "1")
+    repos.publish(world, day, "1")
     world.do(made := replace(made, end_day=TODAY + day + 1), "alice", "bob")
     world.do(RollRepo(made.id, TODAY + 98), "alice", "bob", at_ms=at(TODAY + day, 15))
     pause(world, 1, 1, 7)
 
 
 def test_a_rolled_pledge_keeps_the_row_under_which_its_collateral_lies(world):
-    world.do([calendar(), test_repos.TERMS], "operator", "alice", "bob")
-    rolled(world, made := test_repos.repo(RepoKind.PLEDGED_REPO), 0)
+    world.do([calendar(), repos.TERMS], "operator", "alice", "bob")
+    rolled(world, made := repos.repo(RepoKind.PLEDGED_REPO), 0)
     assert encumbrancer_of(world.books, Spot(Bucket.PLEDGED, made.id)).name == "repo"
     pause(world, 90, 1, 7)
     assert (count(world, RepoRow), world.holding("alice", BOND).locked) == (0, 0)
 
 
 def test_the_rest_of_a_partial_delivery_keeps_the_row_under_which_its_collateral_lies(world):
-    world.do([calendar(), test_repos.TERMS], "operator", "alice", "bob")
-    test_repos.publish(world, 0, "1")
-    identifier = test_repos.started(world, RepoKind.PLEDGED_REPO, end_day=TODAY + 1)
-    test_repos.spend(world)
-    test_repos.until(world, 1)
+    world.do([calendar(), repos.TERMS], "operator", "alice", "bob")
+    repos.publish(world, 0, "1")
+    identifier = repos.started(world, RepoKind.PLEDGED_REPO, end_day=TODAY + 1)
+    repos.spend(world)
+    repos.until(world, 1)
     world.do([Issue(CASH, ALICE, 900), DeliverRepoPart(identifier, salt(), BOND, 10)], "icbc", "alice", "bob")
     pause(world, 1, 7)
     assert world.holding("alice", BOND).locked == 90
@@ -303,8 +303,8 @@ def test_the_rest_of_a_partial_delivery_keeps_the_row_under_which_its_collateral
 
 
 def test_a_salt_that_is_used_again_after_the_window_overwrites_no_running_repo(world):
-    world.do([calendar(), test_repos.TERMS], "operator", "alice", "bob")
-    rolled(world, made := test_repos.repo(), 0)
+    world.do([calendar(), repos.TERMS], "operator", "alice", "bob")
+    rolled(world, made := repos.repo(), 0)
     world.refuse("identifier_used", made, "alice", "bob")
     world.wait_until(at(TODAY + 28))
     rolled(world, made, 28)

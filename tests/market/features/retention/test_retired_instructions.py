@@ -22,11 +22,10 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart, part_id
 from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.responses.views import InstructionReasons
-from tests.market.features.corporate_actions import test_servicing as servicing
+from tests.market.features.corporate_actions import servicing
 from tests.market.features.netting import house
-from tests.market.features.netting.test_guarantees import cleared
-from tests.market.features.settlement import test_fails as fails
-from tests.market.features.settlement import test_market_claims as claims
+from tests.market.features.netting.house import cleared
+from tests.market.features.settlement import fails, market_claims
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account, founded, in_bulk
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, matched, settle, state, upload
 
@@ -234,7 +233,7 @@ def test_a_market_claim_keeps_its_instruction():
     world = servicing.market()
     world.set_parameters(retention_days=1)
     servicing.fund(world, servicing.announced(world, payment_day=TODAY + 7))
-    trade = claims.sold(world, "alice", "carol", 100)
+    trade = market_claims.sold(world, "alice", "carol", 100)
     world.do(SetHold(trade, ALICE, True), "alice")
     world.pass_days(1.5)
     world.do([SetHold(trade, ALICE, False), settle(trade, "alice")], "alice")

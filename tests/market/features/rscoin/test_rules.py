@@ -4,8 +4,6 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger import core
-from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.rscoin.rows import MintetteRow, NoteEntry, RedeemedNote
 from p2pledger.market.overview import views
 from p2pledger.primitives.market import rscoin
@@ -17,43 +15,28 @@ from p2pledger.primitives.market.rscoin import (
     ExpelMintette,
     IssueRscoin,
     Note,
-    OpenRscoinPeriod,
-    RedeemRscoin,
 )
 from p2pledger.primitives.responses.rscoin import RscoinEntries, RscoinScheme
-from p2pledger.primitives.responses.views import Tasks, unpack
+from p2pledger.primitives.responses.views import Tasks
 from tests.market.closing import close
 from tests.market.features.governance.council import council, enact
-from tests.market.features.orders.test_stop import stopped
+from tests.market.features.orders.stops import stopped
+from tests.market.features.rscoin.periods import (
+    BANK,
+    CLAIM,
+    CMBC,
+    ICBC,
+    MINTETTES,
+    OWNER,
+    asked,
+    issued,
+    period,
+    redemption,
+)
 from tests.market.market_world import BASE_CASH, CASH, account, founded, key, with_money
 from tests.market.walk.rscoin import statement_by
 
-BANK, ICBC, CMBC, OWNER = account("pboc"), account("icbc"), account("cmbc"), key("alice").public_key
 CHEAT = key("mintette 0")
-MINTETTES = tuple(rscoin.MintetteAddress(key(f"mintette {at}").public_key, "host", 1) for at in range(5))
-CLAIM = Note(bytes(33), OWNER, 700, CMBC)
-
-
-def period(number, note=CLAIM, **terms):
-    root = rscoin.NoteRoot(core.merkle_root([note.encode()]), 1)
-    return replace(OpenRscoinPeriod(BANK, BASE_CASH, number, MINTETTES[:4], (root,)), **terms)
-
-
-def redemption(note=CLAIM):
-    return RedeemRscoin(note.account, BASE_CASH, note.amount, note.id, note.owner, 0)
-
-
-def issued(**parameters):
-    world = with_money(founded(**parameters))
-    world.refuse("no_rscoin", IssueRscoin(ICBC, BASE_CASH, 1_000, OWNER), "icbc")
-    world.do(period(1), "pboc")
-    world.do(IssueRscoin(ICBC, BASE_CASH, 1_000, OWNER), "icbc")
-    return world
-
-
-def asked(world, kind, name, *arguments, by="pboc"):
-    assert check_invariants(world.version) == []
-    return unpack(kind, views.view(world.version, world.place, key(by).public_key, name, arguments))
 
 
 def reserve(world):

@@ -15,7 +15,7 @@ from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, ReasonList, Tasks
 from tests.market.market_world import BOND, DAY_MS, World, account
 from tests.market.market_world import founded as founded_at
-from tests.market.overview.test_views import seen
+from tests.market.reading.queries import seen
 from tests.market.trading import affirm, at, calendar, dvp, instruct, lock, settle, state
 
 MOURNING = "State mourning"

@@ -50,7 +50,7 @@ from tests.market.credit_world import (
     sale,
     two_venues,
 )
-from tests.market.features.settlement.test_fails import run
+from tests.market.features.settlement.fails import run
 from tests.market.market_world import (
     BOND,
     CASH,

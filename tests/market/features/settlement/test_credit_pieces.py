@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.tables import Holding
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, ReserveUnits
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, part_id
 from tests.market.credit_world import ALICE, BOB, CAROL, SSE, figures, grant, sale, two_venues
-from tests.market.features.settlement.test_fails import run
+from tests.market.features.settlement.fails import run
 from tests.market.market_world import BOND, CASH, World, account
 from tests.market.trading import TODAY, at, settle
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from typing import Any
 
 import pytest
 from hypothesis import given
@@ -16,16 +15,13 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay
-from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import (
     EU_2017_389,
     AllocateBlock,
     Allocation,
     AllowPartial,
-    AuthorisePenalties,
     Categorised,
     PenaltyRate,
-    SetFailRules,
     SettlePart,
     part_id,
 )
@@ -43,63 +39,32 @@ from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.fails import Penalties
-from p2pledger.primitives.responses.views import InstructionReasons, Settled, TaskLine, Tasks
+from p2pledger.primitives.responses.views import InstructionReasons, Settled
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions import test_servicing as servicing
-from tests.market.features.corporate_actions.test_servicing import told
-from tests.market.features.indexes.test_indexes import without_indexes
+from tests.market.features.corporate_actions import servicing
+from tests.market.features.corporate_actions.servicing import told
+from tests.market.features.indexes.unindexed import without_indexes
 from tests.market.features.netting import house
-from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, founded, with_money
+from tests.market.features.settlement.fails import (
+    ALICE,
+    BOB,
+    CAROL,
+    CSDC,
+    DAVE,
+    RULES,
+    SSE,
+    allow,
+    charges,
+    mandate,
+    market,
+    price,
+    run,
+    sold,
+    tasks,
+)
+from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, World, account, with_money
 from tests.market.trading import TODAY, affirm, at, calendar, dvp, instruct, leg, lock, matched, settle, state
-
-ALICE, BOB, CAROL, DAVE, SSE, CSDC = map(account, ("alice", "bob", "carol", "dave", "sse", "csdc"))
-RULES = SetFailRules(
-    account("operator"), "TARGET", CASH, (SSE,), EU_2017_389, (Categorised(SHARE, "liquid_shares"),),
-    cash_rate=read_rate("1.8%"), greatest_age=60,
-)  # fmt: skip
-
-
-def mandate(who: bytes, limit: int = 10**9) -> AuthorisePenalties:
-    return AuthorisePenalties(who, "TARGET", CASH, limit)
-
-
-def price(value: str, day: int = TODAY, asset: bytes = SHARE) -> PublishValue:
-    return PublishValue(SSE, asset_text(asset), day, value)
-
-
-def market(**rules: Any) -> World:
-    """It settles at 14:00 and cuts off at 16:00. Alice has 1,000 shares at 50.00, Bob the money for 10,000."""
-    world = founded()
-    setup = [calendar(), replace(RULES, **rules), price("50"), mandate(ALICE), mandate(BOB)]
-    world.do([*setup, Issue(CASH, BOB, 50_000_000)], "operator", "sse", "alice", "bob", "icbc")
-    return world
-
-
-def sold(world: World, quantity: int = 10_000, cash: int = 50_000_000, day: int = TODAY) -> bytes:
-    legs = [leg("alice", "bob", SHARE, quantity), leg("bob", "alice", CASH, cash)]
-    return matched(world, legs, calendar="TARGET", settle_day=day)
-
-
-def run(world: World, until_ms: int) -> None:
-    """A block whenever something is due, as a running network makes them."""
-    while (due_ms := next_due_ms(world.version)) is not None and due_ms < until_ms:
-        world.wait_until(max(due_ms, world.now_ms + 1))
-    world.wait_until(until_ms)
-
-
-def charges(world: World) -> list[tuple[int, bytes, int, str]]:
-    lines = told(world, Penalties, "penalties", ALICE, b"").lines
-    return [(line.day - TODAY, line.debtor, line.amount, line.status) for line in lines]
-
-
-def tasks(world: World, who: bytes) -> dict[str, TaskLine]:
-    return {line.what: line for line in told(world, Tasks, "tasks", who).lines}
-
-
-def allow(world: World, least: int = 0) -> None:
-    world.do([AllowPartial(ALICE, True), AllowPartial(BOB, True, b"", SHARE, least)], "alice", "bob")
 
 
 def amounts(world: World, identifier: bytes) -> list[int]:

@@ -6,25 +6,21 @@ import pytest
 
 from p2pledger.market.features.settlement.reports import exposure
 from p2pledger.market.features.settlement.rows import Moment
-from p2pledger.market.overview.views import view
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.readers import Reader
 from p2pledger.market.serving.contents import concerns
 from p2pledger.oversight.reports.trades import _Pricing
 from p2pledger.primitives.market.instructions import AddLegs, Affirm, AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, Settled, unpack
+from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement, Settled
 from tests.market.closing import close
 from tests.market.market_world import BOND, CASH, account, founded
+from tests.market.reading.queries import asked
 from tests.market.small_market import key
 from tests.market.trading import dvp, instruct, leg, settle
 
 SSE = account("sse")
 LEGS = [*dvp(quantity=10, price=1_000), leg("alice", "sse", CASH, 31), leg("bob", "sse", CASH, 47)]
-
-
-def asked(world, reader, kind, name, *arguments):
-    return unpack(kind, view(world.version, world.place, key(reader).public_key, name, arguments))
 
 
 def entered(*authorising, legs=LEGS, **parameters):

@@ -13,16 +13,15 @@ import pytest
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.corporate_actions import Entitled
 from p2pledger.market.conditions.custody import allocated
-from p2pledger.market.features.settlement.market_claims import MarketClaim
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding, WithdrawAction
+from p2pledger.primitives.market.actions import ActionKind, Rounding, WithdrawAction
 from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.responses.views import Income, Tasks
 from tests.market.authority import by_authority
-from tests.market.features.corporate_actions.test_servicing import (
+from tests.market.features.corporate_actions.servicing import (
     announced,
     coupon,
     fund,
@@ -32,27 +31,9 @@ from tests.market.features.corporate_actions.test_servicing import (
     run_to,
     told,
 )
-from tests.market.market_world import BOND, CASH, SHARE, World, account, in_bulk
+from tests.market.features.settlement.market_claims import claims, dividend, sold
+from tests.market.market_world import BOND, CASH, SHARE, account, in_bulk
 from tests.market.trading import TODAY, affirm, at, instruct, leg, settle
-
-
-def sold(
-    world: World, seller: str, buyer: str, units: int, asset: bytes = BOND, *, price: int = 0, **days: int
-) -> bytes:
-    """A trade that both have agreed to; its identifier."""
-    legs = [leg(seller, buyer, asset, units)] + ([leg(buyer, seller, CASH, price)] if price else [])
-    entered = instruct(seller, legs, buyer, **days)
-    world.do([entered, affirm(entered, buyer)], seller, buyer)
-    return entered.id
-
-
-def dividend(world: World, **terms: Any) -> AnnounceAction:
-    """15 for each share."""
-    return announced(world, kind=ActionKind.DIVIDEND, asset=SHARE, **terms)
-
-
-def claims(world: World) -> int:
-    return len(list(world.books.rows(MarketClaim)))
 
 
 def test_the_coupon_of_a_trade_that_settles_late_passes_from_seller_to_buyer() -> None:

@@ -10,8 +10,8 @@ from p2pledger.market.features.settlement.rows import IsoReason, Matched, legs_o
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.responses.views import InstructionReasons
-from tests.market.features.corporate_actions.test_servicing import told
-from tests.market.features.settlement.test_fails import run
+from tests.market.features.corporate_actions.servicing import told
+from tests.market.features.settlement.fails import run
 from tests.market.market_world import CASH, account, founded
 from tests.market.trading import affirm, dvp, instruct, leg, state
 

@@ -1,7 +1,7 @@
 """Only the party at fault pays a penalty: funded chains, holds, quarantines, freezes and outages."""
 
 from dataclasses import replace
-from itertools import pairwise, permutations
+from itertools import permutations
 
 import pytest
 
@@ -21,12 +21,15 @@ from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
 from tests.market.closing import close
-from tests.market.features.obligations.test_obligations import owed
-from tests.market.features.settlement.test_fails import (
+from tests.market.features.obligations.obligations import owed
+from tests.market.features.settlement.fails import (
     ALICE,
     BOB,
+    CHAIN,
     RULES,
+    agreed,
     allow,
+    chain,
     charges,
     mandate,
     market,
@@ -37,28 +40,7 @@ from tests.market.features.settlement.test_fails import (
 )
 from tests.market.market_world import BOND, CASH, OTHER_CASH, SHARE, account, founded, with_money
 from tests.market.small_market import key
-from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg, state
-
-CHAIN = ("alice", "bob", "broker", "dealer")
-
-
-def agreed(world, trades, order=None):
-    """Enter (giver, taker, legs, calendar) so that the identifiers sort as ``order`` says; return them."""
-    for start in range(0, 10_000, len(trades)):
-        made = [
-            instruct(giver, legs, taker, calendar=name, salted=number.to_bytes(16, "little"))
-            for number, (giver, taker, legs, name) in enumerate(trades, start)
-        ]
-        if order is None or tuple(sorted(range(len(made)), key=lambda index: made[index].id)) == order:
-            break
-    affirmed = [affirm(each, trade[1]) for each, trade in zip(made, trades, strict=True)]
-    world.do(made + affirmed, *{name for trade in trades for name in trade[:2]})
-    return [each.id for each in made]
-
-
-def chain(names, asset, amount, calendars=("TARGET",) * 3):
-    links = zip(pairwise(names), calendars, strict=False)
-    return [(giver, taker, [leg(giver, taker, asset, amount)], name) for (giver, taker), name in links]
+from tests.market.trading import TODAY, at, calendar, instruct, leg, state
 
 
 def debtors(world):

@@ -29,8 +29,8 @@ from p2pledger.primitives.responses.views import (
     Tasks,
 )
 from tests.market.authority import by_authority, release
-from tests.market.features.instruments.test_mirrors import mirrored
-from tests.market.features.settlement.test_fails import run
+from tests.market.features.instruments.mirrors import mirrored
+from tests.market.features.settlement.fails import run
 from tests.market.market_world import (
     BOND,
     BOND_ACROSS,
@@ -43,7 +43,7 @@ from tests.market.market_world import (
     founded,
     with_money,
 )
-from tests.market.overview.test_views import seen
+from tests.market.reading.queries import seen
 from tests.market.small_market import key
 from tests.market.trading import TODAY, affirm, calendar, dvp, instruct, leg, lock, matched, settle
 

@@ -23,10 +23,32 @@ from p2pledger.primitives.market.instruments import Describe, Nature
 from p2pledger.primitives.market.links import AgreeLink, Cross, Reconcile
 from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, PostCover
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
-from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
+from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
+from p2pledger.primitives.responses.views import InstructionReasons
 from p2pledger.primitives.text.rates import read_rate
+from tests.market.features.corporate_actions.open_trades import (
+    ALICE,
+    BOB,
+    BOOK,
+    CAROL,
+    CSDC,
+    DAVE,
+    DUE,
+    FEN,
+    ISSUER,
+    SALE,
+    SSE,
+    bought,
+    check,
+    gains,
+    market,
+    order,
+    pay,
+    run_to,
+    sold,
+)
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
     NEW_SHARE,
@@ -36,37 +58,14 @@ from tests.market.features.corporate_actions.reorganising import (
     reorganise,
     terms_of,
 )
-from tests.market.features.corporate_actions.test_actions_by_trade import (
-    ALICE,
-    BOB,
-    BOOK,
-    CAROL,
-    CSDC,
-    DAVE,
-    DUE,
-    ISSUER,
-    SALE,
-    SSE,
-    bought,
-    check,
-    gains,
-    market,
-    pay,
-    run_to,
-    sold,
-)
+from tests.market.features.corporate_actions.servicing import told
 from tests.market.features.netting import house
-from tests.market.features.settlement import test_fails as fails
+from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, account, founded, in_bulk
 from tests.market.small_market import altered
 from tests.market.trading import TODAY, affirm, at, calendar, instruct, leg, lock, offer, salt, state
 
 SPLIT = MANDATORY["split"]
-FEN = 10**6
-
-
-def order(name, side, quantity, fen):
-    return EnterTradingOrder(account(name), salt(), BOOK.id, side, quantity, fen * FEN, time_in_force=TimeInForce.GTC)
 
 
 def plus(amounts, cash):
@@ -129,7 +128,7 @@ def test_a_partly_settled_trade_is_shown_after_its_transformation(action):
     trade = sold(world, [replace(SALE[0], amount=1_500), SALE[1]])
     run_to(world, at(DUE, 20))
     reorganise(world, MANDATORY[action])
-    why = fails.told(world, fails.InstructionReasons, "instruction_reasons", trade).why
+    why = told(world, InstructionReasons, "instruction_reasons", trade).why
     assert why.endswith("1 part settled earlier")
 
 

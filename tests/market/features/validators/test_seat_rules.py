@@ -14,8 +14,7 @@ from p2pledger.primitives.chain.transactions import SetValidators
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.reasons import Reason
-from tests.engine.ledger.engines import PRODUCERS, Chain, network
-from tests.engine.ledger.test_engines import seals_against, votes_against
+from tests.engine.ledger.engines import PRODUCERS, Chain, network, seals_against, votes_against
 from tests.market.small_market import account, key
 
 ALICE, BOB = account("alice"), account("bob")

@@ -11,8 +11,8 @@ from selenium.webdriver.support.wait import WebDriverWait
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
-from tests.cluster.test_restart import Survivors, rewritten_past, voted_by_one
-from tests.engine.ledger.test_finality import CHAIN, GENESIS
+from tests.cluster.restarts import Survivors, rewritten_past, voted_by_one
+from tests.engine.ledger.certified_chain import CHAIN, GENESIS
 from tests.primitives.samples import spoiled_bytes
 from tests.services.web.browser.conftest import PATIENCE_S, Page
 from tests.services.web.conftest import CND, NAME, Web
