@@ -1,8 +1,7 @@
 """The interface for exchanging blocks between nodes, implemented once for each family of consensus.
 
 The implementations are ``voting.py`` and ``heaviest.py``. A ``Talk`` handles consensus messages, tracks the progress of
-other nodes, serves requests for parts of the chain, and chooses what to request next. Sessions, clients, batches and
-the relay belong to ``peer.py``.
+other nodes, serves requests for parts of the chain, and chooses what to request next.
 """
 
 from __future__ import annotations
@@ -11,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Protocol
 
 from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.effects import Effect
 from p2pledger.engine.node.node import Node
@@ -23,7 +23,7 @@ __all__ = ["Host", "Talk"]
 
 
 class Host(Protocol):
-    """The part of a ``Peer`` that a ``Talk`` may use."""
+    """The part of a ``Peer`` that its protocols may use."""
 
     has_news: bool
     now_ms: int
@@ -69,11 +69,21 @@ class Host(Protocol):
         ...
 
 
-class Talk(Protocol):
+class Talk(PeerProtocol, Protocol):
     """One node's side of the block exchange."""
 
     is_lenient: bool
     """Whether offences may be accidental, and are scored. If false, the first one ends the session."""
+
+    @property
+    def due_ms(self) -> int | None:
+        return min([time_ms for time_ms in self.timers_ms() if time_ms is not None], default=None)
+
+    def poll(self) -> None:
+        self.ask()
+
+    def on_disconnect(self, session: PeerSession) -> None:
+        self.lost(session.key)
 
     def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
         """Handle a message about blocks. Raises PeerFault if this consensus family has no such message.

@@ -36,6 +36,7 @@ from typing import Final
 from p2pledger.engine.consensus.engine import Offence
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.effects import Log, Send
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import if_intact
 from p2pledger.engine.node.batches import likely_digest
@@ -141,8 +142,10 @@ class _Queue:
     size_bytes: int = 0
 
 
-class Dispersal:
+class Dispersal(PeerProtocol):
     """One node as maker, relay and receiver. ``deliver`` gets each batch with its sender's key and its digest."""
+
+    due_ms: int | None = None
 
     def __init__(self, host: Host, deliver: Callable[[_Whole, bytes, bytes], None], *, is_enabled: bool) -> None:
         self._host = host
@@ -159,7 +162,6 @@ class Dispersal:
         self._dropped = 0
         self.batches_sent = 0
         """New batches that this node has sent in pieces."""
-        self.due_ms: int | None = None
 
     def speaks(self, session: PeerSession) -> bool:
         """Return whether batches may travel in pieces over this session."""
@@ -403,7 +405,7 @@ class Dispersal:
         quarters = 3 if hints and hints[0] in makers else 1
         return self._host.now_ms + quarters * self._node.parameters.view_timeout_ms // 4
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Request overdue pieces, and drop the batches whose makers have not answered."""
         now_ms = self._host.now_ms
         if self.due_ms is None or now_ms < self.due_ms:
@@ -419,8 +421,9 @@ class Dispersal:
             self._release(maker)
         self.due_ms = min((assembly.due_ms for assembly in self._assemblies.values()), default=None)
 
-    def lost(self, key: bytes) -> None:
+    def on_disconnect(self, session: PeerSession) -> None:
         """Forget a peer's batches, which it sends again in its next session, and request the pieces that it owed."""
+        key = session.key
         self._early.pop(key, None)
         self._queues.pop(key, None)
         for assembly in list(self._assemblies.values()):

@@ -30,6 +30,7 @@ from math import inf
 from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import if_intact
 from p2pledger.primitives.chain.blocks import Block
@@ -55,8 +56,10 @@ _Claim = tuple[int, dict[bytes, int]]
 """A peer's report: a height, and for each witness key a time at which that witness knew of no greater height."""
 
 
-class Freshness:
+class Freshness(PeerProtocol):
     """The confirmations of one node. Times are those of the node's steady clock, in milliseconds."""
+
+    due_ms: int | None = None
 
     def __init__(self, host: Host) -> None:
         self._host, self._node = host, host.node
@@ -69,7 +72,6 @@ class Freshness:
 
         It is weaker than ``confirmed_ms``, because it is reliable only if no confirming witness lies.
         """
-        self.due_ms: int | None = None
         self._levels: dict[bytes, int] = {}
         """For each witness key, the latest time as of which that witness has confirmed this node's final height."""
         self._claims: dict[bytes, list[_Claim]] = {}
@@ -147,7 +149,7 @@ class Freshness:
         self.confirmed_ms = min(self.confirmed_ms, now_ms - MAX_AGE_MS - 1)
         self.unopposed_ms = min(self.unopposed_ms, now_ms - MAX_AGE_MS - 1)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Count the claims that the final height has reached, and probe if that is due."""
         now_ms = self._host.now_ms
         if self._claims:
@@ -231,8 +233,8 @@ class Freshness:
                 self.confirmed(session, Confirmation(answer.request - _STATUS_REQUESTS, height, height, ()))
         return True
 
-    def lost(self, key: bytes) -> None:
-        self._claims.pop(key, None)
+    def on_disconnect(self, session: PeerSession) -> None:
+        self._claims.pop(session.key, None)
 
     def _note(self, sender: bytes, height: int, times: dict[bytes, int]) -> None:
         """Record a sender's claim.

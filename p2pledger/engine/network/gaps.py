@@ -16,6 +16,7 @@ from typing import Final
 from p2pledger.engine.ledger.finality import Turn
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.block_exchange import Host, Talk
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.sync import credible_height
 from p2pledger.engine.node.effects import Halt, Log, Persist
@@ -36,18 +37,19 @@ _STORAGE: Final = 1
 """The request number of ``storage`` queries. A ``turns`` query uses its epoch as the number, which is at least 2."""
 
 
-class Gaps:
+class Gaps(PeerProtocol):
     """Looks for missing blocks and proofs once a second while any are missing, and is idle otherwise."""
+
+    due_ms: int | None = None
 
     def __init__(self, host: Host, talk: Talk) -> None:
         self._host, self._node, self._talk = host, host.node, talk
-        self.due_ms: int | None = None
         self._height = 0
         self._hopeless = 0
         self._asked_for_turns: set[tuple[int, int]] = set()
         """The requests already sent for the missing validator-set proof, as (session number, epoch)."""
 
-    def look(self) -> None:
+    def poll(self) -> None:
         host = self._host
         if not self._node.retention.keeps_turns or (self.due_ms is not None and host.now_ms < self.due_ms):
             return
@@ -60,6 +62,8 @@ class Gaps:
         is_asking = self._ask_for_turns()
         self.due_ms = host.now_ms + _LOOK_MS if ahead or is_asking or height != self._height else None
         self._height = height
+
+    look = poll  # its earlier name
 
     def take(self, session: PeerSession, answer: Answer) -> None:
         """Handle a peer's answer. Raises PeerFault if it was not requested, or has an invalid validator-set proof."""

@@ -14,6 +14,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.effects import Log
@@ -38,8 +39,10 @@ _MAX_REMEMBERED: Final = 2_048
 _MAX_VOTES: Final = 8
 
 
-class LastVotes:
+class LastVotes(PeerProtocol):
     """Answers the query ``last_vote``. Also sends it if ``voted_view``, the highest view in the vote log, is given."""
+
+    due_ms: int | None = None
 
     def __init__(self, host: Host, recovery: Recovery, voted_view: int | None) -> None:
         self._host, self._node = host, host.node
@@ -48,17 +51,16 @@ class LastVotes:
         self._final_view = self._node.final_block.header.view
         self._logged = {(vote.epoch, vote.view, vote.kind, vote.block) for vote in map(Vote.decode, recovery.votes)}
         self._answered: set[bytes] = set()
-        self.due_ms: int | None = None
         self.is_asking = voted_view is not None and recovery.may_vote
         if self.is_asking:
             self._node.withhold_votes()
 
-    def opened(self, session: PeerSession) -> None:
+    def on_connect(self, session: PeerSession) -> None:
         if self.is_asking:
             session.questions.add(REQUEST)
             self._host.send(session, Query(REQUEST, LAST_VOTE, ()))
 
-    def closed(self, session: PeerSession) -> None:
+    def on_disconnect(self, session: PeerSession) -> None:
         if self._node.is_validator(session.key) and (votes := self._votes_of(session)):
             self._departed.pop(session.key, None)
             self._departed[session.key] = max(votes, key=lambda vote: (vote.view, vote.kind))
@@ -110,7 +112,7 @@ class LastVotes:
         is_logged = (vote.epoch, vote.view, vote.kind, vote.block) in self._logged
         return not is_logged and (vote.view > self._voted_view or vote.view > self._final_view)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Let the node vote once it has waited long enough."""
         if not self.is_asking:
             return

@@ -8,12 +8,14 @@ Around the node it keeps
   Usually everybody is connected with everybody, and a busy maker's batches travel in pieces (``dispersal.py``). Where
   nodes have fewer sessions (``degree``) all this is relayed along a mesh (``relay.py``), and a node may find its peers
   by itself (``discovery.py``);
-* **batches** that a block names and that are missing, which it fetches (``fetch.py``);
+* **batches** that a block names and that are missing, which it fetches (``batch_exchange.py``);
 * **clients**: submissions, notifications, and questions (``queries.py``), whose answers are marked if the node is not
   current (``freshness.py``, ``reads.py``).
 
 Block exchange and sync depend on the consensus family: ``voting.py`` and ``heaviest.py`` implement one interface
 (``block_exchange.py``).
+
+These parts are *protocols* (``peer_protocol.py``). The peer routes messages to them, and runs them from one list.
 
 A peer that violates the protocol (malformed bytes, bad signatures) is disconnected, and so is one that repeatedly sends
 invalid blocks (``peer_scores.py``). The reason is logged. Requests are rate-limited (``rate_limits.py``).
@@ -23,15 +25,17 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from hashlib import sha256
 from typing import Any, Final
 
 from p2pledger import core
 from p2pledger.engine.application import Application, Effort
 from p2pledger.engine.consensus import engine as consensus
+from p2pledger.engine.network.access_review import AccessReview
 from p2pledger.engine.network.admission import Admission
+from p2pledger.engine.network.batch_exchange import BatchExchange
 from p2pledger.engine.network.block_exchange import Talk
 from p2pledger.engine.network.discovery import Discovery
+from p2pledger.engine.network.discovery_protocol import DiscoveryProtocol
 from p2pledger.engine.network.dispersal import Dispersal
 from p2pledger.engine.network.effects import (
     OBSERVER,
@@ -57,6 +61,8 @@ from p2pledger.engine.network.freshness import Freshness
 from p2pledger.engine.network.gaps import Gaps
 from p2pledger.engine.network.heaviest import HeaviestTalk
 from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST, LastVotes
+from p2pledger.engine.network.node_protocol import NodeProtocol
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.peer_reports import PeerReports
 from p2pledger.engine.network.peer_scores import LIMIT_POINTS, Conduct
 from p2pledger.engine.network.queries import (
@@ -73,12 +79,12 @@ from p2pledger.engine.network.queries import (
     runs_programs,
 )
 from p2pledger.engine.network.reads import Finish, Reads
-from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
+from p2pledger.engine.network.relay_protocol import RelayProtocol
 from p2pledger.engine.network.routes import Routes, Routing
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.stream_waits import StreamWaits
 from p2pledger.engine.network.voting import VotingTalk
-from p2pledger.engine.node.archive import Archive, Recovery, if_intact
+from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.batches import likely_digest
 from p2pledger.engine.node.effects import (
     Admitted,
@@ -106,7 +112,6 @@ from p2pledger.primitives.chain.messages import (
     BatchHead,
     BatchMessage,
     BlockMessage,
-    CertificateMessage,
     Confirmation,
     Follow,
     HavePayloads,
@@ -119,7 +124,6 @@ from p2pledger.primitives.chain.messages import (
     Piece,
     Probe,
     Progress,
-    ProposalMessage,
     Query,
     Rules,
     Settled,
@@ -150,16 +154,6 @@ _TOLD_PER_MESSAGE: Final = 4_096
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
 _FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
 """The message types that change only the ``Node``. They do not set ``has_news``, since the node has its own flag."""
-_SPREAD: Final = (BatchMessage, ProposalMessage, VoteMessage, CertificateMessage)
-"""The message types that are relayed when the network is not a full mesh. Announced blocks need no relay."""
-_SOMEBODY: Final = bytes(32)
-"""The placeholder for the sender of a relayed payload. A relaying node vouches only for the encoding."""
-_RELAYED: Final = 0
-"""The relay topic of a message's first transmission."""
-_REPEATS: Final = 255
-"""The number of topics for retransmissions. A repeat must be a new payload, or relays would drop it as a duplicate."""
-_MOST_TOLD: Final = 1_024
-"""The maximum number of this node's own relayed payloads that are remembered, to recognise repeats."""
 
 
 class Peer:
@@ -207,10 +201,8 @@ class Peer:
         self._sessions: dict[int, PeerSession] = {}
         self._batches = Fetcher(self.node.chain.names)
         self._conduct = Conduct()
-        self._relay = Relay(keypair.public_key, relays=True, degree=degree) if degree else None
-        self._told: dict[bytes, None] = {}
+        self._relay = RelayProtocol(self, degree, self._from_node) if degree else None
         self._discovery = discovery
-        self._beat_at_ms: int | None = None
         self._admission = Admission(
             genesis,
             keypair.public_key,
@@ -219,15 +211,9 @@ class Peer:
             serves_parties=serves_parties,
             application=application,
         )
-        self._reviewed: tuple[int, bytes, int] = (-1, b"", 0)
-        """The final height, the members' root and the epoch at the last review of the sessions."""
-        self._reading_rights: tuple[int | bytes, ...] = ()
-        """The epoch and the root of the read permissions at the last review of the nodes' sessions."""
         self._refused_questions = 0
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Returns whether the shell knows a key to be a validator's, although the local state is too old to show it."""
-        self._introduced: set[bytes] = set()
-        """Keys that got a session through ``is_introduced``. They are checked once the state has caught up."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
         """Queries about the machine, not the ledger, by kind: the shell answers them."""
         self.now_ms = 0
@@ -247,6 +233,23 @@ class Peer:
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
         self._reads = Reads(self, self.freshness, self._respond, self._answer)
         self._stream_waits = StreamWaits(self, self.freshness, self._reads)
+        self._batch_exchange = BatchExchange(self, self._batches)
+        protocols: tuple[PeerProtocol | None, ...] = (
+            self.reports,
+            self._last_votes,
+            self._dispersal,
+            NodeProtocol(self),  # Earlier protocols give the node work, and later ones act on its new state.
+            self.freshness,
+            self._stream_waits,
+            self._reads,
+            AccessReview(self, self._sessions, self._disconnect),
+            self._batch_exchange,
+            self._talk,
+            self._gaps,
+            self._relay,  # It sends the messages that earlier protocols have published.
+            None if discovery is None else DiscoveryProtocol(self, discovery, self._disconnect),
+        )
+        self._protocols = [protocol for protocol in protocols if protocol is not None]
 
     # --- what the shell reads -------------------------------------------------------------------------------------
 
@@ -384,19 +387,8 @@ class Peer:
         self.now_ms = now_ms
         if self.node.has_news or self.has_news:
             self.has_news = False
-            if self._last_votes is not None:
-                self._last_votes.look()
-            self._dispersal.look()
-            self.obey(self.node.proceed(now_ms))
-            self.freshness.look()
-            self._stream_waits.look()
-            self._reads.look()
-            self._review_sessions()
-            self._fetch_batches()
-            self._talk.ask()
-            self._gaps.look()
-            self._tend_relay()
-            self._discover()
+            for protocol in self._protocols:
+                protocol.poll()
             self._set_timer()
         effects, self._out = self._out, []
         return effects
@@ -405,69 +397,21 @@ class Peer:
 
     # --- sessions -------------------------------------------------------------------------------------------------
 
-    def _review_sessions(self) -> None:
-        """End the sessions of parties that a vote, a key recovery or the closing of the network has excluded."""
-        if self._reviewed[0] == self.final_height:
-            return
-        for key in sorted(key for key in self._introduced if not self.is_introduced(key)):
-            self._introduced.remove(key)
-            if key in self.nodes and (refusal := self.admit(self.nodes[key].identity)):
-                self._disconnect(self.nodes[key], *refusal)
-        before, state = self._reviewed[1:], self.final_version
-        members, rights = self.node.application.access_roots(state)
-        if rights and not self.catching_up:
-            self._review_nodes(state, rights)
-        if not members or self.catching_up:  # An old state does not know newer members.
-            self._reviewed = self.final_height, *before
-            return
-        self._reviewed = self.final_height, members, self.node.validators.epoch
-        if self._reviewed[1:] != before:
-            for session in list(self._sessions.values()):
-                if refusal := self.admit(session.identity):
-                    self._disconnect(session, *refusal)
-
-    def _review_nodes(self, state: core.Version, rights: bytes) -> None:
-        """In a closed network, end the sessions of nodes that may no longer have all blocks."""
-        before = self._reading_rights
-        self._reading_rights = self.node.validators.epoch, rights
-        if self._reading_rights != before and self.node.application.is_closed(state):
-            for session in list(self.nodes.values()):
-                if refusal := self.admit(session.identity):
-                    self._disconnect(session, *refusal)
-
     def _meet(self, event: SessionOpened) -> None:
-        """Register a new session with a node, or end it at once if it only tested that the node is reachable."""
-        session = PeerSession(event.session, event.identity)
+        """Register a new session, or end it at once if it only tested that the node is reachable."""
+        session = PeerSession(event.session, event.identity, is_dialled=event.is_dialled)
         if self._discovery is not None and not session.is_client:
             code = self._discovery.opened(session.key, (event.host, event.port), event.called, self.now_ms)
             if code:
                 self._out.append(Disconnect(session.number, code, "this node was only probing the address"))
                 return
-        self._open(session, is_dialled=event.is_dialled)
-
-    def _open(self, session: PeerSession, *, is_dialled: bool) -> None:
         self._sessions[session.number] = session
         if session.is_client:
             return
         self.nodes[session.key] = session
-        if self.is_introduced(session.key):
-            self._introduced.add(session.key)
-        if self._relay is not None:
-            self._relay.opened(session.key, is_dialled=is_dialled)
-        node = self.node
         self.send(session, self.standing())
-        self.reports.ask(session)
-        if self._last_votes is not None:
-            self._last_votes.opened(session)
-        for certificate in node.newest_certificates():
-            self.send(session, CertificateMessage(certificate.encode()))
-        if (vote := node.unresent_vote()) is not None:
-            self.send(session, VoteMessage(vote.encode()))
-        for held in node.pool.open.values():
-            if held.columns.maker == node.keypair.public_key:
-                self.send(session, BatchMessage(held.data), bulk=True)
-        if self._routes is not None:
-            self._routes.opened(session)
+        for protocol in self._protocols:
+            protocol.on_connect(session)
 
     @property
     def is_relaying(self) -> bool:
@@ -489,16 +433,8 @@ class Peer:
             self.node.close_client(number)
         elif self.nodes.get(key) is session:
             del self.nodes[key]
-            if self._relay is not None:
-                self._relay.closed(key)
-            if self._discovery is not None:
-                self._discovery.closed(key, self.now_ms)
-            self._batches.lost(key)
-            self._dispersal.lost(key)
-            self._talk.lost(key)
-            self.freshness.lost(key)
-            if self._last_votes is not None:
-                self._last_votes.closed(session)
+            for protocol in self._protocols:
+                protocol.on_disconnect(session)
 
     def put(self, *effects: Effect) -> None:
         """Queue an effect for the shell."""
@@ -512,78 +448,16 @@ class Peer:
         self._out += [Send(session.number, payload, bulk) for key, session in self.nodes.items() if key != but]
 
     def spread(self, message: Message, *, bulk: bool = False) -> None:
-        """Send a message to all nodes of the network, connected or not.
-
-        The same message may be sent again for nodes that missed it, as during a partition. Relays would drop that as a
-        duplicate, so a repeat is published under a topic derived from the current second.
-        """
+        """Send a message to all nodes of the network, connected or not."""
         if self._relay is None:
             self.send_all(message, bulk=bulk)
-            return
-        data = message.encode()
-        digest = sha256(data).digest()
-        topic = 1 + self.now_ms // 1_000 % _REPEATS if digest in self._told else _RELAYED
-        if topic == _RELAYED:
-            if len(self._told) >= _MOST_TOLD:
-                del self._told[next(iter(self._told))]
-            self._told[digest] = None
-        self._relay.publish(topic, data, self.now_ms)
+        else:
+            self._relay.publish(message)
 
     def _from_relay(self, session: PeerSession, message: Message) -> None:
-        """Handle a relayed message as if its author had sent it, except for assigning blame.
-
-        A malformed payload or an unsigned batch is not forwarded, and its sender loses score. A relaying node cannot
-        check everything, such as an epoch's validators or a batch's transactions, so nobody is disconnected for it.
-        """
         if self._relay is None:
             raise PeerFault("the peer sent a relay message, but this network does not use relaying", code="wrong_role")
-        self.has_news = True
-        for delivery in self._relay.receive(session.key, message, self.now_ms):
-            try:
-                inner = decode_message(delivery.data)
-                if not isinstance(inner, _SPREAD):
-                    raise PeerFault(f"messages of type {type(inner).__name__} may not be relayed", code="wrong_role")
-                may_pass = self.node.may_pass_on(inner.data) if isinstance(inner, BatchMessage) else True
-                if may_pass is False:
-                    raise PeerFault("a relayed batch is malformed or unsigned", code="malformed_batch")
-                self._from_node(session, inner, _SOMEBODY)
-            except PeerFault:
-                self._relay.reject(delivery)
-            else:
-                if may_pass:
-                    self._relay.accept(delivery)
-
-    def _tend_relay(self) -> None:
-        """Run the relay's heartbeat if it has work, and send its output."""
-        relay = self._relay
-        if relay is None:
-            return
-        if self._beat_at_ms is not None and self.now_ms >= self._beat_at_ms:
-            relay.heartbeat(self.now_ms)
-            self._beat_at_ms = None
-        if self._beat_at_ms is None and relay.is_restless:
-            self._beat_at_ms = self.now_ms + HEARTBEAT_MS
-        encoded: dict[int, bytes] = {}
-        for outgoing in relay.out:
-            session = self.nodes.get(outgoing.key)
-            if session is not None:
-                payload = encoded.get(id(outgoing.message))
-                if payload is None:
-                    payload = encoded[id(outgoing.message)] = outgoing.message.encode()
-                self._out.append(Send(session.number, payload, outgoing.bulk))
-        relay.out.clear()
-
-    def _discover(self) -> None:
-        """Run discovery if it is due: dial peers, request addresses, and disconnect from seeds."""
-        discovery = self._discovery
-        if discovery is None or self.now_ms < discovery.due_ms:
-            return
-        dials, asks, introduced = discovery.look(self.now_ms)
-        self._out += dials
-        for key, message in asks:
-            self.send(self.nodes[key], message)
-        for key in introduced:
-            self._disconnect(self.nodes[key], "introduced", "this node has enough peers")
+        self._relay.receive(session, message)
 
     def _tell_addresses(self, session: PeerSession, port: int) -> None:
         if not self.may_ask(session, 1):
@@ -708,7 +582,7 @@ class Peer:
                 self._mark_arrival(arrived.id, data, is_block=True)
                 self._talk.show(session, arrived)
             case WantBatchesMessage(digests):
-                self._serve_batches(session, digests)
+                self._batch_exchange.serve_batches(session, digests)
             case MissingBatches(digests):
                 self._batches.missing_at(sender, digests)
             case WantBlocks(ids):
@@ -764,26 +638,6 @@ class Peer:
                 session.learns(block_id)
                 self.send(session, BlockMessage(found))
 
-    def _serve_batches(self, session: PeerSession, digests: tuple[bytes, ...]) -> None:
-        if not self.may_ask(session, len(digests)):
-            return
-        missing = []
-        for digest in digests:
-            data = if_intact(self.node.batch, digest)
-            if data is None:
-                missing.append(digest)
-            else:
-                self.send(session, BatchMessage(data), bulk=True)
-        if missing:
-            self.send(session, MissingBatches(tuple(missing)))
-
-    def _fetch_batches(self) -> None:
-        if self._batches:
-            # A node in doubt stops unless it gains on the clock, so one slow peer must not set its pace.
-            max_wait_ms = self.genesis.parameters.slot_ms // 4 + 1 if self.node.is_in_doubt else None
-            for request in self._batches.requests(sorted(self.nodes), self.now_ms, max_wait_ms):
-                self.send(self.nodes[request.peer], WantBatchesMessage(request.items))
-
     # --- what the node asks for -----------------------------------------------------------------------------------
 
     def obey(self, effects: list[NodeEffect]) -> None:
@@ -838,14 +692,7 @@ class Peer:
             self._disconnect(offender, code, "the peer violated the protocol")
 
     def _set_timer(self) -> None:
-        times = [self.node.next_timer_ms, self._beat_at_ms, self._batches.next_due_ms, *self._talk.timers_ms()]
-        times += self._gaps.due_ms, self.freshness.due_ms, self._reads.due_ms, self._stream_waits.due_ms
-        times.append(self._dispersal.due_ms)
-        if self._last_votes is not None:
-            times.append(self._last_votes.due_ms)
-        if self._discovery is not None:
-            times.append(self._discovery.due_ms)
-        at_ms = min((time_ms for time_ms in times if time_ms is not None), default=None)
+        at_ms = min([due_ms for each in self._protocols if (due_ms := each.due_ms) is not None], default=None)
         if at_ms != self._timer_ms:
             self._timer_ms = at_ms
             self._out.append(SetTimer(at_ms))

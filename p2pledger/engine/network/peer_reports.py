@@ -9,6 +9,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.responses.releases import RELEASE, NodeRelease
@@ -17,7 +18,7 @@ REQUEST: Final = 2**62 - 1
 """The query's request number, between those of ``gaps.py`` and of ``freshness.py``."""
 
 
-class PeerReports:
+class PeerReports(PeerProtocol):
     """Answers the query ``release``, and sends it to peers once the shell has set ``asks``."""
 
     def __init__(self, host: Host) -> None:
@@ -26,6 +27,9 @@ class PeerReports:
 
     def answer(self, query: Query) -> Answer:
         return Answer(query.request, "", NodeRelease.own(self._host.now_ms + self._host.node.clock.offset_ms).values())
+
+    def on_connect(self, session: PeerSession) -> None:
+        self.ask(session)
 
     def ask(self, session: PeerSession) -> None:
         is_older = session.release is not None and session.release.time_ms is None

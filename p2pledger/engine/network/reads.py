@@ -17,6 +17,7 @@ from typing import Final, TypeAlias
 
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.freshness import MAX_AGE_MS, PROBING_WIRE_VERSION, Freshness
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.proved_logs import LOG, readiness
 from p2pledger.engine.network.queries import reader_of
 from p2pledger.engine.network.session import PeerSession
@@ -45,7 +46,7 @@ def _unchanged(answer: Answer) -> Answer:
     return answer
 
 
-class Reads:
+class Reads(PeerProtocol):
     """Holds queries until a quorum confirms that the node is up to date.
 
     ``respond`` answers a query from the final state, and ``refuse`` sends a given answer.
@@ -82,7 +83,7 @@ class Reads:
         self._waiting_bytes += size_bytes
         self._host.has_news = True
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Answer the queries that need not wait any longer."""
         if not self._waiting:
             return

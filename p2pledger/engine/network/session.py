@@ -48,6 +48,8 @@ class PeerSession:
     release_asked_ms: int = 0
     clock_offsets_ms: tuple[int, int] | None = None
     """The lower and upper bounds of the other end's Unix time minus this node's steady clock."""
+    is_dialled: bool = False
+    """Whether this node opened the connection."""
 
     @property
     def key(self) -> bytes:

@@ -11,6 +11,7 @@ from typing import Final
 
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.freshness import Freshness
+from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.queries import reader_of, stream_asked
 from p2pledger.engine.network.reads import WAIT_MS, Reads
 from p2pledger.engine.network.session import PeerSession
@@ -35,7 +36,7 @@ class _Waiting:
     until_ms: int
 
 
-class StreamWaits:
+class StreamWaits(PeerProtocol):
     """Holds ``recent`` queries until their streams have entries, then passes them to ``reads`` to be answered."""
 
     def __init__(self, host: Host, freshness: Freshness, reads: Reads) -> None:
@@ -69,7 +70,7 @@ class StreamWaits:
                 return
         self._reads.take(session, query, size_bytes)
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Pass on the queries whose streams have news, or whose time is over."""
         recent = self._host.node.recent
         while recent.news:

@@ -229,6 +229,9 @@ class VotingTalk(Talk):
             # Else nobody would be asked at that time, and it would come again at once.
             yield self._sync.due_ms
 
+    def on_connect(self, session: PeerSession) -> None:
+        self._routes.opened(session)
+
     def lost(self, key: bytes) -> None:
         self._blocks.lost(key)
         self._sync.forget(key)

@@ -1,0 +1,36 @@
+"""The interface of the protocols that a ``Peer`` runs, such as block exchange, batch fetching and discovery.
+
+To add one, subclass ``PeerProtocol``, put it in the list in ``Peer.__init__``, and route its messages to it in
+``Peer._from_node``. It reaches the node and the sessions through ``Host`` (``block_exchange.py``).
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from p2pledger.engine.network.session import PeerSession
+
+
+class PeerProtocol(Protocol):
+    """One protocol of a peer. By default it has no timer, and each method does nothing."""
+
+    @property
+    def due_ms(self) -> int | None:
+        """When ``poll`` has to be called even if no event arrives. The peer reads it after each poll."""
+        return None
+
+    def poll(self) -> None:
+        """Do the work that follows from the state and the time. The peer calls it after each group of events.
+
+        Votes, batches, submissions and queries are too frequent for that. A protocol that gets work or a new ``due_ms``
+        from one of them sets ``has_news`` on its host.
+        """
+        return
+
+    def on_connect(self, session: PeerSession) -> None:
+        """Handle a new session with another node."""
+        return
+
+    def on_disconnect(self, session: PeerSession) -> None:
+        """Handle the end of a session with another node."""
+        return
