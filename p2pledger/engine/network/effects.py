@@ -5,6 +5,9 @@ state are then returned once, by the last step or by ``Peer.look_around(now_ms)`
 (Trio, sockets, disk) and ``lab.sim`` (a seeded world); both execute the effects **in order**. In particular an own vote
 in a ``Persist``, and every record before it, must be durable before any later ``Send`` leaves (``chain/records.py``);
 writing earlier than asked is always allowed, so a shell may put the records of many steps into one durable group.
+
+Settings go to ``Peer.configure`` (``events.py``). Otherwise a shell only reads the peer (``read_only.py``), and asks
+``Peer.admit`` during a handshake. A ``Log`` is for people: a shell writes it, and never acts on it.
 """
 
 from __future__ import annotations

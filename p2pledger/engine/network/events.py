@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable, Mapping
 from dataclasses import field
 from typing import Any
 
 from p2pledger.primitives.chain.activation import ActivateRules
+from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.deferred import dataclass
 
 VALIDATOR, OBSERVER, CLIENT = 0, 1, 2
@@ -117,3 +119,50 @@ class IndexListens(Event):
 @dataclass(frozen=True, slots=True)
 class ProbeWanted(Event):
     """Ask the peers once whether this node is current (``freshness.py``)."""
+
+
+@dataclass(frozen=True, slots=True)
+class SignerAvailable(Event):
+    """The node's external signer answers again, so the node may resume signing."""
+
+
+# --- settings -------------------------------------------------------------------------------------------------------
+
+
+@dataclass(frozen=True, slots=True)
+class OperatorSettings:
+    """The operator's limits, and the shell's services. The peer also begins to ask others for their releases.
+
+    ``is_introduced`` and ``queries`` become ``Peer.is_introduced`` and ``Peer.shell_queries``.
+    """
+
+    is_read_only: bool
+    mempool_bytes: int
+    is_introduced: Callable[[bytes], bool]
+    queries: Mapping[str, Callable[[Query], Answer]]
+
+
+@dataclass(frozen=True, slots=True)
+class PortBound:
+    """The node listens on this port, which discovery announces to others."""
+
+    port: int
+
+
+@dataclass(frozen=True, slots=True)
+class InlineBudgetSet:
+    """The node may spend this long on small jobs in one poll, instead of returning them as ``Compute``."""
+
+    budget_us: int
+
+
+@dataclass(frozen=True, slots=True)
+class TimeSkipped:
+    """The clock jumps over this period, whose scheduled tasks still run at their due times. ``TimerFired`` follows."""
+
+    start_ms: int
+    end_ms: int
+
+
+Setting = OperatorSettings | PortBound | InlineBudgetSet | TimeSkipped
+"""An event for ``Peer.configure``. It has no effects, so it need not wait in a queue, and may precede ``Started``."""

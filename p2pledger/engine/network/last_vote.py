@@ -51,6 +51,7 @@ class LastVotes(PeerProtocol):
         self._final_view = self._node.final_block.header.view
         self._logged = {(vote.epoch, vote.view, vote.kind, vote.block) for vote in map(Vote.decode, recovery.votes)}
         self._answered: set[bytes] = set()
+        self.is_log_incomplete = False
         self.is_asking = voted_view is not None and recovery.may_vote
         if self.is_asking:
             self._node.withhold_votes()
@@ -95,6 +96,7 @@ class LastVotes(PeerProtocol):
         for vote in map(Vote.decode, told):
             message = vote.message(self._host.genesis.network_id)
             if self._is_missing(vote) and verify(self._node.keypair.public_key, vote.signature, message):
+                self.is_log_incomplete = True
                 self.is_asking, self.due_ms = False, None
                 sentence = (
                     f"{session.identity.name} has a vote of this key in view {vote.view} that the vote log lacks: this "

@@ -25,7 +25,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterator
 from functools import partial
-from typing import Any, Final
+from typing import Any, Final, assert_never
 
 from p2pledger import core
 from p2pledger.engine.application import Application, Effort
@@ -55,6 +55,14 @@ from p2pledger.engine.network.effects import (
     SetTimer,
     Started,
     TimerFired,
+)
+from p2pledger.engine.network.events import (
+    InlineBudgetSet,
+    OperatorSettings,
+    PortBound,
+    Setting,
+    SignerAvailable,
+    TimeSkipped,
 )
 from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.freshness import Freshness
@@ -266,9 +274,15 @@ class Peer:
         """Whether everything that the node knows of is final."""
         return self.node.at_rest
 
-    def skip_time(self, start_ms: int, end_ms: int) -> None:
-        """Run the scheduled tasks of a period that the clock has jumped over, each at its due time."""
-        self.node.skip_time(start_ms, end_ms)
+    @property
+    def unix_ms(self) -> int:
+        """The machine's Unix time at the last step."""
+        return self.now_ms + self.node.clock.offset_ms
+
+    @property
+    def is_vote_log_incomplete(self) -> bool:
+        """Whether a peer has shown a vote of this node that its vote log lacks. This key must never vote again."""
+        return self._last_votes is not None and self._last_votes.is_log_incomplete
 
     @property
     def final_version(self) -> core.Version:
@@ -375,6 +389,9 @@ class Peer:
                 if offset_ms > self.node.clock.offset_ms:
                     self.freshness.doubt()
                 self.obey(self.node.set_clock(offset_ms, now_ms))
+            case SignerAvailable():
+                self.node.has_signer_returned = True
+                self.obey(self.node.tick(now_ms))
             case Started():
                 self.obey(self.node.start(now_ms))
         if more:
@@ -394,6 +411,29 @@ class Peer:
         return effects
 
     settle = look_around  # its earlier name
+
+    def configure(self, setting: Setting) -> None:
+        """Apply a setting, at any time between two steps."""
+        match setting:
+            case OperatorSettings():
+                self.node.is_read_only = setting.is_read_only
+                self.node.mempool.capacity_bytes = setting.mempool_bytes
+                self.is_introduced = setting.is_introduced
+                self.shell_queries.update(setting.queries)
+                self.reports.asks = True
+            case PortBound(port):
+                if self._discovery is not None:
+                    self._discovery.port = port
+            case InlineBudgetSet(budget_us):
+                self.node.inline_us = budget_us
+            case TimeSkipped(start_ms, end_ms):
+                self.skip_time(start_ms, end_ms)
+            case _:
+                assert_never(setting)
+
+    def skip_time(self, start_ms: int, end_ms: int) -> None:
+        """Run the scheduled tasks of a period that the clock has jumped over, each at its due time."""
+        self.node.skip_time(start_ms, end_ms)
 
     # --- sessions -------------------------------------------------------------------------------------------------
 

@@ -158,7 +158,7 @@ class Node:
         self._build_timer_ms: int | None = None
         self._has_work = False
         self.has_signer_returned = False
-        """The shell sets this when an external signer answers again. The next ``tick`` resumes signing."""
+        """The peer sets this when an external signer answers again. The next ``tick`` resumes signing."""
         self._engine_inputs: deque[consensus.Input] = deque()
         self._engine_timer_ms: int | None = None
         for data in recovery.blocks:
@@ -241,6 +241,11 @@ class Node:
     @property
     def takes_submissions(self) -> bool:
         return not self.is_read_only and self._intake.makes_batches
+
+    @property
+    def validates_proposals(self) -> bool:
+        """Whether the node checks the blocks that others propose. Under Simplex only a voting node does."""
+        return self.genesis.engine != "simplex" or self.simplex.votes
 
     @property
     def newest_finalisation(self) -> Certificate | None:

@@ -11,7 +11,7 @@ from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 
 if TYPE_CHECKING:
-    from p2pledger.engine.node.node import Node
+    from p2pledger.engine.network.read_only import ReadOnlyNode
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +35,7 @@ class Attendance:
         return cls(fields.text("name"), fields.binary("key"), *(fields.integer("count") for _ in range(4)))
 
 
-def attendance_of(node: Node, other_names: Mapping[bytes, str]) -> list[Attendance]:
+def attendance_of(node: ReadOnlyNode, other_names: Mapping[bytes, str]) -> list[Attendance]:
     """Return the counts of the current validators and all other counted keys, by name.
 
     Validators' names override ``other_names``.

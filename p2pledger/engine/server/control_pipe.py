@@ -158,7 +158,7 @@ class _OrderedNode:
                 await serve(
                     self._served,
                     unix_time=self._unix_time,
-                    echo=self._heard,
+                    on_repair_port=self._report_repair_port,
                     awaits_peers=self._orders is not None,
                     task_status=_SkippingStart(task_status, self._first_skipped_ms),
                 )
@@ -176,6 +176,7 @@ class _OrderedNode:
             self._server = server
             if isinstance(self._orders, trio.lowlevel.FdStream):
                 server.before_frames(partial(self._take_now, self._orders))
+            server.on_epoch = self._record_validators
             self._record_validators()
             self._reporter.tell(port=server.port, pid=os.getpid())
             self.takes_orders.set()
@@ -195,12 +196,10 @@ class _OrderedNode:
     def _unix_time(self) -> float:
         return time.time() + self._first_skew_ms / 1_000
 
-    def _heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
-        if event == "epoch":
-            self._record_validators()
-        elif event == "repair_listening" and self._deferred is None:
+    def _report_repair_port(self, port: int) -> None:
+        if self._deferred is None:
             self._deferred = bytearray()
-            self._reporter.tell(port=dict(fields)["port"], pid=os.getpid())
+            self._reporter.tell(port=port, pid=os.getpid())
             self.takes_orders.set()
 
     def _record_validators(self) -> None:

@@ -161,7 +161,7 @@ class Driver:
         *,
         clock: Clock,
         commit: Callable[[Sequence[Record]], None],
-        send: Callable[[Send], None],
+        send: Callable[[Send], object],
         disconnect: Callable[[Disconnect], None],
         log: Callable[[str, str, tuple[tuple[str, str | int], ...]], None],
         handed_over: Callable[[Sequence[Record]], None] = lambda records: None,
@@ -258,7 +258,11 @@ class Driver:
     def fire_timer(self) -> None:
         """Step the peer with ``TimerFired`` at the next checkpoint, after its deadlines have changed outside a step."""
         self._timer_ms = None
-        self._put_first(TimerFired())
+        self.deliver_first(TimerFired())
+
+    def deliver_first(self, event: Event) -> None:
+        """Queue a rare event ahead of the others, without waiting for room."""
+        self._put_first(event)
         self._wake()
 
     def hurry_final(self) -> None:

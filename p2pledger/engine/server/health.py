@@ -12,7 +12,7 @@ import trio
 from p2pledger import __version__
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.read_only import ReadOnlyPeer
 from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, STATES, Health, PeerHealth
 from p2pledger.engine.server.heartbeat import Heartbeat, Silence
 from p2pledger.engine.server.monitoring import Status
@@ -40,7 +40,7 @@ class Monitor:
 
     def __init__(
         self,
-        peer: Peer,
+        peer: ReadOnlyPeer,
         config: ServerConfig,
         *,
         may_vote: bool,
@@ -64,11 +64,12 @@ class Monitor:
         """The number of log lines, by level."""
 
     def heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
-        """Count a log line, and note the events that affect health."""
+        """Count a log line, for the metrics."""
         self.logged[level] += 1
-        if event == "later_vote_known":
-            self._may_vote = self._knows_votes = False
-        if event == "session_refused_by_peer" and dict(fields)["code"] in _NOT_ADMITTED:
+
+    def note_refusal(self, code: str) -> None:
+        """Record that another node has refused this one in a handshake."""
+        if code in _NOT_ADMITTED:
             self._refused_s = trio.current_time()
 
     def health(self) -> Health:
@@ -109,8 +110,7 @@ class Monitor:
         )
 
     def _ledger_ahead_ms(self) -> int:
-        node = self._peer.node
-        return max(0, node.final_block.header.time_ms - self._peer.now_ms - node.clock.offset_ms)
+        return max(0, self._peer.node.final_block.header.time_ms - self._peer.unix_ms)
 
     def _connected(self) -> tuple[PeerHealth, ...]:
         """Return the connected nodes by name. A seat's name takes precedence over the name that a peer reports."""
@@ -168,7 +168,7 @@ class Monitor:
             return "following", "it produces no blocks, since nothing is staked on its key"
         if not self._may_vote and self._knows_votes:
             return "observing", "it started below its pruned votes; restart it, and it votes again"
-        if not self._may_vote:
+        if not self._may_vote or self._peer.is_vote_log_incomplete:
             return "observing", "its vote log was lost; give it a new key with: p2pledger node rekey"
         return "voting", "it takes part in consensus"
 

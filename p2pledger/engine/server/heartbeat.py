@@ -16,7 +16,7 @@ import trio
 from p2pledger.primitives.deferred import dataclass
 
 if TYPE_CHECKING:
-    from p2pledger.engine.network.peer import Peer
+    from p2pledger.engine.network.read_only import ReadOnlyPeer
 
 BEAT_S: Final = 5.0
 SILENT_S: Final = 15.0
@@ -56,7 +56,7 @@ class _Mark:
 class Heartbeat:
     """Probes the neighbours of one peer periodically."""
 
-    def __init__(self, peer: Peer) -> None:
+    def __init__(self, peer: ReadOnlyPeer) -> None:
         self._peer = peer
         self._marks: deque[_Mark] = deque()
 

@@ -71,7 +71,7 @@ class Journal:
         self._logger = logging.Logger(path.parent.name, level=_LEVELS[level])
         self._logger.addHandler(self._handler)
         self.listeners: list[Callable[[str, str, tuple[tuple[str, str | int], ...]], None]] = []
-        """Callbacks that get every line, whatever its level."""
+        """Callbacks that get every line, whatever its level. They print or count lines, and never act on one."""
 
     def write(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...] = ()) -> None:
         """Log an event. The field names time, level and event are reserved."""

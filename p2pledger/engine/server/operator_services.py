@@ -12,7 +12,10 @@ import trio
 
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import table_sizes
-from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.events import (
+    OperatorSettings,
+)
+from p2pledger.engine.network.read_only import ConfigurablePeer
 from p2pledger.engine.server.attendance import Attendance, attendance_of
 from p2pledger.engine.server.health import Monitor, node_status
 from p2pledger.engine.server.journal import Journal
@@ -40,7 +43,7 @@ class Attendant:
 
     def __init__(
         self,
-        peer: Peer,
+        peer: ConfigurablePeer,
         config: ServerConfig,
         journal: Journal,
         store: Store,
@@ -65,21 +68,21 @@ class Attendant:
             damage=lambda: self._scrubber.progress.findings,
         )
         journal.listeners.append(self._monitor.heard)
-        peer.reports.asks = True
-        peer.node.is_read_only = config.read_only
-        peer.node.mempool.capacity_bytes = config.mempool_bytes
-        peer.is_introduced = self._exchange.is_introduced
-        peer.shell_queries |= {"contacts": self._exchange.answer, "health": self._answer}
-        peer.shell_queries |= {"has_called": self._has_called, "attendance": self._answer_attendance}
+        queries = {
+            "contacts": self._exchange.answer,
+            "health": self._answer,
+            "has_called": self._has_called,
+            "attendance": self._answer_attendance,
+        }
+        peer.configure(OperatorSettings(config.read_only, config.mempool_bytes, self._exchange.is_introduced, queries))
 
     def _attendance(self) -> list[Attendance]:
         return attendance_of(self._peer.node, {key: one.name for key, one in self._exchange.contacts.by_key.items()})
 
     def _answer_attendance(self, query: Query) -> Answer:
         node = self._peer.node
-        checks_proposals = node.genesis.engine != "simplex" or node.simplex.votes
         lines = tuple(line.values() for line in self._attendance())
-        return Answer(query.request, "", (node.proposal_counts.since_ms, int(checks_proposals), lines))
+        return Answer(query.request, "", (node.proposal_counts.since_ms, int(node.validates_proposals), lines))
 
     def _has_called(self, query: Query) -> Answer:
         known = [isinstance(key, bytes) and self._peer.has_called(key) for key in query.arguments]
@@ -94,6 +97,7 @@ class Attendant:
         The owner of ``probe`` serves it. Without one, the attendant opens the metrics address itself.
         """
         server.health = self._monitor.health
+        server.watch_refusals(self._monitor.note_refusal)
         nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.steady_ms)
         nursery.start_soon(self._monitor.watch)
         nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)

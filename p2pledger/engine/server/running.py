@@ -10,7 +10,11 @@ import trio
 
 from p2pledger import core
 from p2pledger.engine.network.effects import Effect, Event, Identity, ProbeWanted
+from p2pledger.engine.network.events import (
+    TimeSkipped,
+)
 from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.read_only import ConfigurablePeer
 from p2pledger.engine.network.topology import Trouble
 from p2pledger.engine.network.transport import Address, Counters, Sessions
 from p2pledger.engine.node.archive import Archive, Recovery
@@ -56,6 +60,11 @@ class PeerFace(Protocol):
 
 
 MakePeer = Callable[[Genesis, Keypair, str, Archive, Recovery], PeerFace]
+
+
+def as_standard_peer(peer: PeerFace) -> ConfigurablePeer | None:
+    """Return the peer with its settings and properties; None if ``make_peer`` has supplied another implementation."""
+    return peer if isinstance(peer, Peer) else None
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,9 +123,12 @@ class RunningServer:
         self.peer_addresses: Mapping[bytes, Address] = {}
         """The addresses last passed to ``set_peers``."""
         self.votes = self.may_vote = votes
+        self.on_epoch: Callable[[], None] = lambda: None
+        """Called when a new epoch has begun, which may have other ``validators``."""
         self._clock = clock
         self._shaper = shaper
         self._peer = peer
+        self._standard_peer = as_standard_peer(peer)
         self._sessions = sessions
         self._driver = driver
         self._ready = ready
@@ -142,12 +154,19 @@ class RunningServer:
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:
         """Announce a jump of the clock, so that the tasks of this period run at their due times."""
-        self._peer.skip_time(start_ms, end_ms)
+        if self._standard_peer is None:
+            self._peer.skip_time(start_ms, end_ms)
+        else:
+            self._standard_peer.configure(TimeSkipped(start_ms, end_ms))
         self._driver.fire_timer()
 
     def before_frames(self, call: Callable[[], None]) -> None:
         """Register a function to be called whenever frames have arrived, before the node handles them."""
         self._driver.before_frames = call
+
+    def watch_refusals(self, call: Callable[[str], None]) -> None:
+        """Register a function to be called with the code whenever another node refuses this one in a handshake."""
+        self._sessions.on_refusal = call
 
     async def probe(self) -> None:
         """Ask the peers once whether this node is current."""
@@ -175,11 +194,11 @@ class RunningServer:
 
     def validators(self) -> Validators | None:
         """Return the validators in force; None for a peer that ``make_peer`` has replaced."""
-        return self._peer.node.validators if isinstance(self._peer, Peer) else None
+        return None if self._standard_peer is None else self._standard_peer.node.validators
 
     def connected_nodes(self) -> dict[bytes, str]:
         """Return the names of the nodes that have a session with this one, by key."""
-        sessions = self._peer.nodes if isinstance(self._peer, Peer) else {}
+        sessions = {} if self._standard_peer is None else self._standard_peer.nodes
         return {key: session.identity.name for key, session in sessions.items()}
 
     def stats(self) -> Stats:

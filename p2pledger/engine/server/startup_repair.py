@@ -52,8 +52,11 @@ async def repair_at_start(
     cause: NodeStopped,
     *,
     has_peers: bool,
+    on_port: Callable[[int], None] | None = None,
 ) -> int:
     """Repair the store after a start has failed with ``cause``, and return the port that the node must keep.
+
+    ``on_port`` gets the port as soon as the repair listens on it.
 
     Raises ``cause`` if nothing can be repaired, and DamagedStore if ``chain.db`` has to be rebuilt.
     """
@@ -68,6 +71,8 @@ async def repair_at_start(
         nonlocal port
         port = bound
         journal.write("info", "repair_listening", (("host", config.listen_host), ("port", port)))
+        if on_port is not None:
+            on_port(port)
 
     async def repair() -> None:
         pause_s, tell_s = _BACKOFF_S.first, trio.current_time() + _TELL_AFTER_S

@@ -20,7 +20,7 @@ import trio
 
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
-from p2pledger.engine.network.peer import Peer
+from p2pledger.engine.network.read_only import ReadOnlyPeer
 from p2pledger.engine.network.transport import Address
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import NodeQueries
@@ -70,7 +70,7 @@ class Exchange:
     the configuration as the operator wrote it.
     """
 
-    def __init__(self, peer: Peer, config: ServerConfig, journal: Journal, now_ms: int) -> None:
+    def __init__(self, peer: ReadOnlyPeer, config: ServerConfig, journal: Journal, now_ms: int) -> None:
         self._peer = peer
         self._config = config
         self._journal = journal

@@ -1,6 +1,6 @@
 """A machine that keeps its records as the server does: the server's own code on the real files of a ``Volume``.
 
-Each start enters ``serve.opened_node``, which recovers the store, fetches or loads a snapshot and makes the peer. The
+Each start enters ``opening.open_node``, which recovers the store, fetches or loads a snapshot and makes the peer. The
 server's tasks then write snapshots, prune, scrub and repair (``runtime.py``). The machine stands in for the driver,
 which commits, and for the thread that transfers the record log.
 
@@ -28,7 +28,8 @@ from p2pledger.engine.network.effects import Effect, Halt, Log, Persist
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.serve import OpenNode, opened_node
+from p2pledger.engine.server.opened_node import OpenNode
+from p2pledger.engine.server.opening import open_node
 from p2pledger.engine.server.snapshots import Schedule
 from p2pledger.engine.server.startup_repair import NO_SNAPSHOT_HINT
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed, StorageFailed
@@ -200,7 +201,7 @@ class StoredMachine(Machine):
         config = self.config if self.world.now_us > _FOUNDING_US else replace(self.config, from_snapshot=False)
         clock = Clock(lambda: self.now_ms / 1_000)
         try:
-            async with opened_node(config, journal, clock, or_default(None), None) as node:
+            async with open_node(config, journal, clock, or_default(None)) as node:
                 with suppress(runtime.Cancelled):  # After a crash, what follows leaves no trace.
                     async with runtime.open_nursery() as nursery:
                         self._nursery = cast(Any, nursery)
@@ -416,7 +417,7 @@ class StoredMachine(Machine):
         self._notice_power_cut()
         if self.node is not None:
             self.first_height = self.node.store.first_height
-            self.node.start_due_snapshot(self._nursery)
+            self.node.after_steps(self._nursery)
 
     def _commit(self, records: Sequence[Record]) -> None:
         assert self.node is not None

@@ -36,7 +36,9 @@ class Asking(SmallNetwork):
 
     @property
     def silenced(self) -> list[int]:
-        return [number for number, log in self.logs if log.event == LATER_VOTE_KNOWN]
+        logged = [number for number, log in self.logs if log.event == LATER_VOTE_KNOWN]
+        assert logged == [number for number, peer in enumerate(self.peers) if peer.is_vote_log_incomplete]
+        return logged
 
 
 @pytest.mark.parametrize("goes_on", [False, True])

@@ -13,10 +13,12 @@ import trio
 
 from p2pledger.client.api.client import RequestFailed
 from p2pledger.engine.directory.config import load_keypair
+from p2pledger.engine.directory.restore_detection import has_later_vote
 from p2pledger.engine.network.effects import Effect, Event, Halt, Identity, Started
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.server import ServerConfig, serve
+from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.safety_stop import clear_stop
 from p2pledger.engine.server.serve import PeerFace, RunningServer
 from p2pledger.engine.storage.database import Connection
@@ -309,3 +311,28 @@ async def test_a_ledger_from_a_clock_that_was_ahead_goes_on_when_the_clock_is_ri
         assert Block.decode((await client.block(height)).block).header.time_ms > before_ms
     [told] = [line for line in log_of(config) if line["event"] == "clock_behind_ledger"]
     assert 3_500_000 < told["behind_ms"] <= 3_600_000
+
+
+async def test_a_rolled_back_validator_stops_voting_even_without_a_log(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(Journal, "write", lambda *line: None)
+    genesis = genesis_of(2)
+    first, second = configs = [make_directory(tmp_path, genesis, index) for index in range(2)]
+    older = shutil.copytree(second.directory, tmp_path / "older")
+    async with running(*configs) as servers:
+        await _issue(servers[0], genesis)
+    shutil.rmtree(second.directory)
+    older.rename(second.directory)
+    async with running(first, second) as [intact, rolled_back]:
+        await _until(lambda: rolled_back.health().state == "observing")
+        assert (intact.votes, rolled_back.votes, rolled_back.may_vote) == (True, False, False)
+    assert has_later_vote(second.directory, load_keypair(second.directory).public_key)
+    async with running(second) as [alone]:
+        assert not alone.may_vote
+
+
+async def test_a_refused_node_reports_waiting_even_without_a_log(tmp_path: Path, monkeypatch) -> None:
+    monkeypatch.setattr(Journal, "write", lambda *line: None)
+    genesis = genesis_of(1)
+    async with running(*(make_directory(tmp_path, genesis, index) for index in (0, 7))) as [_, stranger]:
+        await _until(lambda: stranger.health().state == "waiting")
+        assert "do not admit" in stranger.health().sentence

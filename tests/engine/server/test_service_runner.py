@@ -156,7 +156,7 @@ def test_a_service_that_finishes_its_work_is_live_and_not_ready(port: int) -> No
 
 async def test_a_node_is_live_while_it_opens_its_store(port: int, tmp_path: Path, monkeypatch) -> None:
     """Rebuilding a large store takes longer than any probe waits."""
-    module, seen = import_module("p2pledger.engine.server.serve"), []
+    module, seen = import_module("p2pledger.engine.server.opening"), []
     open_store = module.open_salvaging
 
     def open_slowly(*arguments, **options):

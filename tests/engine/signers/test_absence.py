@@ -9,6 +9,7 @@ import pytest
 import trio
 
 from p2pledger.engine.consensus.engine import Build, Built
+from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.server import signer_watch
@@ -58,8 +59,7 @@ class FlakyNetwork(SmallNetwork):
 
     def bring_back(self, number: int) -> None:
         self.key(number).trouble, self.key(number).fails_in = "", -1
-        self.peers[number].node.has_signer_returned = True
-        self.fire(number)
+        self.step(number, SignerAvailable())
 
 
 @pytest.mark.parametrize("genesis", [genesis_of(1), genesis_of(4), chain_genesis("poa"), chain_genesis("pos")])

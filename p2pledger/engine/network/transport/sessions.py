@@ -36,7 +36,7 @@ from p2pledger.engine.network.events import (
     SessionOpened,
     TimedReceived,
 )
-from p2pledger.engine.network.handshake import Admission, LocalEnd
+from p2pledger.engine.network.handshake import Admission, LocalEnd, Refused
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Caller, Callers
 from p2pledger.engine.network.transport.listening import open_listeners
@@ -124,6 +124,8 @@ class Sessions:
         self._one_ended = trio.Event()
         self._is_stopping = False
         self._ended = Counters()
+        self.on_refusal: Callable[[str], None] = lambda code: None
+        """Called with the code whenever another node refuses this one in a handshake."""
 
     @property
     def open_count(self) -> int:
@@ -435,6 +437,9 @@ class Sessions:
             fields += [("dropped_frames", counters.dropped_frames), ("dropped_bytes", counters.dropped_bytes)]
             self._log("warning" if is_fault else "info", "session_closed", tuple(fields))
             await self._deliver([SessionClosed(number)])
+        except Refused as refusal:
+            self.on_refusal(refusal.code)
+            raise
         finally:
             self._taken.difference_update(held)
             for one in counted:

@@ -1,0 +1,115 @@
+"""The open files and the peer of a node, with the tasks that need no sockets. The server and the simulator run them."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Final
+
+import trio
+
+from p2pledger.engine.application import Application
+from p2pledger.engine.directory.config import (
+    ServerConfig,
+)
+from p2pledger.engine.directory.restore_detection import (
+    ORIGINAL_FILE,
+    note_later_vote,
+    require_newest_votes,
+)
+from p2pledger.engine.server.addresses import Addresses
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.pruning import Pruner, in_background
+from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.running import PeerFace, as_standard_peer
+from p2pledger.engine.server.scrubbing import Scrubber
+from p2pledger.engine.server.shaper import Shaper
+from p2pledger.engine.server.snapshots import SnapshotWriter
+from p2pledger.engine.server.tracing import Tracer
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+
+if TYPE_CHECKING:
+    from p2pledger.engine.server.signer_watch import WatchedSigner
+
+_POLL_S: Final = 0.01
+_VOTE_PROGRESS_INTERVAL_S: Final = 2.0
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class OpenNode:
+    """The open resources of a running node."""
+
+    config: ServerConfig
+    application: Application[Any]
+    journal: Journal
+    clock: Clock
+    genesis: Genesis
+    keypair: Keypair
+    shaper: Shaper
+    store: Store
+    archive: RetainingArchive
+    pruner: Pruner
+    scrubber: Scrubber
+    peer: PeerFace
+    snapshots: SnapshotWriter
+    addresses: Addresses | None
+    """The address book, if the node discovers its peers."""
+    tracer: Tracer | None
+    signer: WatchedSigner | None
+
+    def start_storage_tasks(self, nursery: trio.Nursery) -> None:
+        """Start the tasks that need no sockets."""
+        nursery.start_soon(self._rebuild_validator_proofs_on_demand)
+        nursery.start_soon(self.scrubber.run, self.journal)
+        if self.store.knows_votes and not self.config.read_only:
+            nursery.start_soon(self._record_vote_progress)
+        if self.config.keep_blocks and self.store.anchor_height:
+            self.snapshots.is_writing = True
+            nursery.start_soon(self._prune_after_start)
+
+    def after_steps(self, nursery: trio.Nursery) -> None:
+        """Let the storage follow the peer: give up an incomplete vote log, and start a snapshot if one is due."""
+        peer = as_standard_peer(self.peer)
+        if peer is not None and peer.is_vote_log_incomplete and self.store.knows_votes:
+            self.store.may_vote = self.store.knows_votes = False
+            with suppress(OSError):  # The node asks its peers again at its next start.
+                note_later_vote(self.store.directory, self.keypair.public_key)
+        if self.snapshots.is_due(self.peer):
+            nursery.start_soon(self.snapshots.write, self.peer, self._prune, self._wait_until_stored)
+
+    async def _record_vote_progress(self) -> None:
+        """Record the progress of the vote log, so that a copy from earlier in this run is recognised after a crash."""
+        while (self.config.directory / ORIGINAL_FILE).exists():
+            await trio.sleep(_VOTE_PROGRESS_INTERVAL_S)
+            with suppress(OSError, P2PLedgerError):  # The vote log's own writes report a failing disk.
+                await trio.to_thread.run_sync(
+                    lambda: require_newest_votes(self.config.directory, self.store.voted_view())
+                )
+
+    async def _wait_until_stored(self, height: int) -> None:
+        """Wait until the final block at this height is stored in ``chain.db``."""
+        while self.store.final_height < height:
+            await trio.sleep(_POLL_S)
+            with suppress(P2PLedgerError):
+                await trio.to_thread.run_sync(self.store.transfer)
+
+    async def _prune(self) -> None:
+        self.archive.close_snapshots()
+        if self.pruner.damaged_anchor:
+            await in_background(self.pruner.replace_anchor, self.store, self.journal)
+        if self.config.keep_blocks:
+            await in_background(self.pruner.prune, self.store, self.journal)
+
+    async def _prune_after_start(self) -> None:
+        await self._prune()
+        self.snapshots.is_writing = False
+
+    async def _rebuild_validator_proofs_on_demand(self) -> None:
+        while True:
+            await self.archive.turns_wanted.wait()
+            self.archive.turns_wanted = trio.Event()
+            await in_background(self.pruner.rebuild_turns, self.store, self.journal)

@@ -1,0 +1,297 @@
+"""Opens a node's directory, repairs damage, and restores the peer's final state. The simulator uses it too."""
+
+from __future__ import annotations
+
+import time
+from collections.abc import AsyncIterator, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+from functools import partial
+from typing import Any, Final
+
+import trio
+
+from p2pledger import core
+from p2pledger.engine.application import Application
+from p2pledger.engine.directory.config import (
+    NEVER_VOTED_FILE,
+    SNAPSHOTS_FOLDER,
+    ServerConfig,
+    load_genesis,
+    load_keypair,
+    load_network,
+)
+from p2pledger.engine.directory.contacts import Contacts
+from p2pledger.engine.directory.restore_detection import (
+    has_later_vote,
+    require_newest_votes,
+    require_original,
+)
+from p2pledger.engine.network.peer import INLINE_US, Peer
+from p2pledger.engine.node.archive import Recovery
+from p2pledger.engine.server.addresses import Addresses
+from p2pledger.engine.server.archive import StoreArchive, recovery_of
+from p2pledger.engine.server.clock import Clock
+from p2pledger.engine.server.journal import Journal
+from p2pledger.engine.server.opened_node import OpenNode
+from p2pledger.engine.server.pruning import Pruner, in_background
+from p2pledger.engine.server.repair_sources import Sources
+from p2pledger.engine.server.retention import RetainingArchive
+from p2pledger.engine.server.running import MakePeer, PeerFace
+from p2pledger.engine.server.safety_stop import (
+    require_no_stop,
+    require_not_ended,
+)
+from p2pledger.engine.server.scrubbing import Scrubber
+from p2pledger.engine.server.shaper import Shaper
+from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter, with_snapshot
+from p2pledger.engine.server.startup_repair import repair_at_start
+from p2pledger.engine.server.tracing import TRACE_FILE, Tracer
+from p2pledger.engine.signers.stopping import stop_signers
+from p2pledger.engine.storage.damaged_rows import is_structural, want_rebuild, wanted_rebuild
+from p2pledger.engine.storage.errors import DamagedStore
+from p2pledger.engine.storage.files import remove_durably
+from p2pledger.engine.storage.salvage import give_up_votes, is_in_votes, open_salvaging
+from p2pledger.engine.storage.snapshots import Snapshots
+from p2pledger.engine.storage.store import Store
+from p2pledger.primitives.chain.blocks import Block
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import BadConfiguration, NodeStopped, leaves
+from p2pledger.primitives.keys import Keypair
+
+_MAX_CLOCK_LAG_MS: Final = 1_000
+"""How far the machine's clock may be behind the ledger before a warning is logged."""
+_REPAIRABLE_CODES: Final = (DamagedStore.code, "missing_block", "missing_batch", "no_snapshot")
+
+
+@asynccontextmanager
+async def open_node(
+    config: ServerConfig,
+    journal: Journal,
+    clock: Clock,
+    application: Application[Any],
+    *,
+    make_peer: MakePeer | None = None,
+    awaits_peers: bool = False,
+    on_repair_port: Callable[[int], None] | None = None,
+) -> AsyncIterator[OpenNode]:
+    """Open the node in a directory, and restore its final state. ``serve`` describes the options."""
+    opening = partial(_open_once, config, journal, clock, application, make_peer, awaits_peers, on_repair_port)
+    async with AsyncExitStack() as stack:
+        try:
+            node = await stack.enter_async_context(opening())
+        except DamagedStore as error:  # Opening a large file does not check its pages.
+            if is_in_votes(error):
+                note = give_up_votes(config.directory, config.name, error)
+                journal.write("warning", "store_note", (("sentence", note),))
+            elif not is_structural(error) or not wanted_rebuild(config.directory):
+                raise
+            node = await stack.enter_async_context(opening())
+        yield node
+
+
+@asynccontextmanager
+async def _open_once(
+    config: ServerConfig,
+    journal: Journal,
+    clock: Clock,
+    application: Application[Any],
+    make_peer: MakePeer | None,
+    awaits_peers: bool,
+    on_repair_port: Callable[[int], None] | None,
+) -> AsyncIterator[OpenNode]:
+    require_no_stop(config.directory)
+    genesis = load_genesis(config.directory)
+    keypair = _load_node_key(config, genesis)
+    if genesis.engine == "simplex":
+        clock.keep_steady()
+    contacts = Contacts.load(config.directory) or Contacts()
+    shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
+    who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))
+    journal.write("info", "starting", (*who, ("core", core.description())))
+    async with AsyncExitStack() as opened:
+        opened.push_async_callback(stop_signers, [keypair])
+        has_peers = bool(config.peers or config.seeds) or (awaits_peers and len(genesis.validators) > 1)
+        store = await opened.enter_async_context(_open_store(config, genesis, keypair, journal, has_peers))
+        signer, unwatched = None, keypair  # Until the node runs, nothing would end an absence of a watched signer.
+        if keypair.is_external:
+            from p2pledger.engine.server.signer_watch import WatchedSigner  # Other starts do not need it.
+
+            keypair = signer = WatchedSigner(keypair, config.directory, genesis.network_id, journal.write)
+            await signer.start(needs_session=config.from_snapshot and not store.final_height)
+        snapshots = Snapshots(config.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
+        snapshots.anchor_height = store.anchor_height
+        archive = RetainingArchive(store, snapshots)
+        pruner = Pruner(config, genesis, store, snapshots, trio.from_thread.check_cancelled, application)
+        if config.from_snapshot and not store.final_height:
+            from p2pledger.engine.server.state_sync import StateSync  # Other starts do not need it.
+
+            await StateSync(config, genesis, unwatched, store, snapshots, journal).run()
+        if config.keep_blocks:
+            if not store.anchor_height:  # Later starts do not wait for it.
+                await in_background(pruner.prune, store, journal)
+            await in_background(store.allow_shrinking, store, journal)
+        pruner.is_paced = True
+        addresses = None if config.seeds is None else Addresses(config, journal, bans=genesis.profile == "public")
+
+        def restore_peer(recovery: Recovery) -> PeerFace:
+            if config.read_only:
+                recovery = replace(recovery, may_vote=False)
+            if make_peer is not None:
+                return make_peer(genesis, keypair, config.name, archive, recovery)
+            return Peer(
+                genesis,
+                keypair,
+                name=config.name,
+                archive=archive,
+                recovery=recovery,
+                traces=config.trace,
+                degree=config.degree,
+                inline_us=INLINE_US,
+                voted_view=store.voted_view(),
+                serves_parties=config.serves_parties,
+                application=application,
+                discovery=None if addresses is None else addresses.discovery,
+            )
+
+        while True:
+            try:
+                peer, schedule = await trio.to_thread.run_sync(_replay_chain, store, snapshots, journal, restore_peer)
+                break
+            except NodeStopped as error:
+                if error.code not in _REPAIRABLE_CODES or is_structural(error) or is_in_votes(error):
+                    raise
+                cause = NodeStopped(error.what, where=error.where, why=error.why, hint=error.hint, code=error.code)
+            port = await repair_at_start(
+                config, genesis, unwatched, store, journal, cause, has_peers=has_peers, on_port=on_repair_port
+            )
+            config = replace(config, listen_port=port)
+        if store.is_below_pruned_votes():
+            sentence = (
+                "chain.db is older than the pruned vote log: this node observes. Restart it once it has caught up"
+            )
+            journal.write("warning", "store_note", (("sentence", sentence),))
+        await trio.to_thread.run_sync(store.start_log)
+        _advance_clock_to_ledger(clock, archive, peer.final_height, journal)
+        writer = SnapshotWriter.after_newest(snapshots, config.snapshot_every, peer.final_height, journal)
+        writer.schedule = schedule
+
+        def replace_snapshot(height: int) -> None:
+            writer.is_wanted = True
+            if height == store.anchor_height:
+                pruner.damaged_anchor = height
+
+        scrubber = Scrubber(genesis, store, Sources(config, genesis, keypair, journal), replace_snapshot)
+        archive.report, pruner.report = scrubber.report_now, scrubber.report
+        tracer = _open_tracer(config, keypair) if config.trace else None
+        if tracer is not None:
+            opened.callback(tracer.close)
+        if addresses is not None:
+            opened.callback(addresses.close)
+        opened.callback(archive.close_snapshots, idle_s=0)
+        yield OpenNode(
+            config=config,
+            application=application,
+            journal=journal,
+            clock=clock,
+            genesis=genesis,
+            keypair=keypair,
+            shaper=shaper,
+            store=store,
+            archive=archive,
+            pruner=pruner,
+            scrubber=scrubber,
+            peer=peer,
+            snapshots=writer,
+            addresses=addresses,
+            tracer=tracer,
+            signer=signer,
+        )
+
+
+def _load_node_key(config: ServerConfig, genesis: Genesis) -> Keypair:
+    keypair = load_keypair(config.directory)
+    if keypair.is_external and genesis.engine == "dpos":
+        why = "a delegate derives its secrets from the seed of its key"
+        raise BadConfiguration("a dpos node cannot use an external signer", why=why, hint="Use an encrypted key file")
+    if not keypair.is_external:
+        keypair.unlock()
+    return keypair
+
+
+def _replay_chain(
+    store: Store, snapshots: Snapshots, journal: Journal, restore_peer: Callable[[Recovery], PeerFace]
+) -> tuple[PeerFace, Schedule]:
+    """Restore the peer from the newest snapshot and the later blocks. Return it with the schedule of snapshots."""
+    store.review_votes()
+    recovery = with_snapshot(store, snapshots, recovery_of(store), journal)
+    schedule = Schedule(since_s=time.process_time())  # The replay counts as work since the last snapshot.
+    return restore_peer(recovery), schedule
+
+
+@asynccontextmanager
+async def _open_store(
+    config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal, has_peers: bool
+) -> AsyncIterator[Store]:
+    never_voted = config.directory / NEVER_VOTED_FILE
+    store = await trio.to_thread.run_sync(
+        partial(
+            open_salvaging,
+            config.directory,
+            network_id=genesis.network_id,
+            node_key=keypair.public_key,
+            name=config.name,
+            fresh=never_voted.exists(),
+            has_peers=has_peers,
+        )
+    )
+    try:
+        require_not_ended(config.directory, genesis)
+        # From here on the vote log itself remembers; a declaration that outlived it would be a lie one day.
+        await trio.to_thread.run_sync(remove_durably, never_voted)
+        if store.knows_votes and not config.read_only:
+            require_original(config.directory)
+            require_newest_votes(config.directory, store.voted_view())
+        if has_later_vote(store.directory, keypair.public_key):
+            store.may_vote = store.knows_votes = False
+            sentence = "A peer has shown a vote that the vote log lacks: this node observes until it has a new key"
+            journal.write("warning", "store_note", (("sentence", sentence),))
+        for note in store.notes:
+            journal.write("warning", "store_note", (("sentence", note),))
+        yield store
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(store.stop_log)
+        if store.knows_votes and not config.read_only:
+            require_newest_votes(config.directory, store.voted_view())
+    except BaseException as error:
+        for cause in leaves(error):
+            if is_structural(cause):
+                want_rebuild(config.directory, str(getattr(cause, "why", "")))
+        raise
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(store.close)
+        journal.write("info", "ended")
+
+
+def _advance_clock_to_ledger(clock: Clock, archive: StoreArchive, height: int, journal: Journal) -> None:
+    """Warn if the newest final block is ahead of the machine's clock. Ledger time goes on from that block."""
+    data = archive.final_block(height)
+    if data is None:
+        return
+    behind_ms = clock.reach(Block.decode(data).header.time_ms)
+    if behind_ms > _MAX_CLOCK_LAG_MS:
+        sentence = (
+            f"The machine's clock is {behind_ms / 1_000:.1f} s behind the newest final block: this node goes on from "
+            "the time of that block, at half speed until the machine's time has caught up"
+        )
+        journal.write("warning", "clock_behind_ledger", (("sentence", sentence), ("behind_ms", round(behind_ms))))
+
+
+def _open_tracer(config: ServerConfig, keypair: Keypair) -> Tracer:
+    path = config.directory / TRACE_FILE
+    try:
+        return Tracer(path, config.name, keypair.public_key)
+    except OSError as refused:
+        why = refused.strerror or str(refused)
+        raise BadConfiguration("the trace cannot be written", where=str(path), why=why) from None
