@@ -22,8 +22,10 @@
 #   make docs    the manual as a site with search, in build/site; needs npm, but no compiler
 #   make dist    the sdist and a manylinux wheel for this Python, in dist/
 #   make test-dist  the same, then runs the demo and the examples from the wheel, and from a Git URL
+#   make lock    refreshes constraints.txt with the newest versions   LOCK_ARGS='--upgrade-package trio'
 #   make clean   removes what was built here, with the environment
 #
+# Packages are installed at the versions in constraints.txt. LOCKED=0 recreates the environment with the newest ones.
 # PYTHON=/path/to/python chooses an interpreter other than the system's. P2PLEDGER_REQUIRE_CORE=0 lets the environment
 # be made where there is no C compiler; the package then runs its reference core in plain Python.
 
@@ -40,6 +42,9 @@ FIGURES_ARGS ?=
 WALK_ARGS ?=
 TWINS_ARGS ?=
 CAMPAIGN_ARGS ?=
+LOCK_ARGS ?= --upgrade
+LOCKED ?= 1
+CONSTRAINTS := $(if $(filter 0,$(LOCKED)),/dev/null,constraints.txt)
 P2PLEDGER_REQUIRE_CORE ?= 1
 export P2PLEDGER_REQUIRE_CORE
 # Tests and clusters start hundreds of interpreters. Some machines tell them to keep nothing of what they compile, which
@@ -51,12 +56,13 @@ BIN := $(VENV)/bin
 # Written last, so that an interrupted step is repeated. `home` holds the folder and the processor for which the
 # environment was made: environments contain absolute paths and do not survive being moved.
 HOME_STAMP := $(VENV)/.home
+PIP_STAMP := $(VENV)/.pip
 INSTALL_STAMP := $(VENV)/.installed
 TOOLS_STAMP := $(VENV)/.tools
 
 # A third of the compiler's work is for AVX-512, for nothing where the processor has none.
 export P2PLEDGER_WITHOUT_AVX512 := $(shell [ -r /proc/cpuinfo ] && ! grep -qw avx512bw /proc/cpuinfo && echo 1)
-HOME_OF := $(strip $(CURDIR) $(if $(P2PLEDGER_WITHOUT_AVX512),without AVX-512))
+HOME_OF := $(strip $(CURDIR) $(if $(P2PLEDGER_WITHOUT_AVX512),without AVX-512) $(if $(filter 0,$(LOCKED)),unlocked))
 
 # The folder stands in the list because a file taken away changes nothing but its folder.
 CORE_SOURCES := $(wildcard p2pledger/_core.pyx p2pledger/*.pxd p2pledger/*.pxi p2pledger/native p2pledger/native/* p2pledger/native/*/*.[ch])
@@ -69,7 +75,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist lock clean environment again
 again:
 
 help:
@@ -99,7 +105,7 @@ test-full: test-all
 test-docs: $(TOOLS_STAMP)
 	P2PLEDGER_FULL_SIZE=1 $(BIN)/python -m pytest $(PARALLEL) -o faulthandler_timeout=900 tests/test_documented_commands.py $(PYTEST_ARGS)
 
-docs: $(HOME_STAMP)
+docs: $(PIP_STAMP)
 	@$(PIP) --group docs
 	@$(BIN)/python docs/site/build.py
 
@@ -164,23 +170,30 @@ tsan: $(TOOLS_STAMP)
 	  setarch -R $(CURDIR)/$(BIN)/python -m pytest tests/core/test_threads.py -q -p no:cacheprovider -k 'not reference'
 
 aarch64: $(TOOLS_STAMP)
-	@bash tests/core/aarch64.sh $(FUZZ_SECONDS)
+	@bash tests/core/aarch64.sh $(FUZZ_SECONDS) $(abspath $(CONSTRAINTS))
 
 lowest: $(INSTALL_STAMP)
-	@$(BIN)/python tests/lowest.py build/lowest
+	@$(BIN)/python tests/lowest.py build/lowest $(CONSTRAINTS)
 
 # `build` makes the wheel from the sdist, in an environment of its own. The wheel runs on other machines, so it takes no
 # setting from this one. auditwheel tags it with the oldest glibc that has all the symbols it uses.
-dist: $(HOME_STAMP)
+dist: $(PIP_STAMP)
 	@rm -rf dist build/dist
 	@$(PIP) --group dist
 	env -u P2PLEDGER_WITHOUT_AVX512 -u P2PLEDGER_SANITIZE -u CFLAGS -u CPPFLAGS -u LDFLAGS P2PLEDGER_REQUIRE_CORE=1 \
-	  $(BIN)/python -m build --quiet --outdir build/dist
+	  $(BIN)/python -m build --quiet --dependency-constraints-txt $(CONSTRAINTS) --outdir build/dist
 	PATH="$(abspath $(BIN)):$$PATH" $(BIN)/python -m auditwheel repair --wheel-dir dist build/dist/*.whl
 	@mv build/dist/*.tar.gz dist/
 
 test-dist: dist
-	@$(BIN)/python tests/installed.py
+	@PIP_CONSTRAINT=$(abspath $(CONSTRAINTS)) PIP_BUILD_CONSTRAINT=$(abspath $(CONSTRAINTS)) $(BIN)/python tests/installed.py
+
+# One resolution for all platforms and every Python from 3.11 on. The extra `dev` repeats the build requirements.
+lock: $(PIP_STAMP)
+	@$(PIP) --group lock
+	$(BIN)/uv pip compile --quiet --universal --python $(BIN)/python --python-version 3.11 --annotation-style line \
+	  --custom-compile-command 'make lock' --output-file constraints.txt $(LOCK_ARGS) \
+	  pyproject.toml --all-extras --group docs --group dist --group lock
 
 clean:
 	rm -rf $(VENV) build dist *.egg-info p2pledger/_core.c p2pledger/_core.*.so
@@ -188,19 +201,7 @@ clean:
 	find p2pledger scripts tests -name __pycache__ -type d -prune -exec rm -rf {} + 2>/dev/null || true
 
 # Packages are not compiled ahead: Python compiles what it needs of them when it first does, and keeps it.
-PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check install --no-compile
-
-# pip as Python brings it along, only unpacked: ensurepip, which stands in where the file is not in its usual place, takes
-# six seconds of processor time. The newest pip comes next, since it reads indexes in half the time.
-define UNPACK_PIP
-import ensurepip, pathlib, sysconfig, zipfile
-folder = sysconfig.get_config_var("WHEEL_PKG_DIR") or pathlib.Path(ensurepip.__file__).parent / "_bundled"
-wheels = list(pathlib.Path(folder).glob(f"pip-{ensurepip.version()}-*.whl"))
-if not wheels:
-    raise SystemExit(1)
-zipfile.ZipFile(wheels[0]).extractall(sysconfig.get_path("purelib"))
-endef
-export UNPACK_PIP
+PIP := $(BIN)/python -m pip --quiet --disable-pip-version-check install --no-compile --constraint $(CONSTRAINTS)
 
 # Distributions build Python with profile-guided optimisation, which many other builds lack. So the system's comes first,
 # if its venv module and its headers are installed.
@@ -215,17 +216,19 @@ $(HOME_STAMP):
 	      echo "make: $$candidate has no venv module; install it (Debian, Ubuntu: apt-get install python3-venv)" >&2; exit 1; \
 	    fi; \
 	    echo "make: preparing $(VENV) with $$("$$candidate" --version)"; \
-	    "$$candidate" -m venv --clear --without-pip $(VENV); \
-	    $(BIN)/python -c "$$UNPACK_PIP" || $(BIN)/python -m ensurepip >/dev/null; \
-	    $(PIP) --upgrade pip; \
+	    "$$candidate" -m venv --clear $(VENV); \
 	    echo "$(HOME_OF)" > $@; \
 	    exit 0; \
 	  fi; \
 	done; \
 	echo "make: no Python 3.11 or newer found; install one, or name it: make PYTHON=/path/to/python3.11 ..." >&2; exit 1
 
+$(PIP_STAMP): $(HOME_STAMP) constraints.txt
+	@$(PIP) --upgrade pip
+	@touch $@
+
 # Without build isolation, so that the compiled core is made by the Cython that the environment keeps.
-$(INSTALL_STAMP): $(HOME_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
+$(INSTALL_STAMP): $(PIP_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
 	@if [ "$(P2PLEDGER_REQUIRE_CORE)" = 1 ] && ! command -v "$${CC:-gcc}" >/dev/null 2>&1; then \
 	  echo "make: no C compiler ($${CC:-gcc}); install gcc, or go on without: make P2PLEDGER_REQUIRE_CORE=0 ..." >&2; exit 1; \
 	fi

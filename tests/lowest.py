@@ -1,9 +1,9 @@
 """``make lowest``: a smoke test of the command line and the web server at the lowest declared versions.
 
-    python tests/lowest.py FOLDER
+    python tests/lowest.py FOLDER CONSTRAINTS
 
 It makes an environment in FOLDER with the base dependencies, and runs this checkout in it, with the core that is
-already compiled.
+already compiled. Indirect dependencies get their versions from the file CONSTRAINTS.
 """
 
 import json
@@ -20,14 +20,17 @@ from tempfile import TemporaryDirectory
 REPOSITORY = Path(__file__).resolve().parent.parent
 
 
-def install(folder: Path) -> Path:
+def install(folder: Path, constraints: Path) -> Path:
     project = tomllib.loads((REPOSITORY / "pyproject.toml").read_text())["project"]
     pins = [one.replace(">=", "==") for one in project["dependencies"]]
     print("lowest:", *pins, flush=True)
     venv.create(folder, clear=True, symlinks=True)
     python = folder / "bin/python"
+    direct = tuple(pin.partition("==")[0] + "==" for pin in pins)
+    indirect = folder / "constraints.txt"
+    indirect.write_text("\n".join(line for line in constraints.read_text().splitlines() if not line.startswith(direct)))
     pip = [sys.executable, "-m", "pip", "--python", python, "--quiet", "--disable-pip-version-check"]
-    subprocess.run([*pip, "install", "--no-compile", *pins], check=True)
+    subprocess.run([*pip, "install", "--no-compile", "--constraint", indirect, *pins], check=True)
     [libraries] = folder.glob("lib/python*/site-packages")
     (libraries / "p2pledger.pth").write_text(f"{REPOSITORY}\n")
     return python
@@ -70,4 +73,4 @@ def smoke(python: Path, scratch: Path) -> None:
 
 if __name__ == "__main__":
     with TemporaryDirectory() as temporary:
-        smoke(install(Path(sys.argv[1]).resolve()), Path(temporary))
+        smoke(install(Path(sys.argv[1]).resolve(), Path(sys.argv[2])), Path(temporary))

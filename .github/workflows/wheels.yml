@@ -5,7 +5,7 @@ on:
   push:
     tags: ["v*"]
   pull_request:
-    paths: [pyproject.toml, setup.py, MANIFEST.in, Makefile, tests/installed.py, .github/workflows/wheels.yml]
+    paths: [pyproject.toml, constraints.txt, setup.py, MANIFEST.in, Makefile, tests/installed.py, .github/workflows/wheels.yml]
   workflow_dispatch:
 
 permissions:

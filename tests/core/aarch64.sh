@@ -4,7 +4,7 @@
 # below build/aarch64 and stay there for the next time. Nothing is installed.
 set -eu
 cd "$(dirname "$0")/../.."
-place=$PWD/build/aarch64 host=$PWD/.venv/bin/python seconds=${1:-30}
+place=$PWD/build/aarch64 host=$PWD/.venv/bin/python seconds=${1:-30} constraints=${2:-$PWD/constraints.txt}
 
 fail() {
   echo "make: $*" >&2
@@ -76,11 +76,13 @@ project = tomllib.load(open(sys.argv[1], "rb"))["project"]
 tools = [one for one in project["optional-dependencies"]["test"] if one.startswith(("pytest", "hypothesis"))]
 print(*project["dependencies"], *tools, sep="\n")
 END
+echo "# $(cksum <"$constraints")" >>requirements.new # other versions need another download
 if ! cmp -s requirements.new requirements.txt; then
   echo "make: fetching what p2pledger and its tests import"
   rm -rf requirements.txt wheels
   "$host" -m pip install --quiet --disable-pip-version-check --no-compile --target wheels --requirement requirements.new \
-    --only-binary=:all: --implementation cp --python-version "$version" --platform manylinux2014_aarch64 \
+    --constraint "$constraints" --only-binary=:all: --implementation cp --python-version "$version" \
+    --platform manylinux2014_aarch64 \
     --platform manylinux_2_17_aarch64 --platform manylinux_2_28_aarch64 --platform manylinux_2_34_aarch64 ||
     fail "pip cannot fetch the wheels for aarch64; is there a network?"
   # Far faster here than under qemu. Another version of Python than that one compiles for nothing, and does no harm.
