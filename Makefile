@@ -65,7 +65,7 @@ export P2PLEDGER_WITHOUT_AVX512 := $(shell [ -r /proc/cpuinfo ] && ! grep -qw av
 HOME_OF := $(strip $(CURDIR) $(if $(P2PLEDGER_WITHOUT_AVX512),without AVX-512) $(if $(filter 0,$(LOCKED)),unlocked))
 
 # The folder stands in the list because a file taken away changes nothing but its folder.
-CORE_SOURCES := $(wildcard p2pledger/_core.pyx p2pledger/*.pxd p2pledger/*.pxi p2pledger/native p2pledger/native/* p2pledger/native/*/*.[ch])
+CORE_SOURCES := $(wildcard p2pledger/_core.pyx p2pledger/native p2pledger/native/* p2pledger/native/*/*.[ch] p2pledger/native/binding/*.pxi)
 
 ifneq ($(shell cat $(HOME_STAMP) 2>/dev/null),$(HOME_OF))
 $(HOME_STAMP): again

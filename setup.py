@@ -51,7 +51,7 @@ def core_extension() -> Extension:
     return Extension(
         "p2pledger._core",
         sources=[CORE_SOURCE, *sorted(glob(f"{NATIVE}/**/*.c", recursive=True))],
-        depends=sorted([*glob("p2pledger/*.px[di]"), *glob(f"{NATIVE}/**/*.h", recursive=True)]),
+        depends=sorted([*glob(f"{NATIVE}/binding/*.pxi"), *glob(f"{NATIVE}/**/*.h", recursive=True)]),
         include_dirs=[NATIVE],
         extra_compile_args=compile_args,
         extra_link_args=link_args,

@@ -1,0 +1,92 @@
+# Part of _core.pyx: checks and conversions of arguments.
+
+cdef bytes as_bytes(object value, str name):
+    """The bytes of any buffer. They never change while C works on them."""
+    if type(value) is bytes:
+        return <bytes> value
+    try:
+        return memoryview(value).tobytes()
+    except TypeError:
+        raise TypeError(f"{name} must be bytes-like, not {type(value).__name__}") from None
+
+
+# The next three accept the usual argument at once, and leave conversions and errors to the shared checks.
+
+cdef bytes as_width(object value, object width, str name):
+    if type(value) is bytes and PyBytes_GET_SIZE(value) == width:
+        return <bytes> value
+    return _arguments.as_width(value, width, name)
+
+
+cdef object as_index(object value, object size, str name):
+    return value if PyLong_CheckExact(value) and 0 <= value < size else _arguments.as_index(value, size, name)
+
+
+cdef object as_limit(object value):
+    return value if PyLong_CheckExact(value) and 0 <= value < 2**31 else _arguments.as_limit(value)
+
+
+cdef list as_bytes_list(object values, str name):
+    """A list of its own, whatever the caller does to his meanwhile."""
+    cdef list items = list(values)
+    cdef Py_ssize_t i
+    for i in range(len(items)):
+        if type(items[i]) is not bytes:
+            items[i] = as_bytes(items[i], name)
+    return items
+
+
+cdef inline const uint8_t *pointer(bytes data) noexcept:
+    return <const uint8_t *> PyBytes_AS_STRING(data)
+
+
+cdef inline bytes copied(const uint8_t *data, size_t size):
+    return PyBytes_FromStringAndSize(<const char *> data, <Py_ssize_t> size)
+
+
+cdef inline p2l_span span_of(bytes data) noexcept:
+    cdef p2l_span span
+    span.data = pointer(data)
+    span.size = <size_t> PyBytes_GET_SIZE(data)
+    return span
+
+
+cdef p2l_span *spans_of(list items) except NULL:
+    """Spans over the items, which must outlive them. The caller frees."""
+    cdef p2l_span *spans = <p2l_span *> calloc(len(items) + 1, sizeof(p2l_span))
+    cdef Py_ssize_t i
+    if spans == NULL:
+        raise MemoryError
+    for i in range(len(items)):
+        spans[i] = span_of(<bytes> items[i])
+    return spans
+
+
+cdef list gathered(object values, str name, p2l_span **spans):
+    """as_bytes_list and spans_of together. Of a list or tuple of bytes every item is touched once only: they may be
+    spread over more memory than the caches hold."""
+    cdef list items
+    cdef PyObject **given
+    cdef p2l_span *out
+    cdef Py_ssize_t count, i
+    if type(values) is list or type(values) is tuple:
+        count = len(values)
+        items = PyList_New(count)  # may collect garbage, and so run anything
+        if len(values) == count:
+            out = spans[0] = <p2l_span *> malloc((count + 1) * sizeof(p2l_span))
+            if out == NULL:
+                raise MemoryError
+            given = PySequence_Fast_ITEMS(values)
+            for i in range(count):
+                if not is_bytes(given[i]):
+                    break
+                out[i].data = data_of(given[i])
+                out[i].size = <size_t> size_of(given[i])
+                keep_item(items, i, counted(given[i]))
+            else:
+                return items
+            free(out)
+        items = None  # nobody ever sees a list with holes
+    items = as_bytes_list(values, name)
+    spans[0] = spans_of(items)
+    return items
