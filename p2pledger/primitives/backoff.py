@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
-from typing import Generic, NamedTuple, TypeVar
+from typing import Generic, TypeVar
+
+from p2pledger.primitives.deferred import dataclass
 
 _Delay = TypeVar("_Delay", int, float)
 
 
-class Backoff(NamedTuple, Generic[_Delay]):
+@dataclass(frozen=True, slots=True)
+class Backoff(Generic[_Delay]):
     """Delays that begin at ``first`` and double up to ``limit``, in the caller's unit of time."""
 
     first: _Delay
