@@ -26,6 +26,16 @@ from anyio.from_thread import BlockingPortal
 
 import p2pledger.client.api
 from p2pledger import sync
+from p2pledger._wrapped.generated.awaited import (
+    WrappedClient,
+    WrappedCluster,
+    WrappedEarlier,
+    WrappedLedger,
+    WrappedLightClient,
+    WrappedLinkedLedgers,
+    WrappedRelayer,
+)
+from p2pledger._wrapped.methods import as_task
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
 from p2pledger.client.api.client import News, Outcome
@@ -138,44 +148,6 @@ def _close(future: Future[_Opened]) -> None:
         future.result().close()
 
 
-def _awaitable(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Return an asyncio version of a Trio method. It runs in the Trio thread, and cancellation is passed on."""
-
-    async def wait(self: _Awaited[Any], /, *arguments: Any, **named: Any) -> Any:
-        return await _result(self.blocking.portal, sync.as_task(method, self.inner, *arguments, **named))
-
-    return update_wrapper(wait, method)
-
-
-def _awaitable_with_client(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Return an asyncio version of a Trio method whose first argument is a client. It runs in that client's thread."""
-
-    async def wait(self: LightClient, /, client: Client, *arguments: Any, **named: Any) -> Any:
-        return await client.run_trio(method, self.inner, client.inner, *arguments, **named)
-
-    return update_wrapper(wait, method)
-
-
-if TYPE_CHECKING:
-    from p2pledger._wrapped import (
-        AwaitedClient,
-        AwaitedCluster,
-        AwaitedEarlier,
-        AwaitedLedger,
-        AwaitedLightClient,
-        AwaitedLinkedLedgers,
-        AwaitedRelayer,
-    )
-else:
-    AwaitedClient = sync.wrapping("Client", _awaitable)
-    AwaitedCluster = sync.wrapping("Cluster", _awaitable)
-    AwaitedEarlier = sync.wrapping("Earlier", _awaitable)
-    AwaitedLedger = sync.wrapping("Ledger", _awaitable)
-    AwaitedLightClient = sync.wrapping("LightClient", _awaitable_with_client)
-    AwaitedLinkedLedgers = sync.wrapping("LinkedLedgers", _awaitable)
-    AwaitedRelayer = sync.wrapping("Relayer", _awaitable)
-
-
 class Stream(sync.Buffered[_T]):
     """A stream for ``async for``. One task reads it at a time, and a cancelled wait loses no item."""
 
@@ -213,11 +185,11 @@ def _awaited_entry(
     return update_wrapper(connect, opening)
 
 
-class Earlier(AwaitedEarlier, _Awaited["index.Earlier"]):
+class Earlier(WrappedEarlier, _Awaited["index.Earlier"]):
     """The asyncio interface for querying an earlier state of the ledger. ``Client.at`` opens it."""
 
 
-class Client(AwaitedClient, _Awaited[low.Client]):
+class Client(WrappedClient, _Awaited[low.Client]):
     """The asyncio version of ``p2pledger.Client``. All its methods are awaited."""
 
     blocking: sync.Client
@@ -229,14 +201,14 @@ class Client(AwaitedClient, _Awaited[low.Client]):
 
     async def settlements(self) -> Stream[tuple[Outcome, ...]]:
         """Return a stream of the final outcomes of this client's transactions, from now on."""
-        return Stream(self.blocking.portal, await self.run_trio(sync.as_task(self.inner.settlements)))
+        return Stream(self.blocking.portal, await self.run_trio(as_task(self.inner.settlements)))
 
     async def follow(self) -> Stream[tuple[News, ...]]:
         """Return a stream of the progress of this client's transactions from now on, also before they are final."""
         return Stream(self.blocking.portal, await self.run_trio(self.inner.follow))
 
 
-class Ledger(AwaitedLedger, _Awaited[api.Ledger]):
+class Ledger(WrappedLedger, _Awaited[api.Ledger]):
     """The asyncio version of ``p2pledger.Ledger``."""
 
     blocking: sync.Ledger
@@ -268,7 +240,7 @@ connect = _awaited_entry(sync.connect, Ledger)
 """The asyncio version of ``p2pledger.connect``, with the same arguments. Use it in ``async with``."""
 
 
-class LightClient(AwaitedLightClient):
+class LightClient(WrappedLightClient):
     """The asyncio version of ``p2pledger.LightClient``.
 
     Its methods take an ``aio.Client``, which must be the same one in concurrent calls.
@@ -298,7 +270,7 @@ async def write_opening(
 
 
 @sync.like_cluster
-class Cluster(AwaitedCluster, _Awaited["local.Cluster"]):
+class Cluster(WrappedCluster, _Awaited["local.Cluster"]):
     """The asyncio version of ``p2pledger.Cluster``, with the same arguments. Use it in ``async with``."""
 
     blocking: sync.Cluster
@@ -330,11 +302,11 @@ class Cluster(AwaitedCluster, _Awaited["local.Cluster"]):
         return _awaited_entry(self.blocking.client, Client)(member, node, oversees=oversees)
 
 
-class Relayer(AwaitedRelayer, _Awaited["relayer.Relayer"]):
+class Relayer(WrappedRelayer, _Awaited["relayer.Relayer"]):
     """A relayer for asyncio: ``asyncio.create_task(relayer.run())``."""
 
 
-class LinkedLedgers(AwaitedLinkedLedgers, _Awaited["linked.LinkedLedgers"]):
+class LinkedLedgers(WrappedLinkedLedgers, _Awaited["linked.LinkedLedgers"]):
     """The asyncio version of ``p2pledger.LinkedLedgers``."""
 
     blocking: sync.LinkedLedgers

@@ -20,22 +20,29 @@ from collections.abc import Awaitable, Callable, Iterable, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
 from functools import partial, update_wrapper
-from inspect import iscoroutine
 from math import inf
 from pathlib import Path
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Concatenate, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack
+from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack
 
 import trio
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 import p2pledger.client.api
-from p2pledger._wrapped import ATTRIBUTES, METHODS
+from p2pledger._wrapped.generated.blocking import (
+    WrappedClient,
+    WrappedCluster,
+    WrappedEarlier,
+    WrappedLedger,
+    WrappedLightClient,
+    WrappedLinkedLedgers,
+    WrappedRelayer,
+)
+from p2pledger._wrapped.methods import as_task, like
 from p2pledger.client.access import connecting
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
 from p2pledger.client.api.client import News, Outcome
-from p2pledger.client.api.lazy_methods import forwarded, lazy_methods
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import defer
@@ -130,16 +137,6 @@ class Blocking(Generic[_Inner]):
         return started(self.portal, partial(function, *arguments, **named)).result()
 
 
-def as_task(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Callable[[], Awaitable[Any]]:
-    """Wrap a call of a function, asynchronous or not, as the async callable that ``started`` takes."""
-
-    async def call() -> Any:
-        result = function(*arguments, **named)
-        return await result if iscoroutine(result) else result
-
-    return call
-
-
 def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future[_T]:
     """Start a call in the portal's thread. Raises InvalidInput ``closed`` if the portal has ended, or ends."""
 
@@ -168,52 +165,6 @@ def _close_in(portal: BlockingPortal, close: Callable[[], object]) -> None:
     except InvalidInput:  # Everything in a thread is closed before that ends.
         return
     closing.result()
-
-
-def _blocking(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a blocking version of a Trio method. It runs the method in the Trio thread and waits for the result."""
-
-    def wait(self: Blocking[Any], /, *arguments: Any, **named: Any) -> Any:
-        return started(self.portal, as_task(method, self.inner, *arguments, **named)).result()
-
-    return update_wrapper(wait, method)
-
-
-def _blocking_with_client(method: Callable[..., Any]) -> Callable[..., Any]:
-    """Return a blocking version of a Trio method whose first argument is a client. It runs in that client's thread."""
-
-    def wait(self: LightClient, /, client: Client, *arguments: Any, **named: Any) -> Any:
-        return client.run_trio(method, self.inner, client.inner, *arguments, **named)
-
-    return update_wrapper(wait, method)
-
-
-def wrapping(name: str, wrap: Callable[[Any], Any]) -> type[Any]:
-    """Return a base class with the attributes of the Trio class ``name``, and its methods passed through ``wrap``."""
-    base = lazy_methods(f"Wrapped{name}", METHODS[name], wrap)
-    for attribute in ATTRIBUTES[name].split():
-        setattr(base, attribute, forwarded("inner", attribute))
-    return base
-
-
-if TYPE_CHECKING:
-    from p2pledger._wrapped import (
-        BlockingClient,
-        BlockingCluster,
-        BlockingEarlier,
-        BlockingLedger,
-        BlockingLightClient,
-        BlockingLinkedLedgers,
-        BlockingRelayer,
-    )
-else:
-    BlockingClient = wrapping("Client", _blocking)
-    BlockingCluster = wrapping("Cluster", _blocking)
-    BlockingEarlier = wrapping("Earlier", _blocking)
-    BlockingLedger = wrapping("Ledger", _blocking)
-    BlockingLightClient = wrapping("LightClient", _blocking_with_client)
-    BlockingLinkedLedgers = wrapping("LinkedLedgers", _blocking)
-    BlockingRelayer = wrapping("Relayer", _blocking)
 
 
 class Paged(Protocol[_T]):
@@ -285,11 +236,11 @@ def _opens(
     return update_wrapper(connect, opening)
 
 
-class Earlier(BlockingEarlier, Blocking["index.Earlier"]):
+class Earlier(WrappedEarlier, Blocking["index.Earlier"]):
     """The blocking interface for querying an earlier state of the ledger. ``Client.at`` opens it."""
 
 
-class Client(BlockingClient, Blocking[low.Client]):
+class Client(WrappedClient, Blocking[low.Client]):
     """A blocking version of ``p2pledger.Client``, which any thread may use."""
 
     connect = staticmethod(_opens(low.Client.connect, lambda: Client))
@@ -309,7 +260,7 @@ class Client(BlockingClient, Blocking[low.Client]):
         return Stream(self.portal, self.run_trio(self.inner.follow))
 
 
-class Ledger(BlockingLedger, Blocking[api.Ledger]):
+class Ledger(WrappedLedger, Blocking[api.Ledger]):
     """A blocking version of ``p2pledger.Ledger``, which any thread may use."""
 
     def __init__(self, portal: BlockingPortal, inner: api.Ledger) -> None:
@@ -353,7 +304,7 @@ connect = _opens(connecting.connect, lambda: Ledger)
 """The blocking ``p2pledger.connect``, with the same arguments. Use it in ``with``, or call ``close``."""
 
 
-class LightClient(BlockingLightClient):
+class LightClient(WrappedLightClient):
     """The blocking version of ``p2pledger.LightClient``.
 
     Its methods take a ``sync.Client``, which must be the same one in concurrent calls.
@@ -384,13 +335,6 @@ def write_opening(
     return client.run_trio(disclosing.write_opening, client.inner, transaction, keypairs, with_change=with_change)
 
 
-def like(
-    init: Callable[Concatenate[_Inner, _P], None],
-) -> Callable[[Callable[..., None]], Callable[Concatenate[Any, _P], None]]:
-    """Return a decorator that gives a constructor the signature of ``init``."""
-    return lambda own: update_wrapper(own, init)
-
-
 def like_cluster(kind: type[_T]) -> type[_T]:
     """Give a class's constructor the signature of ``p2pledger.Cluster``, which is imported on first use."""
     own = kind.__init__
@@ -405,7 +349,7 @@ def like_cluster(kind: type[_T]) -> type[_T]:
 
 
 @like_cluster
-class Cluster(BlockingCluster, Blocking["local.Cluster"]):
+class Cluster(WrappedCluster, Blocking["local.Cluster"]):
     """The blocking version of ``p2pledger.Cluster``, with the same arguments. Use it in ``with``, from any thread."""
 
     _wanted: Callable[[], AbstractAsyncContextManager[Any]] | None = None
@@ -448,11 +392,11 @@ class Cluster(BlockingCluster, Blocking["local.Cluster"]):
     connect = client
 
 
-class Relayer(BlockingRelayer, Blocking["relayer.Relayer"]):
+class Relayer(WrappedRelayer, Blocking["relayer.Relayer"]):
     """A relayer whose ``run`` blocks its thread until the ledgers are closed."""
 
 
-class LinkedLedgers(BlockingLinkedLedgers, Blocking["linked.LinkedLedgers"]):
+class LinkedLedgers(WrappedLinkedLedgers, Blocking["linked.LinkedLedgers"]):
     """A blocking version of ``p2pledger.LinkedLedgers``, which any thread may use."""
 
     if TYPE_CHECKING:

@@ -1,11 +1,11 @@
-"""Writes the tables by which ``Ledger``, ``Client``, ``sync`` and ``aio`` get their methods, and their types.
+"""Writes the base classes from which ``Ledger``, ``Client``, ``sync`` and ``aio`` inherit their methods.
 
 A feature declares its calls as a subclass of ``LedgerBase`` in client/api, and its views as a subclass of ``Views`` in
-client/api/views. This module reads their source and imports none of it, so it also runs while the tables are stale.
+client/api/views. This module reads their source and imports none of it, so it also runs while its output is stale.
 """
 
 import ast
-import textwrap
+from collections.abc import Collection, Iterable
 from pathlib import Path
 
 from scripts.generate import PACKAGE, notice
@@ -50,25 +50,15 @@ NOT_WRAPPED = {
     "LinkedLedgers": {"ledgers", "relayer"},
 }
 """These take or return objects of Trio. sync and aio write out those that programs need."""
-TYPES = """\
-    _P = ParamSpec("_P")
-    _T = TypeVar("_T")
-    _Method: TypeAlias = Callable[Concatenate[Any, _P], _T]
-
-    def _waits(method: _Method[_P, Awaitable[_T]]) -> _Method[_P, _T]: ...
-    def _calls(method: _Method[_P, _T]) -> _Method[_P, _T]: ...
-    def _awaits(method: _Method[_P, Awaitable[_T]]) -> _Method[_P, Coroutine[Any, Any, _T]]: ...
-    def _awaits_call(method: _Method[_P, _T]) -> _Method[_P, Coroutine[Any, Any, _T]]: ...
-    def _waits_with_client(
-        method: Callable[Concatenate[Any, Client, _P], Awaitable[_T]],
-    ) -> Callable[Concatenate[Any, "BlockingClient", _P], _T]: ...
-    def _awaits_with_client(
-        method: Callable[Concatenate[Any, Client, _P], Awaitable[_T]],
-    ) -> Callable[Concatenate[Any, "AwaitedClient", _P], Coroutine[Any, Any, _T]]: ...
-    def _like(init: _Method[_P, None]) -> Callable[[Callable[..., None]], _Method[_P, None]]: ...
-"""
+IMPORTED_ON_USE = {
+    "LightClient": "_light_client",
+    "Cluster": "_cluster",
+    "LinkedLedgers": "_linked_ledgers",
+    "Relayer": "_relayer",
+}
+"""The classes that load a node or the market's rules, which a client must not, and the function that imports each."""
 CONSTRUCTOR = [
-    "        @_like(Cluster.__init__)",
+    "        @like(Cluster.__init__)",
     "        def __init__(self, *arguments: Any, **named: Any) -> None: ...",
 ]
 
@@ -121,55 +111,51 @@ def methods_in(path: str, name: str) -> dict[str, bool]:
     return methods_of(node)
 
 
-def entry(key, words, indent):
-    lines = textwrap.wrap(" ".join(words), 100) or [""]
-    return [f'{indent}"{key}":', *[f'{indent}    "{line} "' for line in lines[:-1]], f'{indent}    "{lines[-1]}",']
+def features_file(name: str, features: Collection[tuple[str, str]]) -> str:
+    """Return a module with a class that inherits from all features."""
+    imports = "".join(f"from {module} import {owner}\n" for module, owner in features)
+    bases = "".join(f"    {owner},\n" for _, owner in features)
+    return f"{HEAD}{imports}\n\nclass {name}(\n{bases}): ...\n"
 
 
-def features_file(name, features):
-    lines = [
-        HEAD + "from typing import TYPE_CHECKING\n",
-        "if TYPE_CHECKING:",
-        *[f"    from {module} import {owner}" for module, owner in features],
-        f"\n    class {name}(",
-        *[f"        {owner}," for _, owner in features],
-        "    ): ...\nelse:",
-        "    from p2pledger.client.api.lazy_methods import lazy_methods\n",
-        f'    {name} = lazy_methods("{name}", {{',
-        *[line for key, methods in features.items() for line in entry(":".join(key), methods, " " * 8)],
-        "    })\n",
-    ]
-    return "\n".join(lines)
+def wrapper_class(name: str, nodes: Collection[ast.ClassDef], wrap: str) -> list[str]:
+    """Return the lines of a class with the public members of ``nodes``, whose methods pass through ``wrap``."""
+
+    def public(names: Iterable[str]) -> list[str]:
+        return [key for key in dict.fromkeys(names) if key[0] != "_" and key not in NOT_WRAPPED.get(name, ())]
+
+    lines = [f"\n\nclass Wrapped{name}:"]
+    if attributes := sorted(public(key for node in nodes for key in attributes_of(node))):
+        lines += ["    if TYPE_CHECKING:", *CONSTRUCTOR * (name == "Cluster")]
+        lines += [f'        {key} = cast("{name}", None).{key}' for key in attributes]
+        lines += ["    else:", *[f'        {key} = forward("{key}")' for key in attributes]]
+    wrap += "_with_client" * (name == "LightClient")
+    load = IMPORTED_ON_USE.get(name)
+    for key in public(key for node in nodes for key in methods_of(node)):
+        method = f"on_use(lambda: {wrap}({load}().{key}))" if load else f"{wrap}({name}.{key})"
+        lines.append(f"    {key} = {method}")
+    return lines
 
 
-def wrapped_file() -> str:
-    tables, fields, imports, instances, classes = [], [], [], [], []
+def wrapped_file(wrap: str) -> str:
+    """Return the base classes of sync (``wrap`` is ``blocking``) or aio (``awaited``)."""
+    imports, type_imports, body = [], [], []
     for name, places in WRAPPED.items():
         nodes = {key: node for place in places for key, node in classes_at(place).items()}
-        module, hidden = list(nodes)[-1][0], NOT_WRAPPED.get(name, ())
-        methods = {key: waits for node in nodes.values() for key, waits in methods_of(node).items()}
-        methods = {key: waits for key, waits in methods.items() if key[0] != "_" and key not in hidden}
-        attributes = sorted({key for node in nodes.values() for key in attributes_of(node)})
-        attributes = [key for key in attributes if key[0] != "_" and key not in hidden]
-        tables += [f'    "{name}": {{', *entry(f"{module}:{name}", methods, " " * 8), "    },"]
-        fields += entry(name, attributes, " " * 4)
-        imports.append(f"    from {module} import {name}")
-        instances += [f'    _{name.lower()} = cast("{name}", None)'] * bool(attributes)
-        suffix = "_with_client" * (name == "LightClient")
-        for kind, wrappers in (("Blocking", ("_calls", "_waits")), ("Awaited", ("_awaits_call", "_awaits"))):
-            classes += [f"\n    class {kind}{name}:", *CONSTRUCTOR * (name == "Cluster")]
-            classes += [f"        {key} = _{name.lower()}.{key}" for key in attributes]
-            classes += [f"        {key} = {wrappers[waits]}{suffix}({name}.{key})" for key, waits in methods.items()]
+        statement = f"from {list(nodes)[-1][0]} import {name}"
+        if load := IMPORTED_ON_USE.get(name):
+            type_imports.append(f"    {statement}")
+            body += [f'\n\ndef {load}() -> "type[{name}]":', f"    {statement}", f"    return {name}"]
+        else:
+            imports.append(statement)
+        body += wrapper_class(name, nodes.values(), wrap)
     lines = [
-        HEAD + '# mypy: disable-error-code="empty-body"',
-        "from collections.abc import Awaitable, Callable, Coroutine",
-        "from typing import TYPE_CHECKING, Any, Concatenate, ParamSpec, TypeAlias, TypeVar, cast\n",
-        *["METHODS = {", *tables, "}", "ATTRIBUTES = {", *fields, "}"],
-        "\nif TYPE_CHECKING:",
+        HEAD + "from typing import TYPE_CHECKING, Any, cast\n",
+        f"from p2pledger._wrapped.methods import {wrap}, {wrap}_with_client, forward, like, on_use",
         *sorted(imports),
-        "\n" + TYPES,
-        *instances,
-        *classes,
+        "\nif TYPE_CHECKING:",
+        *sorted(type_imports),
+        *body,
     ]
     return "\n".join(lines) + "\n"
 
@@ -205,6 +191,7 @@ def files() -> dict[Path, str]:
         API / "generated" / "calls.py": features_file("FeatureCalls", subclasses_in(API, "LedgerBase")),
         API / "generated" / "views.py": features_file("FeatureViews", subclasses_in(API / "views", "Views")),
         API / "generated" / "operations.py": HEAD + operations_stub(),
-        PACKAGE / "_wrapped.py": wrapped_file(),
+        PACKAGE / "_wrapped" / "generated" / "blocking.py": wrapped_file("blocking"),
+        PACKAGE / "_wrapped" / "generated" / "awaited.py": wrapped_file("awaited"),
         PACKAGE / "services" / "relay" / "options.py": options_file(),
     }

@@ -43,16 +43,17 @@ def output_of(script):
 
 
 @pytest.mark.parametrize("wrapper", ["sync", "aio"])
-def test_a_wrapper_does_not_keep_a_patch_that_has_ended(wrapper):
+@pytest.mark.parametrize(("kind", "method"), [("Ledger", "holdings"), ("Cluster", "kill")])
+def test_a_wrapper_does_not_keep_a_patch_that_has_ended(wrapper, kind, method):
     script = (
-        f"with mock.patch.object(p2pledger.Ledger, 'holdings'): {wrapper}.Ledger.holdings\n"
-        f"print(inspect.unwrap({wrapper}.Ledger.holdings) is inspect.unwrap(p2pledger.Ledger.holdings))"
+        f"with mock.patch.object(p2pledger.{kind}, '{method}'): {wrapper}.{kind}.{method}\n"
+        f"print(inspect.unwrap({wrapper}.{kind}.{method}) is inspect.unwrap(p2pledger.{kind}.{method}))"
     )
     assert output_of(script) == "True\n"
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="earlier versions of mock read each attribute of a spec")
-@pytest.mark.parametrize(("kind", "method"), [("aio.Ledger", "transfer"), ("p2pledger.Client", "repos")])
+@pytest.mark.parametrize(("kind", "method"), [("aio.Ledger", "transfer"), ("aio.Cluster", "kill"), ("p2pledger.Client", "repos")])
 def test_a_mock_of_an_asynchronous_method_can_be_awaited(kind, method):
     assert output_of(f"print(type(mock.AsyncMock(spec={kind}).{method}).__name__)") == "AsyncMock\n"
 

@@ -35,10 +35,9 @@ TRADING = """
     WAIT(ledger.transfer("broker-1", "broker-2", "CNY@ICBC", "1.00")).check()
     WAIT(ledger.trade("broker-2", "broker-1", "CND100000017@CSDC", 1, price="2.00 CNY@ICBC")).check()
     assert WAIT(ledger.holdings("broker-1"))["CND100000017@CSDC"] > 0
-    trading = list(sys.modules)
     WAIT(ledger.do("publish_value", by="broker-1", name="FIX", value="1", day="2026-03-02"))
     assert WAIT(ledger.votes("CND100000017@CSDC")) == []
-    print(json.dumps([trading, list(sys.modules)]))
+    print(json.dumps(list(sys.modules)))
 """
 AWAITING = "async def main():\n  async with connect(**OPTIONS) as ledger:" + TRADING.replace("WAIT(", "(await ")
 PROGRAMS = {
@@ -114,15 +113,7 @@ def by_institution(tmp_path):
 )
 def test_connecting_and_trading_import_no_node(request, program, way):
     options = request.getfixturevalue(way)
-    trading, everything = json.loads(run(f"import json, sys\nOPTIONS = {options!r}\n{PROGRAMS[program]}"))
+    everything = json.loads(run(f"import json, sys\nOPTIONS = {options!r}\n{PROGRAMS[program]}"))
     assert [name for name in own(everything) if name not in PACKAGES and not within(name, *ALLOWED)] == []
     assert "client.api.ballots" in own(everything)
-    unused = (
-        "primitives.market",
-        "primitives.responses.views",
-        "client.api.ballots",
-        "client.api.index",
-        "client.programs",
-    )
-    assert [name for name in own(trading) if within(name, *unused)] == []
     assert [name for name in everything if within(name, "sqlite3")] == []

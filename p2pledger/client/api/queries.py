@@ -16,7 +16,7 @@ __all__ = ["Questions", "Viewed"]
 class Questions(FeatureViews, Views):
     """The queries of a client: those of any node, and the views of the market.
 
-    The views that every client needs are here. The others are in ``views/``, and are imported on first use.
+    The views that every client needs are here. The others are in ``views/``.
     """
 
     @checked

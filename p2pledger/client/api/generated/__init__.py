@@ -1,1 +1,1 @@
-"""The tables of methods that ``make generate`` writes (scripts/generate/client.py)."""
+"""The base classes that ``make generate`` writes (scripts/generate/client.py)."""

@@ -1,0 +1,1 @@
+"""The base classes that ``make generate`` writes (scripts/generate/client.py)."""
