@@ -350,7 +350,6 @@ Import names from `p2pledger`, unless their page is named after another module.
 
 def methods(kind: type) -> Iterator[tuple[str, Any]]:
     for name in vars(kind) if issubclass(kind, bytes) else dir(kind):
-        getattr(kind, name, None)  # A feature's method is loaded by its first use.
         member = inspect.getattr_static(kind, name)
         is_member = isinstance(member, (property, classmethod, staticmethod)) or inspect.isfunction(member)
         if is_member and not name.startswith("_"):
