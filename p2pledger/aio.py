@@ -26,7 +26,14 @@ from anyio.from_thread import BlockingPortal
 
 import p2pledger.client.api
 from p2pledger import sync
-from p2pledger._wrapped.generated.awaited import (
+from p2pledger.client.api import client as low
+from p2pledger.client.api import ledger as api
+from p2pledger.client.api.client import News, Outcome
+from p2pledger.client.api.market import Market
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.keys import Keypair
+from p2pledger.services.wrappers.generated.awaited import (
     WrappedClient,
     WrappedCluster,
     WrappedEarlier,
@@ -35,14 +42,7 @@ from p2pledger._wrapped.generated.awaited import (
     WrappedLinkedLedgers,
     WrappedRelayer,
 )
-from p2pledger._wrapped.methods import as_task
-from p2pledger.client.api import client as low
-from p2pledger.client.api import ledger as api
-from p2pledger.client.api.client import News, Outcome
-from p2pledger.client.api.market import Market
-from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.keys import Keypair
+from p2pledger.services.wrappers.methods import as_task
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
     import p2pledger.client.api.events

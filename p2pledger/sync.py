@@ -29,16 +29,6 @@ import trio
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 import p2pledger.client.api
-from p2pledger._wrapped.generated.blocking import (
-    WrappedClient,
-    WrappedCluster,
-    WrappedEarlier,
-    WrappedLedger,
-    WrappedLightClient,
-    WrappedLinkedLedgers,
-    WrappedRelayer,
-)
-from p2pledger._wrapped.methods import as_task, like
 from p2pledger.client.access import connecting
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
@@ -49,6 +39,16 @@ from p2pledger.primitives.deferred import defer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.services.wrappers.generated.blocking import (
+    WrappedClient,
+    WrappedCluster,
+    WrappedEarlier,
+    WrappedLedger,
+    WrappedLightClient,
+    WrappedLinkedLedgers,
+    WrappedRelayer,
+)
+from p2pledger.services.wrappers.methods import as_task, like
 
 if TYPE_CHECKING:  # These are imported on first use, so that a client loads no node.
     import p2pledger.client.api.events

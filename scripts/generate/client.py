@@ -151,8 +151,8 @@ def wrapped_file(wrap: str) -> str:
         body += wrapper_class(name, nodes.values(), wrap)
     lines = [
         HEAD + "from typing import TYPE_CHECKING, Any, cast\n",
-        f"from p2pledger._wrapped.methods import {wrap}, {wrap}_with_client, forward, like, on_use",
         *sorted(imports),
+        f"from p2pledger.services.wrappers.methods import {wrap}, {wrap}_with_client, forward, like, on_use",
         "\nif TYPE_CHECKING:",
         *sorted(type_imports),
         *body,
@@ -191,7 +191,7 @@ def files() -> dict[Path, str]:
         API / "generated" / "calls.py": features_file("FeatureCalls", subclasses_in(API, "LedgerBase")),
         API / "generated" / "views.py": features_file("FeatureViews", subclasses_in(API / "views", "Views")),
         API / "generated" / "operations.py": HEAD + operations_stub(),
-        PACKAGE / "_wrapped" / "generated" / "blocking.py": wrapped_file("blocking"),
-        PACKAGE / "_wrapped" / "generated" / "awaited.py": wrapped_file("awaited"),
+        PACKAGE / "services" / "wrappers" / "generated" / "blocking.py": wrapped_file("blocking"),
+        PACKAGE / "services" / "wrappers" / "generated" / "awaited.py": wrapped_file("awaited"),
         PACKAGE / "services" / "relay" / "options.py": options_file(),
     }

@@ -14,11 +14,11 @@ ALLOWED = (
     "_compat",
     "_core",
     "_reference",
-    "_wrapped",
     "aio",
     "client",
     "core",
     "primitives",
+    "services.wrappers",
     "sync",
     "engine.application",  # The interface alone, by which the package root names the default application.
     "engine.directory",
@@ -29,7 +29,7 @@ ALLOWED = (
     "engine.network.shaping",
     *(f"engine.storage.{name}" for name in ("errors", "files", "lock")),
 )
-PACKAGES = ("", "engine", "engine.ledger", "engine.network", "engine.storage")
+PACKAGES = ("", "engine", "engine.ledger", "engine.network", "engine.storage", "services")
 
 TRADING = """
     WAIT(ledger.transfer("broker-1", "broker-2", "CNY@ICBC", "1.00")).check()

@@ -19,13 +19,13 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 
 LAYERS = {
     "": "_compat _reference < _core < core < primitives < engine < market < client < cluster < oversight"
-    " < services < lab _wrapped < sync validation < aio gossip pytest_plugin < replication < cli < __main__",
+    " < services < lab < sync validation < aio gossip pytest_plugin < replication < cli < __main__",
     "engine": "ledger consensus storage signers < application < node < network < directory rpc < gossip server",
     "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
     " < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential replica < access",
     "oversight": "reports < data pfmi < verification",
-    "services": "importing fix iso20022 relay rscoin keeper < ocf venues < web",
+    "services": "importing fix iso20022 relay rscoin keeper < ocf venues wrappers < web",
     "lab": "load sandbox sim scenarios < demo bench < book_replay",
 }
 """Package -> its parts, the lowest first. A part imports only from those before the ``<`` to its left."""

@@ -3,10 +3,10 @@
 # fmt: off
 from typing import TYPE_CHECKING, Any, cast
 
-from p2pledger._wrapped.methods import blocking, blocking_with_client, forward, like, on_use
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.index import Earlier
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.services.wrappers.methods import blocking, blocking_with_client, forward, like, on_use
 
 if TYPE_CHECKING:
     from p2pledger.client.light.client import LightClient
