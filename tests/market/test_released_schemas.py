@@ -23,7 +23,7 @@ from p2pledger.primitives.market.changes import CHANGES, change_name
 from p2pledger.primitives.schema.fields import ANY_SIZE, Anything, Choice, Weight, Word, added_in, added_members
 from p2pledger.primitives.schema.forms import ListOf, Maybe, Record, Row, beyond, form_of, operation_name, since, within
 
-RELEASED = 5
+RELEASED = 6
 PINNED = Path(__file__).with_name("released_schemas.txt")
 
 

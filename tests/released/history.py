@@ -1,23 +1,31 @@
 """Earlier versions of this program, out of its own history."""
 
 import fcntl
+import json
+import lzma
 import os
 import subprocess
 import sys
 import tempfile
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 REPOSITORY = Path(__file__).resolve().parent.parent.parent
 NEWEST_RULES_OF = {"8b1b3a8": 1, "e67925b": 4, "8f7fdf91": 5, "c7905d87": 6}
 """Release -> the rules version with which its networks begin."""
-RELEASED = tuple(NEWEST_RULES_OF)[:3]
+RELEASED = tuple(NEWEST_RULES_OF)
 """Commits whose users are promised that their programs and their data go on."""
 RECORDED = REPOSITORY / "tests" / "released" / "recorded"
 """One folder for each release that ``tests.released.recorder`` has recorded."""
 QUICK_COMPILER = f"""sh -c 'exec {os.environ.get("CC", "gcc")} "$@" -Og -g0' cc"""
 """Tests ask an earlier core for its answers, not for its speed. These flags come last, so they override its own."""
+
+
+def load_description(commit: str, part: str) -> Any:
+    """Return the recorded ``surface`` or ``responses`` of a release."""
+    return json.loads(lzma.decompress((RECORDED / commit / f"{part}.json.xz").read_bytes()))
 
 
 def source_of(commit: str, folder: Path) -> Path:

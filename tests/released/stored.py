@@ -13,6 +13,7 @@ ENGINES = ("simplex", "dpos", "pow")
 MARKETS = {
     "e67925b": ("governance", "repo", "contracts", "netting", "credit", "fails"),
     "8f7fdf91": ("repos", "exchange", "corporate-actions", "offerings", "confidential", "your-company"),
+    "c7905d87": ("exchange", "corporate-actions", "your-company", "import", "programs", "otc-board"),
 }
 """Release -> the pages of its manual whose networks are recorded."""
 

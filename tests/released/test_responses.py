@@ -1,20 +1,14 @@
 """The HTTP routes of each release and the fields of its JSON output remain. More may always be added."""
 
-import json
-import lzma
 from copy import deepcopy
 
 import pytest
 
 from tests.released import responses
-from tests.released.history import RECORDED, RELEASED
+from tests.released.history import RELEASED, load_description
 
 MOVED = {"8b1b3a8": ("tx", "market", "proof.verify", "verify.certificate"), "e67925b": ("verify.export",)}
 """The schemas of which the next release moved some fields to a shared function, out of ``command_fields``' sight."""
-
-
-def recorded(commit: str) -> dict:
-    return json.loads(lzma.decompress((RECORDED / commit / "responses.json.xz").read_bytes()))
 
 
 @pytest.fixture(scope="module")
@@ -24,14 +18,14 @@ def api() -> dict:
 
 @pytest.mark.parametrize("commit", RELEASED[1:])
 def test_the_http_api_of_a_release_is_kept(commit: str, api: dict) -> None:
-    before = recorded(commit)["openapi"]
+    before = load_description(commit, "responses")["openapi"]
     assert len(before["paths"]) > 50
     assert list(responses.http_faults(before, api)) == []
 
 
 @pytest.mark.parametrize("commit", RELEASED)
 def test_the_json_fields_of_released_commands_are_kept(commit: str) -> None:
-    before, now = recorded(commit)["command fields"], responses.command_fields()
+    before, now = load_description(commit, "responses")["command fields"], responses.command_fields()
     kept = before.keys() - {f"p2pledger.{name}/1" for name in MOVED.get(commit, ())}
     assert len(kept) > 20
     assert [(schema, key) for schema in kept for key in before[schema] if key not in now.get(schema, ())] == []

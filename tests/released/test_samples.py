@@ -18,7 +18,7 @@ from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.keys import verify
 from p2pledger.services.iso20022.inbox import Inbox
 from p2pledger.services.web.tokens import read_token
-from tests.released.history import RECORDED
+from tests.released.history import RECORDED, RELEASED
 from tests.released.stored import enter_samples
 from tests.released.surface import answer_faults
 
@@ -85,6 +85,17 @@ def test_an_outbox_has_its_outcome_and_its_unsent_transaction(facts):
         assert (settled.id.hex(), settled.outcome.height) == (facts["outbox"]["T-1"], facts["outbox"]["height"])
         assert (unsent.id.hex(), unsent.outcome) == (facts["outbox"]["T-2"], None)
         assert list(outbox.transactions) == [unsent.id]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASED[3:])
+def test_a_call_has_the_digest_that_a_stored_outbox_has_for_it(release, tmp_path, monkeypatch):
+    """By this digest a repeated call is recognised, even if its names now resolve differently."""
+    enter_samples(RECORDED / release / "samples.tar.xz", tmp_path, monkeypatch)
+    with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned", outbox="new.outbox") as ledger:
+        ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
+    with closing(Outbox(Path("broker.outbox"))) as stored, closing(Outbox(Path("new.outbox"))) as new:
+        assert new.named("T-1").request == stored.named("T-1").request != b""
 
 
 def test_the_inbox_has_its_messages(facts):

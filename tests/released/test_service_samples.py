@@ -11,7 +11,7 @@ import pyarrow.parquet
 import pytest
 import trio
 
-from p2pledger import sync
+from p2pledger import Cluster, sync
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.server.children import module_command
@@ -22,6 +22,7 @@ from p2pledger.engine.storage.store import Store as NodeStore
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import BadConfiguration
+from p2pledger.replication import Payment, replicate
 from p2pledger.services.fix.gateway.config import load_config
 from p2pledger.services.fix.gateway.server import serve
 from p2pledger.services.fix.initiator import connect
@@ -37,17 +38,25 @@ from p2pledger.services.rscoin.mintette import Mintette
 from p2pledger.services.rscoin.protocol import decoded, note_of, split_notes, total_of
 from p2pledger.services.rscoin.purse import Purse
 from p2pledger.services.rscoin.wallet import receipt_of
-from tests.released.history import RECORDED
+from tests.released.history import RECORDED, RELEASED
+from tests.released.recorder.entry_log import EntryLog
 from tests.released.stored import enter_samples
 from tests.released.surface import answer_faults
 
-BOND = "CND100000017@CSDC"
+BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 NODE = Path("market/nodes/CSDC")
+FORMATS = {"8f7fdf91": (5, 2, 1), "c7905d87": (6, 3, 2)}
+"""Release -> the formats of its index, its FIX store and its keeper's store."""
 
 
-@pytest.fixture(params=sorted(RECORDED.glob("*/service_samples.tar.xz")), ids=lambda path: path.parent.name)
-def facts(request, tmp_path, monkeypatch):
-    return enter_samples(request.param, tmp_path, monkeypatch)
+@pytest.fixture(params=RELEASED[2:])
+def release(request):
+    return request.param
+
+
+@pytest.fixture
+def facts(release, tmp_path, monkeypatch):
+    return enter_samples(RECORDED / release / "service_samples.tar.xz", tmp_path, monkeypatch)
 
 
 def only(pattern):
@@ -63,6 +72,11 @@ def query(path, sql):
 @pytest.mark.parametrize("directory", ["crashed", "market", "linked/securities", "linked/cash"])
 def test_a_store_replays_to_its_root(facts, run, directory):
     assert not list(answer_faults([facts[directory]], run("verify", directory)["nodes"]))
+
+
+def test_the_databases_have_the_formats_of_their_release(facts, release):
+    files = NODE / "index/index.db", "gateway/store/fix.sqlite", only("market/keepers/*/keeper.sqlite")
+    assert tuple(query(path, "PRAGMA user_version")[0][0] for path in files) == FORMATS[release]
 
 
 # The record log
@@ -99,14 +113,14 @@ def test_a_crashed_node_keeps_its_transfers_and_settles(facts):
 
 
 def test_the_index_is_read_without_a_rebuild(facts):
-    assert query(NODE / "index/index.db", "PRAGMA user_version") == [(5,)]
     with closing(IndexReader(NODE / "index", load_genesis(Path("market")).network_id)) as index:
         assert index.height == facts["market"]["height"]
         [outcome] = index.outcomes([bytes.fromhex(facts["confidential"])])
         assert outcome.code == 0
         explained = index.entries_between(1, index.height, explained=True)
         causes = {entry[-5] for _, _, entries in explained for entry in entries if entry[1] == 0}
-    assert causes == {"issue", "pool_entry", "rscoin_issue", "trade_purchase", "trade_sale", "trading_reservation"}
+    expected = {"issue", "pool_entry", "rscoin_issue", "trade_purchase", "trade_sale", "trading_reservation"}
+    assert causes == expected | ({"transfer"} if Path("replica").exists() else set())
 
 
 def test_a_followed_export_has_its_rows_and_its_hold(facts, run):
@@ -232,6 +246,28 @@ def test_purses_have_their_notes_claims_and_payments(facts):
     _, mintette, _ = next(restored_mintettes())
     payment = receipt_of(Path("rscoin/invoice-1.receipt").read_bytes()).proven(mintette.period)
     assert payment.id == payee.received[0]
+
+
+# Replicas
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASED[3:])
+async def test_a_replica_resumes_with_its_state_its_keys_and_its_digests(facts):
+    channel = {"owner": "broker-1", "channel": "notes", "by": "broker-2", "checkpoint_every": 2}
+    saved, exported = [b"first", b"paid"], await trio.Path("replica.export").read_bytes()
+    async with Cluster(directory="market", processes=False) as cluster:
+        ledger = await cluster.ledger("broker-2")
+        cash = (await ledger.holdings("broker-2"))[CASH]
+        # The last replica computes the digest again, and compares it with the one that the release published.
+        for source, restored in ({"directory": "replica"}, saved), ({"start_from": exported}, saved), ({}, []):
+            async with replicate(ledger, EntryLog(), **channel, **source) as replica:
+                assert await replica.submit(b"first", once="R-1") == b"1"
+                assert await replica.submit(b"paid", pay=Payment("broker-1", CASH, "10.00"), once="R-2") == b"2"
+                log = await replica.read()
+                assert (log.restored, log.restored + log.applied) == (restored, [*saved, b"last"])
+                assert not replica.disagreements
+        assert (await ledger.holdings("broker-2"))[CASH] == cash
 
 
 # Links, restarts and a node's small files

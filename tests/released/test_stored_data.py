@@ -18,7 +18,7 @@ GROWING = frozenset({"height", "state_root"})
 """What differs where a chain goes on without trades."""
 PATIENCE = 500
 """How often a node is asked for a trade that another one has told to be final."""
-ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), ("e67925b", "pow"), ("8f7fdf91", "pow")}
+ONLY_AT_FULL_SIZE = {("8b1b3a8", "dpos"), ("e67925b", "pow"), ("8f7fdf91", "pow"), ("c7905d87", "pow")}
 """The other cases run each engine, and for each release one that can fork. All chains are always replayed."""
 
 

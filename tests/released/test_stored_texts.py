@@ -1,6 +1,6 @@
 """Receipts and rows store the texts of refusals. Rewording one would fork a network on released rules.
 
-``stored_texts.txt`` lists their literal parts in release 0.3.0: ``python -m tests.released.test_stored_texts FOLDER``
+``stored_texts.txt`` lists their literal parts in release 0.4.0: ``python -m tests.released.test_stored_texts FOLDER``
 prints it for a checkout.
 """
 

@@ -4,8 +4,6 @@ Each release described itself in ``recorded/COMMIT/surface.json.xz``: names, par
 enumerations, commands with their flags and arguments, error codes and schemas.
 """
 
-import json
-import lzma
 from types import ModuleType
 from typing import Any
 
@@ -14,15 +12,15 @@ import typer
 
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from tests.released import surface
-from tests.released.history import NEWEST_RULES_OF, RECORDED, REPOSITORY
+from tests.released.history import NEWEST_RULES_OF, RELEASED, REPOSITORY, load_description
 
 
-@pytest.mark.parametrize("commit", NEWEST_RULES_OF)
+@pytest.mark.parametrize("commit", RELEASED)
 def test_the_interfaces_of_a_release_are_kept(commit: str) -> None:
-    record = json.loads(lzma.decompress((RECORDED / commit / "surface.json.xz").read_bytes()))
+    record = load_description(commit, "surface")
     # These defaults mean "the newest rules version", whichever that is.
     newest = f"was {NEWEST_RULES_OF[commit]} where it is left out, and is {NEWEST_RULES}"
-    moving = (f"Consortium.make(): rules {newest}", f"(): rules_version {newest}")
+    moving = (f"Consortium.make(): rules {newest}", f"Sandbox(): rules {newest}", f"(): rules_version {newest}")
     found = [fault for fault in surface.faults(record) if not fault.endswith(moving)]
     # This default means "all later tables". One that a release did not have counts only while it has rows.
     found = [fault for fault in found if "securities_root(): later was" not in fault]

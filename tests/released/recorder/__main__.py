@@ -6,9 +6,9 @@ The release is built from the Git history. The results go to ``tests/released/re
 COMMIT to ``RELEASED`` in ``history.py``, and never record it again to make a test pass.
 
 The scripts for ``chains`` and ``samples`` run under the release, not under today's code. So they import the release's
-module paths and test helpers, and must not follow when these move. They are written for release 0.3.0, and are adapted
-to the next one when that is recorded. The scripts for 0.2.0 are this folder as of 0.3.0. The other parts work with
-every release.
+module paths and test helpers, and must not follow when these move. They are written for release 0.4.0, and are adapted
+to the next one when that is recorded. The scripts for an earlier release are this folder as of its successor. The other
+parts work with every release.
 """
 
 import argparse
@@ -25,12 +25,15 @@ from tests.released.recorder.networks import record_clusters, record_markets
 HERE = Path(__file__).resolve().parent
 PARTS = ("surface", "responses", "clusters", "markets", "chains", "samples")
 STORIES = (
-    "tests/ledger",
-    "tests/programs/test_templates.py",
-    "--ignore=tests/ledger/market/walk",
+    "tests/market",
+    "tests/engine/ledger",
+    "tests/client/programs/test_templates.py",
+    "--ignore=tests/market/index",
+    "--ignore=tests/market/twins",
+    "--ignore=tests/market/walk",
     "--ignore-glob=*_walk.py",
     "--ignore-glob=*busy*",
-    "--deselect=tests/ledger/market/test_version_differences.py::test_an_operation_of_the_highest_code_runs_end_to_end",
+    "--deselect=tests/market/test_version_differences.py::test_an_operation_of_the_highest_code_runs_end_to_end",
     "-m",
     "not slow and not reference_core",
 )
@@ -56,12 +59,10 @@ def log_blocks(program: Path, log: Path, *arguments: object, check: bool = True)
 
 def record_chains(program: Path, folder: Path, cases: Path | None) -> None:
     with tempfile.TemporaryDirectory() as scratch:
-        logs = [
-            log_blocks(program, Path(scratch, "scenarios.log"), "--noconftest", HERE / "scenarios.py"),
-            log_blocks(program, Path(scratch, "stories.log"), *STORIES, check=False),
-        ]
+        logs = [log_blocks(program, Path(scratch, "stories.log"), *STORIES, check=False)]
         if cases is not None:
             logs.append(log_blocks(program, Path(scratch, "cases.log"), "--noconftest", cases.resolve(), check=False))
+        logs.append(log_blocks(program, Path(scratch, "scenarios.log"), "--noconftest", HERE / "scenarios.py"))
         run(program, HERE / "choose.py", folder, *logs)
 
 

@@ -20,8 +20,8 @@ from unittest.mock import patch
 
 import msgpack
 
-from p2pledger.ledger import genesis_state, transition
-from p2pledger.ledger.chainspec import Chainspec
+from p2pledger.market.execution import genesis_state, transition
+from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market.changes import SetParameter
@@ -57,8 +57,8 @@ genesis_state.genesis_state, transition.execute_block = logged_genesis_state, lo
 
 def pytest_sessionstart():
     """Adapt three test helpers of the release. They are imported only now, so that they find the logging functions."""
-    from tests.ledger.market import market_world
-    from tests.ledger.market.governance import council
+    from tests.market import market_world
+    from tests.market.governance import council
 
     post_init, genesis = market_world.World.__post_init__, market_world.genesis
 

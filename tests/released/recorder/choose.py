@@ -1,7 +1,7 @@
 """Choose the chains to keep from logs of executed blocks: ``python choose.py FOLDER LOG...``, under a release.
 
 The logged blocks form trees, each rooted in a genesis. Every block is executed again with a tracer, which gives its
-*features*: the branches that it takes in ``ledger/`` and ``contracts/``, its operations with their receipts, its
+*features*: the branches that it takes in ``engine/ledger/`` and ``market/``, its operations with their receipts, its
 scheduled tasks, and the newest gates without which its result would differ. Chains under the first rules are also
 executed under the newest.
 
@@ -33,13 +33,13 @@ from chain_file import Block, Chain, Recording, operation_codes, rules_version, 
 
 import p2pledger
 from p2pledger import core
-from p2pledger.ledger.chainspec import Chainspec
-from p2pledger.ledger.genesis_state import genesis_state
-from p2pledger.ledger.market.holdings.due import DueKind
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.rule import BlockContext
-from p2pledger.ledger.tables import Table
-from p2pledger.ledger.transition import execute_block, execute_block_in_python
+from p2pledger.engine.ledger.chainspec import Chainspec
+from p2pledger.market.execution.genesis_state import genesis_state
+from p2pledger.market.holdings.due import DueKind
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS
@@ -60,8 +60,8 @@ MAX_BLOCKS_PER_GATE = 20
 BLOCK_COST, BYTE_COST = 1_000, 2
 LIMITS = core.Limits(100_000, 65_535, 65_535, 2**24, 2**24)
 PACKAGE = Path(p2pledger.__file__).parent
-TRACED = (f"{PACKAGE}/ledger/", f"{PACKAGE}/contracts/")
-UNTRACED = (f"{PACKAGE}/ledger/books.py", f"{PACKAGE}/ledger/tables.py")
+TRACED = (f"{PACKAGE}/engine/ledger/", f"{PACKAGE}/market/")
+UNTRACED = (f"{PACKAGE}/engine/ledger/books.py", f"{PACKAGE}/engine/ledger/tables.py")
 """Row access: every block runs through it, and tracing it would take most of the time."""
 NEWEST_GATES = [gate for gate in Gate if gate.since == NEWEST_RULES]
 BITS: dict[object, int] = {}

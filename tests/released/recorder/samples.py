@@ -30,13 +30,13 @@ import trio
 from typer.testing import CliRunner
 
 from p2pledger import sync
-from p2pledger.api.drafts import Draft
-from p2pledger.api.outbox import Kept, Outbox, digest_of
+from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.outbox import Kept, Outbox, digest_of
 from p2pledger.cli.app import app
-from p2pledger.cluster.keyfiles import KeyFile, development_keypair
-from p2pledger.network.addressbook import AddressBook, Endpoint
-from p2pledger.server.config import load_config, write_config
-from p2pledger.signers.external import ExternalSigner
+from p2pledger.client.access.keyfiles import KeyFile, development_keypair
+from p2pledger.engine.network.addressbook import AddressBook, Endpoint
+from p2pledger.engine.directory.config import load_config, write_config
+from p2pledger.engine.signers.external import ExternalSigner
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 PASSPHRASE = "correct horse battery staple"

@@ -16,18 +16,18 @@ import pytest
 from block_log import log
 
 from p2pledger import core
-from p2pledger.contracts.day_counts import CONVENTIONS
-from p2pledger.contracts.terms import KINDS, Terms
-from p2pledger.ledger.market import agenda
-from p2pledger.ledger.market.features.obligations.rows import Obligation, obligation_id
-from p2pledger.ledger.market.features.orders.sums import ENCUMBRANCE_PAGE
-from p2pledger.ledger.market.features.validators.elastic import PERIOD_MS, period_of
-from p2pledger.ledger.market.holdings.due import DueKind, next_due_ms
-from p2pledger.ledger.queries import rows
-from p2pledger.ledger.report import changed_rows
-from p2pledger.ledger.rules_in_force import rules_after
-from p2pledger.ledger.tables import Table
-from p2pledger.load.trades import isin_of
+from p2pledger.market.contracts.day_counts import CONVENTIONS
+from p2pledger.market.contracts.terms import KINDS, Terms
+from p2pledger.market import agenda
+from p2pledger.market.features.obligations.rows import Obligation, obligation_id
+from p2pledger.market.features.orders.sums import ENCUMBRANCE_PAGE
+from p2pledger.market.features.validators.elastic import PERIOD_MS, period_of
+from p2pledger.market.holdings.due import DueKind, next_due_ms
+from p2pledger.engine.ledger.queries import rows
+from p2pledger.market.history.report import changed_rows
+from p2pledger.engine.ledger.rules_in_force import rules_after
+from p2pledger.engine.ledger.tables import Table
+from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Member, Money
@@ -68,9 +68,9 @@ from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asse
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import operation_name
 from tests.core import form_values
-from tests.ledger.market.authority import by_authority, release
-from tests.ledger.market.governance.council import accept, enact, propose
-from tests.ledger.market.market_world import (
+from tests.market.authority import by_authority, release
+from tests.market.governance.council import accept, enact, propose
+from tests.market.market_world import (
     BOND,
     CASH,
     DAY_MS,
@@ -82,19 +82,19 @@ from tests.ledger.market.market_world import (
     genesis,
     with_money,
 )
-from tests.ledger.market.netting import house
-from tests.ledger.market.test_bounded import with_pool
-from tests.ledger.market.test_contracts import agreed, forward, loan, option
-from tests.ledger.market.test_drafts import TRADE, posted
-from tests.ledger.market.test_parked_tasks import escrow, parked
-from tests.ledger.market.test_redemption import called
-from tests.ledger.market.test_servicing import announced, fund, market
-from tests.ledger.market.trading import TODAY, at, calendar, dvp, matched
-from tests.ledger.market.walk import stage
-from tests.ledger.market.walk.room import SeededDice
-from tests.ledger.market.walk.tally import Tally
-from tests.ledger.market.walk.walker import Walker
-from tests.ledger.small_market import key
+from tests.market.netting import house
+from tests.market.test_bounded import with_pool
+from tests.market.test_contracts import agreed, forward, loan, option
+from tests.market.test_drafts import TRADE, posted
+from tests.market.test_parked_tasks import escrow, parked
+from tests.market.test_redemption import called
+from tests.market.test_servicing import announced, fund, market
+from tests.market.trading import TODAY, at, calendar, dvp, matched
+from tests.market.walk import stage
+from tests.market.walk.room import SeededDice
+from tests.market.walk.tally import Tally
+from tests.market.walk.walker import Walker
+from tests.market.small_market import key
 
 ALICE, BOB, ISSUER, AUDITOR = map(account, ("alice", "bob", "issuer", "auditor"))
 REGULATORS = "regulator", "court"
@@ -400,6 +400,9 @@ def test_quick_trades_stay_open_across_all_activations():
     enact(world, changes.ActivateRules(5))
     trade_until(lambda: next_rules() == 5)
     world.rules_version = 5
+    enact(world, changes.ActivateRules(6))
+    trade_until(lambda: next_rules() == 6)
+    world.rules_version = 6
     run(world, TODAY + 3, 0)
     run(world, TODAY + 200, 30)
 
@@ -673,6 +676,6 @@ def test_a_walk(monkeypatch, seed):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400)
 
 
-@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis")])
+@pytest.mark.parametrize(("seed", "earlier_rules", "retains"), [(100, 4, "vote"), (101, 0, "genesis"), (102, 5, "")])
 def test_long_walk(monkeypatch, seed, earlier_rules, retains):
     walk(monkeypatch, stage.ENGINES[seed % 2], seed, 400, earlier_rules, retains)

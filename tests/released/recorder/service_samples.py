@@ -6,6 +6,7 @@
     gateway/      a FIX gateway with a resting order, and a fill that its client has not received
     fix-client/   that client's store
     rscoin/       a bank, four mintettes and two wallets in the middle of a period, with a receipt
+    replica/      a replica that lacks its channel's last entry; replica.export is its export
     lake/         a followed export, whose hold is in the node's directory
     linked/       two linked networks with a half-earmarked trade
     survivor/     an institution that has signed a restart, but not accepted it; the restart's files lie beside it
@@ -27,33 +28,35 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import trio
+from entry_log import EntryLog
 from samples import BOND, CASH, free_address, run, running_node, write_archive
 from typer.testing import CliRunner
 
 import p2pledger
 from p2pledger import sync
 from p2pledger.cli.app import app
-from p2pledger.cluster.consortium import MemberPlan
-from p2pledger.cluster.keyfiles import KeyFile
-from p2pledger.fix.gateway.config import load_config
-from p2pledger.fix.gateway.server import serve
-from p2pledger.fix.initiator import connect
-from p2pledger.fix.message import Message
-from p2pledger.fix.settings import Settings
-from p2pledger.fix.store import Store
-from p2pledger.rscoin.bank import Bank
-from p2pledger.rscoin.local import local_mintettes
-from p2pledger.rscoin.party import Party
-from p2pledger.rscoin.protocol import RscoinFailed
-from p2pledger.rscoin.wallet import Wallet
-from p2pledger.server.safety_stop import record_stop
-from p2pledger.server.scrubbing import FIRST_PASS_S
+from p2pledger.client.access.consortium import MemberPlan
+from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.replication import Payment, replicate
+from p2pledger.services.fix.gateway.config import load_config
+from p2pledger.services.fix.gateway.server import serve
+from p2pledger.services.fix.initiator import connect
+from p2pledger.services.fix.message import Message
+from p2pledger.services.fix.settings import Settings
+from p2pledger.services.fix.store import Store
+from p2pledger.services.rscoin.bank import Bank
+from p2pledger.services.rscoin.local import local_mintettes
+from p2pledger.services.rscoin.party import Party
+from p2pledger.services.rscoin.protocol import RscoinFailed
+from p2pledger.services.rscoin.wallet import Wallet
+from p2pledger.engine.server.safety_stop import record_stop
+from p2pledger.engine.server.scrubbing import FIRST_PASS_S
 
 SHARE, BASE_MONEY, COMPANY_SHARE = "CNE100000007@CSDC", "CNY@PBOC", "US0378331005@CSDC"
 CRASH = f"""
 import os, signal
 from p2pledger import sync
-from p2pledger.storage.writer import Writer
+from p2pledger.engine.storage.writer import Writer
 
 Writer.transfer = lambda writer: None
 with sync.Cluster(directory="crashed", processes=False) as cluster:
@@ -175,6 +178,22 @@ def write_cap_table(facts):
     market("captable export broker-3 cap-table.zip")
 
 
+async def append_entries():
+    async with p2pledger.connect("market", member="broker-2") as ledger:
+        channel = {"owner": "broker-1", "channel": "notes", "by": "broker-2", "checkpoint_every": 2}
+        async with replicate(ledger, EntryLog(), **channel, directory="replica") as replica:
+            await replica.submit(b"first", once="R-1")
+            await replica.submit(b"paid", pay=Payment("broker-1", CASH, "10.00"), once="R-2")
+            await replica.wait_for(3)  # The digest of its checkpoint.
+            await trio.Path("replica.export").write_bytes(replica.export())
+
+
+def write_replica(facts):
+    market("party channel open --owner broker-1 --channel notes --writers broker-2")
+    trio.run(append_entries)
+    market("party channel append --by broker-2 --owner broker-1 --channel notes --text last")
+
+
 def write_market(facts):
     members = (
         MemberPlan("PBOC", ("central_bank",), "PBOC"),
@@ -186,7 +205,7 @@ def write_market(facts):
     market("cluster up --detach --no-explorer")
     began_s = time.monotonic()
     try:
-        for write in (write_gateway, write_keeper, write_rscoin, write_cap_table):
+        for write in (write_gateway, write_keeper, write_rscoin, write_cap_table, write_replica):
             write(facts)
         plainly("report export all --follow --once --out lake")
         while not list(Path("market/nodes").glob("*/scrub.json")):
