@@ -12,12 +12,11 @@ from typing import Any
 import pytest
 
 import p2pledger
-from p2pledger._compat.imports import present_path
 from scripts.generate import DOCS
 from scripts.generate.protocol_tables import DESCRIBED, UNDESCRIBED
-from scripts.generate.python_api import PUBLIC_MODULES, PYTHON_GROUPS, module_page, signature_text
+from scripts.generate.public_methods import PUBLIC_METHODS
+from scripts.generate.python_api import PYTHON_GROUPS, module_page, signature_text
 from scripts.generate.tables import PAGES_WITH_TABLES, TABLES
-from tests.released import surface
 
 
 def test_each_exported_name_is_on_one_page() -> None:
@@ -36,14 +35,20 @@ def test_a_signature_has_types_defaults_and_the_result() -> None:
     assert signature_text("opened", opened) == "def opened() -> AbstractAsyncContextManager[Path]"
 
 
-def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
-    unreleased = set(PUBLIC_MODULES) - set(map(present_path, surface.RELEASED_MODULES))
-    assert set(surface.added_exports()) == unreleased, "remove its __all__, or add it to PUBLIC_MODULES"
+def test_the_reference_has_exactly_the_listed_methods() -> None:
+    listed = {
+        (page, f"{kind}.{name}")
+        for page, classes in PUBLIC_METHODS.items()
+        for kind, names in classes.items()
+        for name in names.split()
+    }
+    pages = {path.stem: path.read_text(encoding="utf-8") for path in (DOCS / "reference/python").glob("*.md")}
+    assert {(page, name) for page, text in pages.items() for name in re.findall(r"(?m)^### (.*)", text)} == listed
 
 
 def test_a_public_module_is_documented_with_all_its_names() -> None:
     module = import_module("p2pledger.primitives.hashing")
-    assert re.findall(r"^## (.*)", module_page(module), re.MULTILINE) == list(module.__all__)
+    assert re.findall(r"^## (.*)", module_page("hashing", module), re.MULTILINE) == list(module.__all__)
 
 
 @pytest.mark.parametrize("page", PAGES_WITH_TABLES)

@@ -21,6 +21,7 @@ from p2pledger.primitives.schema.forms import Operation, operation_name
 from scripts.generate import DOCS
 from scripts.generate.markdown import cell, page_text, paragraphs, section_files
 from scripts.generate.operations import place_of
+from scripts.generate.public_methods import PUBLIC_METHODS
 
 PUBLIC_MODULES: tuple[str, ...] = (
     "p2pledger.client.api.program_results",
@@ -338,22 +339,17 @@ trio.run(main)
 ## Public API
 
 Every name that a release has exported, from any module, stays importable under the same path. If the module has
-moved, its present path is public too. A module that is added
-later is internal unless this reference documents it: it has no `__all__`, and any release may change or remove it.
+moved, its present path is public too. The methods and attributes that exported classes had in 0.4.0 also stay.
+
+This reference lists the methods that applications should call. A module, name, method or attribute that is added after
+0.4.0 is internal unless this reference documents it, even without a leading underscore. Any release may change or
+remove it.
 
 Import names from `p2pledger`, unless their page is named after another module.
 
 | page | names |
 |---|---|
 """
-
-
-def methods(kind: type) -> Iterator[tuple[str, Any]]:
-    for name in vars(kind) if issubclass(kind, bytes) else dir(kind):
-        member = inspect.getattr_static(kind, name)
-        is_member = isinstance(member, (property, classmethod, staticmethod)) or inspect.isfunction(member)
-        if is_member and not name.startswith("_"):
-            yield name, member
 
 
 def type_text(annotation: object) -> str:
@@ -411,7 +407,7 @@ def member_text(name: str, member: Any) -> str:
     return "\n".join(decorator + signature_text(name, each) for each in get_overloads(function) or [function])
 
 
-def thing_part(name: str, thing: Any) -> Iterator[str]:
+def thing_part(page: str, name: str, thing: Any) -> Iterator[str]:
     if inspect.ismodule(thing):
         yield from (f"## {name}", "", paragraphs(thing.__doc__ or ""), "")
         return
@@ -434,13 +430,14 @@ def thing_part(name: str, thing: Any) -> Iterator[str]:
     meanings = {each.name: meaning(thing, each.name) for each in fields(thing)} if is_dataclass(thing) else {}
     if rows := [f"| `{each}` | {cell(text).replace('``', '`')} |" for each, text in meanings.items() if text]:
         yield from ("| field | meaning |", "|---|---|", *rows, "")
-    for each, member in methods(thing):
+    for each in sorted(PUBLIC_METHODS.get(page, {}).get(name, "").split()):
+        member = inspect.getattr_static(thing, each)
         yield from definition(f"### {name}.{each}", member_text(each, member), inspect.getdoc(member))
 
 
-def module_page(module: ModuleType) -> str:
+def module_page(page: str, module: ModuleType) -> str:
     """A public module and each name that it exports."""
-    parts = (line for name in module.__all__ for line in thing_part(name, getattr(module, name)))
+    parts = (line for name in module.__all__ for line in thing_part(page, name, getattr(module, name)))
     return page_text(module.__name__, paragraphs(module.__doc__ or ""), parts)
 
 
@@ -464,7 +461,7 @@ def python_pages() -> tuple[str, dict[str, str]]:
             "Import these names from `p2pledger`. Signatures are those for Trio: see "
             "[Threads, asyncio and Trio](../python.md#threads-asyncio-and-trio)."
         )
-        parts = (line for name in names for line in thing_part(name, getattr(p2pledger, name)))
+        parts = (line for name in names for line in thing_part(page, name, getattr(p2pledger, name)))
         pages[page] = page_text(title, introduction, parts)
     rows.insert(1, "| [ledger.market](python/market.md) | a method for each operation |")
     introduction = "Each method of `ledger.market` sends one operation. With `p2pledger.sync`, call it without `await`."
@@ -473,7 +470,7 @@ def python_pages() -> tuple[str, dict[str, str]]:
         page = module.__name__.rpartition(".")[2].replace("_", "-")
         assert page not in pages
         rows.append(f"| [{module.__name__}](python/{page}.md) | {', '.join(f'`{name}`' for name in module.__all__)} |")
-        pages[page] = module_page(module)
+        pages[page] = module_page(page, module)
     return PYTHON + "\n".join([*rows, ""]), pages
 
 

@@ -4,11 +4,15 @@ import ast
 import re
 import subprocess
 import sys
+from importlib import import_module
 from pathlib import Path
 
 import pytest
 
 import p2pledger
+from scripts.generate.python_api import PUBLIC_MODULES, PYTHON_GROUPS
+from tests.released.history import RELEASED, load_description
+from tests.released.surface import added_exports, present_modules
 
 PACKAGE = Path(p2pledger.__file__).parent
 # What takes time to import and must therefore wait until a name or a command needs it.
@@ -34,6 +38,50 @@ def loaded_after(statement: str) -> list[str]:
 @pytest.mark.parametrize("name", p2pledger.__all__)
 def test_every_public_name_can_be_had(name: str) -> None:
     assert getattr(p2pledger, name) is not None
+
+
+@pytest.fixture(scope="module")
+def released() -> dict[str, set[str]]:
+    """The names that any release exported, by the present path of their module."""
+    names: dict[str, set[str]] = {}
+    for commit in RELEASED:
+        for path, exported in load_description(commit, "surface")["modules"].items():
+            names.setdefault(import_module(path).__name__, set()).update(exported)
+    return names
+
+
+def accidental_exports(released: dict[str, set[str]]) -> list[str]:
+    """The reference documents all names of ``PUBLIC_MODULES``, and those of the root also for ``sync`` and ``aio``."""
+    root = {name for _, names in PYTHON_GROUPS.values() for name in names.split()}
+    documented = dict.fromkeys(("p2pledger", "p2pledger.aio", "p2pledger.sync"), root)
+    return [
+        f"{path}.{name}"
+        for path in present_modules()
+        if path not in PUBLIC_MODULES
+        for name in getattr(import_module(path), "__all__", ())
+        if name not in released.get(path, ()) and name not in documented.get(path, ())
+    ]
+
+
+def test_every_exported_name_is_released_or_documented(released: dict[str, set[str]]) -> None:
+    assert accidental_exports(released) == [], "remove them from __all__, or see scripts/generate/python_api.py"
+
+
+@pytest.mark.parametrize("path", ["p2pledger", "p2pledger.primitives.hashing", "p2pledger.services.ocf.package"])
+def test_an_accidental_export_is_reported(path: str, released: dict[str, set[str]], monkeypatch) -> None:
+    monkeypatch.setattr(import_module(path), "__all__", ["Bazaar"], raising=False)
+    assert f"{path}.Bazaar" in accidental_exports(released)
+
+
+def test_a_new_module_is_internal_unless_the_reference_documents_it() -> None:
+    assert set(added_exports()) <= set(PUBLIC_MODULES), "remove its __all__, or add it to PUBLIC_MODULES"
+
+
+def test_no_name_of_the_last_release_has_left_its_export_list() -> None:
+    """A star import would miss it, even if an alias remains."""
+    modules = load_description(RELEASED[-1], "surface")["modules"]
+    lost = {path: names.keys() - getattr(import_module(path), "__all__", names) for path, names in modules.items()}
+    assert {path: names for path, names in lost.items() if names} == {}
 
 
 def test_the_three_lists_of_names_agree() -> None:
