@@ -32,7 +32,7 @@ from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Report, SetValidators, SignedTransaction
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.versions import NEWEST_RULES, RULES_VERSIONS
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -59,8 +59,8 @@ Weights = dict[str, int]
 
 
 def draw_scenario(seed: int) -> Scenario:
-    """Return the network and the faults of a seed. A third of the seeds begin under the previous rules version."""
-    rules = RULES_VERSIONS[-2] if seed % 3 == 1 else NEWEST_RULES
+    """Return the network and the faults of a seed. A third of the seeds begin before the newest gates."""
+    rules = max(gate.since for gate in Gate) - 1 if seed % 3 == 1 else NEWEST_RULES
     drawn = Scenario.draw(seed, business=False, real_storage=seed % REAL_STORAGE_EVERY == 0, rules=rules)
     return replace(drawn, orders=0, offers=0, idle_s=300, bound_s=5 * drawn.bound_s)
 
