@@ -43,7 +43,9 @@ def main() -> None:
         sys.stderr = sys.stderr or os.fdopen(os.open(os.devnull, os.O_WRONLY), "w")
         from p2pledger.cli.output import show_all_letters
         from p2pledger.cli.tree import build_app
+        from p2pledger.engine.system import raise_default_open_files
 
+        raise_default_open_files()
         app = build_app()
         show_all_letters(sys.stdout)
         if is_heard:

@@ -24,6 +24,7 @@ from typing import IO, Final
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.institution import Institution, filling
 from p2pledger.client.access.keyfiles import KeyFile
+from p2pledger.engine import system
 from p2pledger.engine.directory.config import (
     KEY_FILE,
     NEVER_VOTED_FILE,
@@ -94,7 +95,7 @@ def back_up(institution: Institution, path: Path) -> int:
                     with copy.open("rb") as file:
                         _add(archive, source.relative_to(directory), file)
             out.flush()
-            os.fsync(out.fileno())
+            system.sync_file(out.fileno())
         (scratch / "backup").rename(path)
     sync_directory(path.parent)
     return height
@@ -190,7 +191,7 @@ def _unpack(path: Path, directory: Path) -> None:
                 os.fchmod(out.fileno(), 0o600)
                 shutil.copyfileobj(file, out)
                 out.flush()
-                os.fsync(out.fileno())
+                system.sync_file(out.fileno())
         for parent in {parent for entry in entries for parent in Path(entry.filename).parents}:
             sync_directory(directory / parent)
 

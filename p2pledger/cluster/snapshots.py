@@ -19,7 +19,6 @@ once ``restoring`` exists. After a crash, ``finish`` completes it before the nex
 from __future__ import annotations
 
 import json
-import os
 import re
 import shlex
 import shutil
@@ -37,6 +36,7 @@ from p2pledger.client.access.consortium import load_genesis, node_directory, sug
 from p2pledger.client.access.directory import ClusterState
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.seats import refuse_stored_external
+from p2pledger.engine import system
 from p2pledger.engine.directory.config import CONFIG_FILE, GENESIS_FILE, KEY_FILE, LOG_FILE, NETWORK_FILE, load_keypair
 from p2pledger.engine.server.tracing import TRACE_FILE
 from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_directory, write_durably
@@ -367,7 +367,7 @@ def _copy(source: Path, target: Path) -> int:
         if path.suffix != _NEVER_CHANGED or not _linked(source / path, target / path):
             shutil.copyfile(source / path, target / path)
             with (target / path).open("rb") as copied:
-                os.fsync(copied.fileno())
+                system.sync_file(copied.fileno())
         size_bytes += (target / path).stat().st_size
     sync_directory(target)
     return size_bytes

@@ -20,7 +20,8 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 LAYERS = {
     "": "_compat _reference < _core < core < primitives < engine < market < client < cluster < oversight"
     " < services < lab < sync validation < aio gossip pytest_plugin < replication < cli < __main__",
-    "engine": "ledger consensus storage signers < application < node < network < directory rpc < gossip server",
+    "engine": "system < ledger consensus storage signers < application < node < network < directory rpc"
+    " < gossip server",
     "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
     " < sweep overview < agenda < execution history < serving proofs < index < application",
     "client": "programs < api < light < confidential replica < access",
@@ -145,7 +146,7 @@ def purity_faults(path: Path, package: Path = PACKAGE) -> list[str]:
     tree = parsed(path)
     faults = []
     for found in imports(tree, package):
-        if found.module.split(".")[0] in IMPURE_MODULES:
+        if found.module.split(".")[0] in IMPURE_MODULES or found.module == "p2pledger.engine.system":
             faults.append(
                 f"{place}:{found.line}: imports {found.module}; {layer} is pure: time, randomness and I/O "
                 "come in as arguments and go out as effects"

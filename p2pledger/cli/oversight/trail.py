@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import re
 from collections.abc import Iterable, Iterator, Mapping
 from decimal import Decimal
@@ -23,6 +22,7 @@ from p2pledger.cli.shared.report_options import (
     print_csv,
     print_lines,
 )
+from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.display import visible
@@ -108,7 +108,7 @@ def _write(source: Source, what: str, kind: str, path: Path) -> ProvedTrail:
         with partial.open("w+b") as file:
             write_records(file, records_of(past, read, subject, after))
             file.flush()
-            os.fsync(file.fileno())
+            system.sync_file(file.fileno())
             found = check_trail(file, past.genesis.hash)
         partial.replace(path)
     finally:

@@ -3,17 +3,13 @@
 A Unix socket in the cluster's directory (which only its owner can enter) takes one JSON line, such as ``{"do": "kill",
 "node": "VENUE-A"}``, and answers with one: ``{"ok": true}``, with a ``note`` where there is more to say, or ``{"error":
 {...}}``. Lines such as ``{"progress": "..."}`` may come before the answer. Only requests that need the running process
-use the socket; the state of the cluster is read from cluster.json and from /proc, so that it can be seen after a crash,
-too.
-
-A socket's path is limited to about a hundred bytes, and a directory's may be longer. So the socket is named through a
-descriptor of the directory: /proc/self/fd/N/control.sock.
+use the socket; the state of the cluster is read from cluster.json and the process table, so that it can be seen after
+a crash, too.
 """
 
 from __future__ import annotations
 
 import json
-import os
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from pathlib import Path
@@ -22,6 +18,7 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.directory import ClusterState, refuse_institution
+from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -34,11 +31,8 @@ _MAX_LINE_BYTES: Final = 65_536
 @contextmanager
 def socket_path(directory: Path) -> Iterator[str]:
     """Yield a path to the directory's control socket that is short enough for a Unix socket."""
-    descriptor = os.open(directory, os.O_PATH | os.O_DIRECTORY)
-    try:
-        yield f"/proc/self/fd/{descriptor}/{SOCKET_FILE}"
-    finally:
-        os.close(descriptor)
+    with system.short_socket_path(directory, SOCKET_FILE) as path:
+        yield path
 
 
 async def read_line(stream: trio.abc.ReceiveStream, unread: bytearray | None = None) -> dict[str, Any]:

@@ -15,7 +15,6 @@ producer a reward. Where stake decides, every validator stakes; under dpos the o
 
 from __future__ import annotations
 
-import os
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
@@ -23,6 +22,7 @@ from math import ceil
 from typing import Final
 
 from p2pledger import core
+from p2pledger.engine import system
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
 from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
 from p2pledger.primitives.chain.validators import Validators
@@ -85,7 +85,7 @@ def measured_difficulty(block_ms: int = _BLOCK_MS) -> int:
     began_s = time.perf_counter()
     core.pow_search(b"p2pledger", 0, _MEASURED_HASHES, 0)
     per_s = _MEASURED_HASHES / max(time.perf_counter() - began_s, 1e-6)
-    return max(1, round(per_s * len(os.sched_getaffinity(0)) * block_ms / 1000))
+    return max(1, round(per_s * len(system.usable_cores()) * block_ms / 1000))
 
 
 def development_parameters(

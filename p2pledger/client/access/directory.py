@@ -14,8 +14,7 @@
     explorer.address     the explorer's address; its log is explorer.log
     lock                 locked while the cluster runs
 
-A process id alone proves nothing: it may have been reused. So a process is identified by its id *and* its start time
-from /proc.
+A process id alone proves nothing: it may have been reused. So a process is identified by its id *and* its start time.
 """
 
 from __future__ import annotations
@@ -28,6 +27,7 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
@@ -70,7 +70,7 @@ _OWN_FILES: Final = frozenset(
 
 @dataclass(frozen=True, slots=True)
 class ProcessIdentity:
-    """A process that cannot be confused with a later one of the same id. ``started`` is in clock ticks since boot."""
+    """A process that cannot be confused with a later one of the same id. ``started`` is in the system's own unit."""
 
     pid: int
     started: int
@@ -78,14 +78,14 @@ class ProcessIdentity:
     @classmethod
     def of(cls, pid: int) -> ProcessIdentity | None:
         """Return the identity of the process with this id, or None if there is none."""
-        fields = _stat(pid)
-        return None if fields is None else cls(pid, int(fields[19]))
+        status = system.process_status(pid)
+        return None if status is None else cls(pid, status.started)
 
     @property
     def is_alive(self) -> bool:
         """Return whether this process is still running. A zombie is not."""
-        fields = _stat(self.pid)
-        return fields is not None and int(fields[19]) == self.started and fields[0] != "Z"
+        status = system.process_status(self.pid)
+        return status is not None and status.started == self.started and not status.is_zombie
 
     def kill(self, number: int = signal.SIGKILL) -> bool:
         """Send a signal to this process. Return False if it has ended."""
@@ -98,15 +98,6 @@ class ProcessIdentity:
         return True
 
 
-def _stat(pid: int) -> list[str] | None:
-    """Return the fields of /proc/PID/stat from the third on (proc(5)). The second may contain spaces and brackets."""
-    try:
-        text = Path(f"/proc/{pid}/stat").read_text(encoding="utf-8", errors="replace")
-    except OSError:
-        return None
-    return text[text.rindex(")") + 2 :].split()
-
-
 @dataclass(frozen=True, slots=True)
 class Usage:
     """A process's processor time so far, and its present memory use."""
@@ -117,11 +108,10 @@ class Usage:
 
 def usage_of(pid: int) -> Usage:
     """Return a process's resource usage, or zeros if it has ended."""
-    fields = _stat(pid)
-    if fields is None or fields[0] == "Z":
+    status = system.process_status(pid)
+    if status is None or status.is_zombie:
         return Usage()
-    ticks = int(fields[11]) + int(fields[12])
-    return Usage(ticks / os.sysconf("SC_CLK_TCK"), int(fields[21]) * os.sysconf("SC_PAGE_SIZE") / 2**20)
+    return Usage(status.cpu_s, status.resident_bytes / 2**20)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,6 +29,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.outcomes import Outcome, object_of
+from p2pledger.engine import system
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
@@ -274,7 +275,7 @@ class Outbox:
             while done < len(data):
                 done += os.pwrite(self._file, data[done:], self._end + done)
             if shared.is_durable:
-                os.fsync(self._file)
+                system.sync_file(self._file)
         except OSError:
             os.ftruncate(self._file, self._end)
             raise

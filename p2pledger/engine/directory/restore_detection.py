@@ -12,10 +12,10 @@ Peers may reveal a rollback that the files do not (``network/last_vote.py``). ``
 
 from __future__ import annotations
 
-import os
 from pathlib import Path
 from typing import Final
 
+from p2pledger.engine import system
 from p2pledger.engine.directory.config import KEY_FILE
 from p2pledger.engine.storage.files import VOTES_FILE, sync_directory, write_durably
 from p2pledger.primitives.errors import BadConfiguration
@@ -39,20 +39,6 @@ Its name does not match ``votes.db*``, so that copying those files does not rest
 """
 LATER_VOTE_FILE: Final = "later_vote"
 """The file that holds the node's public key once a peer has shown a vote that its vote log lacks."""
-_AT_FDCWD, _STATX_BTIME = -100, 0x800
-_STATX_BYTES: Final = 256
-_BTIME: Final = slice(80, 92)
-"""Seconds and nanoseconds in ``struct statx``, whose layout is the same on all processors."""
-
-
-def _birth_time(path: Path) -> bytes:
-    """Return a file's creation time; empty if the system does not record it."""
-    import ctypes  # Slow to import, and a client seldom needs it.
-
-    statx, result = getattr(ctypes.CDLL(None), "statx", None), ctypes.create_string_buffer(_STATX_BYTES)
-    if statx is None or statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, result):
-        return b""
-    return result.raw[_BTIME] if ctypes.c_uint32.from_buffer(result).value & _STATX_BTIME else b""
 
 
 def _noted_view(directory: Path) -> int:
@@ -64,15 +50,15 @@ def _note_view(directory: Path, view: int) -> None:
     partial = directory / f"{VIEW_FILE}.partial"
     partial.unlink(missing_ok=True)
     with partial.open("xb") as file:
-        file.write(view.to_bytes(8, "big") + _birth_time(partial))
+        file.write(view.to_bytes(8, "big") + system.birth_time(partial))
         file.flush()
-        os.fsync(file.fileno())
+        system.sync_file(file.fileno())
     partial.replace(directory / VIEW_FILE)
     sync_directory(directory)
 
 
 def _is_view_original(directory: Path) -> bool:
-    birth = _birth_time(directory / VIEW_FILE)
+    birth = system.birth_time(directory / VIEW_FILE)
     return bool(birth) and (directory / VIEW_FILE).read_bytes()[8:] == birth
 
 

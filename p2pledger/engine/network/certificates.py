@@ -14,13 +14,11 @@ file, so an in-memory file is used, or else a private one that is deleted at onc
 
 from __future__ import annotations
 
-import os
 import ssl
 from dataclasses import field
 from datetime import UTC, datetime
 from functools import cache
 from hashlib import sha256
-from pathlib import Path
 from typing import Final
 
 from cryptography import x509
@@ -28,6 +26,7 @@ from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from cryptography.x509.oid import ExtendedKeyUsageOID, NameOID
 
+from p2pledger.engine import system
 from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["OPEN_AUTHORITY_SEED", "NodeCertificate", "open_authority"]
@@ -137,20 +136,6 @@ def _context(protocol: int) -> ssl.SSLContext:
 
 def _load(chain: bytes, *contexts: ssl.SSLContext) -> None:
     """Load the key and certificate into the contexts, through a private temporary file."""
-    if hasattr(os, "memfd_create") and Path("/proc/self/fd").is_dir():
-        descriptor = os.memfd_create("p2pledger-transport-key", os.MFD_CLOEXEC)
-        try:
-            os.write(descriptor, chain)
-            for context in contexts:
-                context.load_cert_chain(f"/proc/self/fd/{descriptor}")
-        finally:
-            os.close(descriptor)
-        return
-    import tempfile
-
-    with tempfile.TemporaryDirectory(prefix="p2pledger-") as folder:  # mode 0700
-        path = Path(folder) / "transport.pem"
-        with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
-            file.write(chain)
+    with system.secret_file(chain) as path:
         for context in contexts:
             context.load_cert_chain(path)

@@ -10,13 +10,12 @@ and the thread would only add to it.
 
 from __future__ import annotations
 
-import os
 from collections.abc import Callable
-from contextlib import suppress
 from time import perf_counter
 from types import TracebackType
 from typing import Final
 
+from p2pledger.engine import system
 from p2pledger.engine.server.thread import JobThread
 
 __all__ = ["Disk"]
@@ -45,7 +44,7 @@ class Disk:
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
         """Set up the disk's thread. With the default ``now_s``, commit times exclude waits for a processor."""
         self._now_s = self._unqueued_s if now_s is perf_counter else now_s
-        self._schedstat: int | None = None
+        self._run_queue: system.RunQueueClock | None = None
         self.thread = JobThread("disk")
         """The thread for the commits that ``commit_inline`` declines."""
         self._trials, self._to_go = _LEAST_TRIALS, _FIRST_TRIALS
@@ -55,21 +54,19 @@ class Disk:
 
     def __enter__(self) -> Disk:
         self.thread.__enter__()
-        with suppress(OSError):  # Not every kernel keeps these statistics.
-            self._schedstat = os.open("/proc/thread-self/schedstat", os.O_RDONLY)
+        self._run_queue = system.RunQueueClock()
         return self
 
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        if self._schedstat is not None:
-            os.close(self._schedstat)
-            self._schedstat = None
+        if self._run_queue is not None:
+            self._run_queue.close()
         self.thread.__exit__(kind, error, trace)
 
     def _unqueued_s(self) -> float:
         """Return the seconds of a clock that excludes the time that this thread has waited for a processor."""
-        queued_ns = 0 if self._schedstat is None else int(os.pread(self._schedstat, 128, 0).split()[1])
+        queued_ns = 0 if self._run_queue is None else self._run_queue.waited_ns()
         return perf_counter() - queued_ns / 1e9
 
     async def run(self, commit: Callable[[], object], size_bytes: int) -> None:

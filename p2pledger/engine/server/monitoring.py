@@ -7,7 +7,6 @@ the status on to systemd. Nothing is computed until somebody asks.
 from __future__ import annotations
 
 import logging
-import resource
 import time
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
@@ -16,6 +15,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
@@ -100,12 +100,7 @@ def label_set(**labels: str) -> str:
 
 
 def resident_mib() -> float:
-    try:
-        with open("/proc/self/statm", encoding="ascii") as file:
-            return int(file.read().split()[1]) * resource.getpagesize() / 1_048_576
-    except OSError:
-        # Not Linux: the largest it has been, in KiB there.
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / 1_024
+    return system.resident_bytes() / 2**20
 
 
 class Probe:

@@ -3,13 +3,12 @@
 ``control_pipe.py`` describes the reports on the ready descriptor and the commands on the control descriptor.
 
 The node stops when the control descriptor closes, so it never outlives its parent. SIGTERM and SIGINT stop it as well.
-The exit code is 0 after a clean stop, and otherwise the error's (docs/internals/architecture.md).
+The exit code is 0 after a clean stop, and otherwise the error's ``exit_code`` (``primitives/errors.py``).
 """
 
 from __future__ import annotations
 
 import argparse
-import ctypes
 import os
 import signal
 import sys
@@ -22,19 +21,15 @@ from typing import Final
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.engine.directory.config import ServerConfig, load_config, write_config
 from p2pledger.engine.server.control_pipe import Reporter, run_by_orders
-from p2pledger.engine.server.huge_pages import collapse_heap
 from p2pledger.engine.server.open_files import raise_open_files
 from p2pledger.engine.server.runner import STOP_SIGNALS, receive_signals
 from p2pledger.primitives.errors import P2PLedgerError, leaves
 
 __all__ = ["SWITCH_S", "main"]
 
-_PR_SET_PDEATHSIG: Final = 1
-"""Number of the option of prctl(2) that asks for a signal when the parent dies."""
-_M_ARENA_MAX: Final = -8
-"""The option of mallopt(3) that limits the heaps of glibc."""
 SWITCH_S: Final = 0.001
 """The GIL switch interval. It bounds how long the disk thread, for which votes wait, is kept from running."""
 _SETTLED_S: Final = 1.0
@@ -47,10 +42,9 @@ def prepare_process() -> None:
     raise_open_files()
     # Long rows come from malloc. With a heap for each thread, the thread that executes could not reuse the memory of
     # rows that another had imported or written.
-    if mallopt := getattr(ctypes.CDLL(None), "mallopt", None):
-        mallopt(_M_ARENA_MAX, 1)
+    system.use_one_heap()
     sys.setswitchinterval(SWITCH_S)
-    timer = threading.Timer(_SETTLED_S, collapse_heap)
+    timer = threading.Timer(_SETTLED_S, system.collapse_heap)
     timer.daemon = True
     timer.start()
 
@@ -68,15 +62,9 @@ async def _run(config: ServerConfig, reporter: Reporter, control: int | None, is
         # Before the node starts, so that a signal at any time ends it in good order.
         await nursery.start(receive_signals, (*STOP_SIGNALS, signal.SIGUSR1), handle)
         if control is not None:
-            _ask_for_death_signal()
+            system.signal_on_parent_death(signal.SIGUSR1)  # In case a sibling holds the control pipe open.
         await run_by_orders(config, reporter, orders, stop, is_closed=is_closed)
         nursery.cancel_scope.cancel()
-
-
-def _ask_for_death_signal() -> None:
-    """Ask for a signal when the parent dies, in case a sibling holds the control pipe open. Linux only."""
-    if sys.platform == "linux":
-        ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, int(signal.SIGUSR1), 0, 0, 0)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

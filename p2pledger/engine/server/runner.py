@@ -8,13 +8,13 @@ from __future__ import annotations
 import logging
 import os
 import signal
-import socket
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import AsyncExitStack, suppress
 from typing import Final
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.engine.server.monitoring import Probe
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
@@ -43,7 +43,7 @@ class Runner:
 
     def started(self) -> None:
         """Tell systemd that the start has succeeded. It does not wait for readiness, which may depend on others."""
-        _notify("READY=1")
+        system.notify_service_manager("READY=1")
 
     def run(
         self, work: Callable[[], Awaitable[object]], log_level: int = logging.WARNING, log_format: str = LOG_FORMAT
@@ -78,7 +78,7 @@ class Runner:
     def _stop(self, number: signal.Signals) -> None:
         self.stopped_by = self.stopped_by or number
         self.probe.stop()
-        _notify("STOPPING=1")
+        system.notify_service_manager("STOPPING=1")
         self.on_stop()
 
     def _count(self, record: logging.LogRecord) -> bool:
@@ -92,13 +92,5 @@ class Runner:
             with suppress(Exception):  # Monitoring must not end the service.
                 status = await self.probe.status()
                 line = " ".join(f"{status.state}: {status.sentence}".split())[:500]
-            _notify(f"WATCHDOG=1\nSTATUS={line}")
+            system.notify_service_manager(f"WATCHDOG=1\nSTATUS={line}")
             await trio.sleep(_STATUS_EVERY_S)
-
-
-def _notify(assignments: str) -> None:
-    """Send a datagram to the service manager, if there is one (sd_notify(3)). A leading @ means an abstract socket."""
-    if address := os.environ.get("NOTIFY_SOCKET"):
-        with suppress(OSError), socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as manager:
-            manager.setblocking(False)
-            manager.sendto(assignments.encode(errors="replace"), "\0" + address[1:] if address[0] == "@" else address)

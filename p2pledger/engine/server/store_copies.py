@@ -11,6 +11,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import IO
 
+from p2pledger.engine import system
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.storage.copies import copy_database
 from p2pledger.engine.storage.database import VOTES_LOG, Connection, translated
@@ -24,8 +25,8 @@ from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 def copy_chain(folder: Path, target: Path, stack: ExitStack) -> dict[Path, IO[bytes]]:
     """Copy all durable data of a node's block log, and link its snapshots. Return the open snapshot files by path.
 
-    A pruned block log needs its snapshot, which the running node may delete. So the links point to open file
-    descriptors, and stay valid until ``stack`` closes.
+    A pruned block log needs its snapshot, which the running node may delete. The links stay valid regardless,
+    until ``stack`` closes.
     """
     held: dict[Path, IO[bytes]] = {}
     (target / SNAPSHOTS_FOLDER).mkdir()
@@ -34,7 +35,7 @@ def copy_chain(folder: Path, target: Path, stack: ExitStack) -> dict[Path, IO[by
         for found in set((folder / SNAPSHOTS_FOLDER).glob("*.snapshot")) - held.keys():
             with suppress(FileNotFoundError):
                 held[found] = stack.enter_context(found.open("rb"))
-                (target / SNAPSHOTS_FOLDER / found.name).symlink_to(f"/proc/self/fd/{held[found].fileno()}")
+                system.link_open_file(held[found], target / SNAPSHOTS_FOLDER / found.name)
 
     hold_snapshots()
     if (folder / CHAIN_FILE).exists():

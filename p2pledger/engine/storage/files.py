@@ -15,6 +15,7 @@ from itertools import count
 from pathlib import Path
 from typing import IO, Final
 
+from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 
@@ -58,7 +59,7 @@ def sync_directory(directory: Path) -> None:
     """Make names that were created, renamed or removed in a directory durable."""
     handle = os.open(directory, os.O_RDONLY | os.O_DIRECTORY)
     try:
-        os.fsync(handle)
+        system.sync_file(handle)
     finally:
         os.close(handle)
 
@@ -77,7 +78,7 @@ def write_durably(path: Path, data: bytes, *, mode: int = 0o644, fresh: bool = F
         with os.fdopen(handle, "wb") as file:
             file.write(data)
             file.flush()
-            os.fsync(file.fileno())
+            system.sync_file(file.fileno())
         if not fresh:
             written.replace(path)
     except BaseException:

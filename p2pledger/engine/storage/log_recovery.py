@@ -15,12 +15,12 @@ Every step can be repeated, and the log is removed last. A node that starts obse
 
 from __future__ import annotations
 
-import os
 from collections.abc import Sequence
 from contextlib import closing
 from pathlib import Path
 from typing import NamedTuple
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.database import CHAIN, LOGGING_FORMAT, Connection, translated
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably
@@ -74,7 +74,7 @@ def recover_log(directory: Path, chain: Connection, votes: Connection) -> list[s
     notes = [tail.note]
     if tail.entries:  # A kill may have left the last entry unsynced. Its certificates must not outlive its votes.
         with translated(LOG_FILE), (directory / LOG_FILE).open("rb") as file:
-            os.fsync(file.fileno())
+            system.sync_file(file.fileno())
     if Cursor.stored_in(chain).sequence >= Cursor.stored_in(votes).sequence:
         notes.append(replay_chain(chain, untransferred(directory, chain)))
     if votes.format_version() == LOGGING_FORMAT:

@@ -31,6 +31,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 from zlib import crc32
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.database import Connection, translated
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import sync_directory
@@ -152,7 +153,7 @@ class LogWriter:
             # Page by page: after one long write the kernel caches large folios, which makes each sync slower.
             for offset in range(PAGE_BYTES, self.size_bytes, PAGE_BYTES):
                 self._write(_ZEROS, offset)
-            os.fsync(self._file)
+            system.sync_file(self._file)
             sync_directory(directory)
         except BaseException:
             self.close()
@@ -186,7 +187,7 @@ class LogWriter:
             offset = PAGE_BYTES
         header = _sealed(_ENTRY_HEADER.pack(log_id, sequence + 1, final_height, len(data), crc32(data)))
         self._write(b"".join((header, data, _ZEROS[: size_bytes - _ENTRY_HEADER_BYTES - len(data)])), offset)
-        os.fdatasync(self._file)
+        system.sync_data(self._file)
         self.end = Cursor(log_id, sequence + 1, offset + size_bytes)
         return self.end
 

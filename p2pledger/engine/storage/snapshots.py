@@ -15,7 +15,6 @@ one and a longer replay give the same state. The importer checks the content aga
 
 from __future__ import annotations
 
-import os
 import struct
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import suppress
@@ -24,6 +23,7 @@ from hashlib import sha256
 from pathlib import Path
 from typing import IO, Final
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed, UnknownFormat, WrongStore
 from p2pledger.engine.storage.files import sync_directory
 
@@ -190,7 +190,7 @@ class Snapshots:
                 with unfinished.open("xb") as file:
                     self._write_to(file, height, block_id, state_root, rows)
                     file.flush()
-                    os.fsync(file.fileno())
+                    system.sync_file(file.fileno())
                 unfinished.rename(path)
                 sync_directory(self.directory)
             except BaseException:
@@ -230,7 +230,7 @@ class Snapshots:
             parts = []
             if file.tell() - synced_bytes >= _SYNC_BYTES:
                 file.flush()
-                os.fsync(file.fileno())
+                system.sync_file(file.fileno())
                 synced_bytes = file.tell()
         parts += (_LENGTH.pack(0), _COUNT.pack(count))
         for part in parts:

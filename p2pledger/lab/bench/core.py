@@ -17,20 +17,19 @@ import hashlib
 import importlib
 import platform
 import random
-import resource
 import statistics
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
 from itertools import cycle
-from pathlib import Path
 from typing import Any, Final
 
 import msgpack
 
 from p2pledger import core
 from p2pledger.client.confidential.proofs import Half, encrypt, prove_range, prove_validity
+from p2pledger.engine import system
 from p2pledger.lab.bench.machine import commit_of, cpu_model
 from p2pledger.lab.bench.market import Market
 
@@ -392,9 +391,9 @@ def memory(amounts: Amounts, levels: Sequence[str]) -> Iterator[Figure]:
     """Measure the process's memory growth per holding and account. The figures are bytes, not nanoseconds."""
     count = max(1000, amounts.accounts // 5)
     _filled(1000, {}).release()  # what is needed once
-    before = _resident_bytes()
+    before = system.resident_bytes()
     version = _filled(count, {}, assets=(ASSET,))
-    size = max(0.0, (_resident_bytes() - before) / count)
+    size = max(0.0, (system.resident_bytes() - before) / count)
     version.release()
     yield Figure(
         "memory", "a holding and its account; bytes, not time", "row", count, core.level(), Timing("bytes", size, size)
@@ -532,10 +531,3 @@ def _peer(name: str) -> str:
         return version(name)
     except PackageNotFoundError:
         return ""
-
-
-def _resident_bytes() -> int:
-    try:
-        return int(Path("/proc/self/statm").read_text(encoding="ascii").split()[1]) * resource.getpagesize()
-    except OSError:
-        return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * 1024

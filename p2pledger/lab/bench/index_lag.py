@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 from collections.abc import Sequence
-from pathlib import Path
 from statistics import median
 from typing import Final
 
@@ -11,6 +10,7 @@ import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.index import Index, index_of
+from p2pledger.engine import system
 from p2pledger.primitives.chain.blocks import Block
 
 _SAMPLE_S: Final = 0.25
@@ -18,8 +18,7 @@ _SAMPLE_S: Final = 0.25
 
 def child_of(pid: int) -> int:
     """Return the id of a process's first child; 0 where the system does not list children."""
-    children = [child for path in Path(f"/proc/{pid}/task").glob("*/children") for child in path.read_text().split()]
-    return int(children[0]) if children else 0
+    return next(iter(system.child_pids(pid)), 0)
 
 
 async def patient_index(client: Client) -> Index:

@@ -30,6 +30,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Event, Identity, Received, SessionOpened
 from p2pledger.engine.network.frames import HEADER_BYTES
@@ -350,9 +351,9 @@ def kernel_figures() -> tuple[KernelFigure, ...]:
             f"bandwidth_mbit = {_KERNEL_RATE_MBIT}",
         ),
     ):
-        command = ["unshare", "-n", "sh", "-c", _IN_NAMESPACE, "sh", discipline]
-        command += module_command("p2pledger.lab.bench.links", what, str(amount))
+        probe = module_command("p2pledger.lab.bench.links", what, str(amount))
         try:
+            command = system.network_namespace_command("sh", "-c", _IN_NAMESPACE, "sh", discipline, *probe)
             done = subprocess.run(command, capture_output=True, text=True, timeout=_PATIENCE_S, check=False)
         except (OSError, subprocess.TimeoutExpired) as error:
             figures.append(KernelFigure(f"{what} by {discipline}", unit, amount, skipped=str(error)))

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import os
 import platform
 import subprocess
 import time
@@ -11,7 +10,9 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger import __version__, core
+from p2pledger.engine import system
 from p2pledger.engine.server.resources import memory, processors
+from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.primitives.errors import InvalidInput
 
@@ -61,17 +62,7 @@ def describe_machine(folder: Path) -> Machine:
 
 def busy_cores(seconds: float = 0.3) -> float:
     """Sleep briefly, and return how many of this process's cores other processes used meanwhile."""
-    mine = {f"cpu{number}" for number in os.sched_getaffinity(0)}
-
-    def ticks() -> tuple[int, int]:
-        lines = (line.split() for line in Path("/proc/stat").read_text().splitlines())
-        rows = [[int(word) for word in words[1:9]] for words in lines if words[0] in mine]
-        return sum(map(sum, rows)), sum(row[3] + row[4] for row in rows)  # All, and idle or waiting for a disk.
-
-    all_before, idle_before = ticks()
-    time.sleep(seconds)
-    all_after, idle_after = ticks()
-    return len(mine) * (1 - (idle_after - idle_before) / (all_after - all_before)) if all_after > all_before else 0.0
+    return system.busy_cores(seconds)
 
 
 def require_memory(setting: str, min_bytes: float) -> None:
@@ -93,20 +84,10 @@ def fsync_histogram(folder: Path, count: int = _FSYNCS) -> Histogram:
         for _ in range(count):
             began = time.perf_counter_ns()
             file.write(bytes(_FSYNC_BYTES))
-            os.fsync(file.fileno())
+            system.sync_file(file.fileno())
             histogram.add((time.perf_counter_ns() - began) // 1000)
     path.unlink()
     return histogram
-
-
-def cpu_model() -> str:
-    try:
-        for line in Path("/proc/cpuinfo").read_text(encoding="utf-8").splitlines():
-            if line.startswith("model name"):
-                return line.partition(":")[2].strip()
-    except OSError:
-        pass
-    return platform.processor() or platform.machine()
 
 
 def commit_of() -> str:

@@ -7,9 +7,10 @@ system permits it (Linux, as root or with CAP_SYS_NICE). Its processor time is s
 
 from __future__ import annotations
 
-import os
 from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
+
+from p2pledger.engine import system
 
 __all__ = ["ahead_of_others", "may_run_ahead"]
 
@@ -17,20 +18,8 @@ __all__ = ["ahead_of_others", "may_run_ahead"]
 @contextmanager
 def ahead_of_others() -> Iterator[bool]:
     """Give the calling thread real-time priority, and report whether that worked. Its children do not inherit it."""
-    if not hasattr(os, "sched_setscheduler"):
-        yield False
-        return
-    policy, parameter = os.sched_getscheduler(0), os.sched_getparam(0)
-    try:
-        os.sched_setscheduler(0, os.SCHED_RR | os.SCHED_RESET_ON_FORK, os.sched_param(1))
-    except OSError:
-        yield False
-        return
-    try:
-        yield True
-    finally:
-        with suppress(OSError):
-            os.sched_setscheduler(0, policy, parameter)
+    with system.real_time_priority() as is_granted:
+        yield is_granted
 
 
 def may_run_ahead() -> bool:

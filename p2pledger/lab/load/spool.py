@@ -21,6 +21,7 @@ from typing import Any, Final
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade
 
@@ -69,7 +70,7 @@ class Spool(Iterator[Order]):
                 break
         self._signed_per_order = self._unsigned / max(1, self._count - ahead)
         self._owed = -ahead * self._signed_per_order
-        await trio.to_thread.run_sync(os.fsync, self._file.fileno())  # Or the nodes' syncs would wait for it.
+        await trio.to_thread.run_sync(system.sync_file, self._file.fileno())  # Or the nodes' syncs would wait for it.
 
     def __next__(self) -> Order:
         self._owed += self._signed_per_order

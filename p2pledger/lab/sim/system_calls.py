@@ -1,7 +1,7 @@
 """Passes the syncs and writes of this process to the simulated volumes. Calls for other files go to the system.
 
-Python's code syncs through ``os``. SQLite does its own calls, so it gets a shim over its default file system
-(https://sqlite.org/vfs.html), in which ``xWrite`` and ``xSync`` of a volume's files are replaced.
+Python's code syncs through ``engine/system.py``. SQLite does its own calls, so it gets a shim over its default file
+system (https://sqlite.org/vfs.html), in which ``xWrite`` and ``xSync`` of a volume's files are replaced.
 """
 
 from __future__ import annotations
@@ -15,8 +15,9 @@ from ctypes import CDLL, CFUNCTYPE, POINTER, Structure, addressof, c_char_p, c_i
 from functools import cache, partial
 from pathlib import Path
 from sqlite3 import SQLITE_FULL, SQLITE_IOERR_FSYNC, SQLITE_OK
-from typing import Any, Final
+from typing import Final
 
+from p2pledger.engine import system
 from p2pledger.lab.sim.runtime import replaced
 from p2pledger.lab.sim.volume import Volume
 from p2pledger.primitives.errors import BadConfiguration
@@ -126,8 +127,8 @@ class _Shim:
 _shim: Final = cache(_Shim)
 
 
-def _sync(real: Callable[[int], None], handle: Any) -> None:
-    path = os.readlink(f"/proc/self/fd/{handle}") if isinstance(handle, int) else ""
+def _sync(real: Callable[[int], None], handle: int) -> None:
+    path = system.descriptor_path(handle)
     if (volume := _volume_of(path)) is None:
         real(handle)
     else:
@@ -137,8 +138,8 @@ def _sync(real: Callable[[int], None], handle: Any) -> None:
 @contextmanager
 def intercepted(volumes: list[Volume]) -> Iterator[None]:
     """Intercept the volumes' writes and syncs. Their directories must be absolute and free of symbolic links."""
-    fsync, fdatasync = partial(_sync, os.fsync), partial(_sync, os.fdatasync)
-    with _shim().registered(), replaced(os, "fsync", fsync), replaced(os, "fdatasync", fdatasync):
+    sync_file, sync_data = partial(_sync, system.sync_file), partial(_sync, system.sync_data)
+    with _shim().registered(), replaced(system, "sync_file", sync_file), replaced(system, "sync_data", sync_data):
         _volumes[:] = volumes
         try:
             yield

@@ -142,6 +142,7 @@ class Index(IndexReader):
             for pragma in (
                 "journal_mode = WAL",
                 "synchronous = NORMAL",
+                "fullfsync = ON",
                 "secure_delete = OFF",  # Some builds would overwrite the pages of each merged run.
                 f"cache_size = -{cache_kib(_WRITER_CACHE_KIB)}",
                 f"wal_autocheckpoint = {_CHECKPOINT_PAGES}",

@@ -19,6 +19,7 @@ from urllib.parse import parse_qsl
 import pyarrow
 import pyarrow.fs
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
@@ -84,7 +85,7 @@ class Destination:
                 raise OSError(f"{path} was not uploaded completely")
             if self._is_local:
                 with Path(target).open("rb") as written:
-                    os.fsync(written.fileno())
+                    system.sync_file(written.fileno())
 
     def move(self, path: str, to: str) -> None:
         """Give an uploaded file its name durably, replacing a file of that name."""

@@ -77,6 +77,7 @@ class ExceptionsList:
         with self._told():
             self._file = sqlite3.connect(path, isolation_level=None, timeout=60)
         try:
+            self._file.execute("PRAGMA fullfsync = ON")
             self._open(network_id)
         except BaseException:
             self.close()

@@ -22,6 +22,7 @@ from itertools import chain, groupby
 from pathlib import Path
 from typing import IO, Final
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.files import read_bounded, sync_directory, write_durably
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data import formats
@@ -209,7 +210,7 @@ def whole_file(path: Path) -> Iterator[IO[bytes]]:
         with partial.open("wb") as file:
             yield file
             file.flush()
-            os.fsync(file.fileno())
+            system.sync_file(file.fileno())
         partial.replace(path)
         sync_directory(path.parent)
     except OSError as error:

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import pickle
-import resource
 import select
 import subprocess
 import time
@@ -19,6 +18,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, Any, Final
 
+from p2pledger.engine import system
 from p2pledger.engine.server.children import module_command, start_child
 from p2pledger.oversight.data.columns import Column, Kind
 from p2pledger.oversight.data.packages import require_packages
@@ -141,4 +141,5 @@ def _start_worker() -> subprocess.Popen[bytes]:
 
 
 def _resident_mib(process: int) -> float:
-    return int(Path(f"/proc/{process}/statm").read_bytes().split()[1]) * resource.getpagesize() / 2**20
+    status = system.process_status(process)
+    return 0 if status is None else status.resident_bytes / 2**20

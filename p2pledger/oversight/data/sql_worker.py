@@ -14,6 +14,7 @@ import select
 import shutil
 import sys
 import threading
+import time
 from collections.abc import Iterator
 from datetime import date, datetime
 from decimal import Decimal
@@ -244,7 +245,8 @@ def _end_with_parent(scratch: Path) -> None:
     """Exit when the parent process ends, since nothing would enforce the query's limits afterwards."""
     watch = select.poll()
     watch.register(sys.stdin, select.POLLHUP)
-    watch.poll()
+    while not watch.poll(1_000):  # On macOS, arriving data can end a poll early or hide a later hang-up from it.
+        time.sleep(0.01)
     shutil.rmtree(scratch, ignore_errors=True)
     os._exit(0)
 

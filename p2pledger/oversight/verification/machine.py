@@ -15,6 +15,7 @@ from statistics import median
 from typing import Any
 
 from p2pledger import core
+from p2pledger.engine import system
 from p2pledger.engine.network.transport.sessions import MAX_SESSIONS
 from p2pledger.engine.server.open_files import NEEDED_FILES, allowed_files
 from p2pledger.engine.server.resources import processors
@@ -62,7 +63,7 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
                 file.write(b"\0" * 4096)
                 file.flush()
                 begun = time.perf_counter()
-                os.fsync(file.fileno())
+                system.sync_file(file.fileno())
                 syncs.append((time.perf_counter() - begun) * 1000)
         middle = median(syncs)
         slow_disk = "every vote waits for the disk: expect slower finality" if middle > 20 else ""

@@ -26,6 +26,7 @@ from typing import Final, NamedTuple, Self
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
@@ -134,6 +135,7 @@ class Store:
         resources.callback(db.close)
         if (found := db.execute("PRAGMA user_version").fetchone()[0]) > _FORMAT:
             raise StorageFailed("the FIX store was written by a newer version", where=self._where)
+        db.execute("PRAGMA fullfsync = ON")
         # With NORMAL a commit does not flush the write-ahead log. ``sync`` does.
         db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL; PRAGMA secure_delete = FAST;")
         db.executescript(_FROM_FORMAT_1 + _TABLES if found == 1 else _TABLES)
@@ -253,7 +255,7 @@ class Store:
 
     def _flush(self, file: int) -> None:
         began_s = perf_counter()
-        os.fdatasync(file)
+        system.sync_data(file)
         self._flush_s = perf_counter() - began_s
 
     def log(self, name: str) -> SessionLog:

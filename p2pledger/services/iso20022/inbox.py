@@ -102,6 +102,7 @@ class Inbox:
             self._file = sqlite3.connect(self.path, timeout=30, isolation_level=None)
             try:
                 self._file.execute("PRAGMA synchronous = EXTRA")
+                self._file.execute("PRAGMA fullfsync = ON")
                 [(found,)] = self._run("PRAGMA user_version")
                 if not found:
                     self._file.executescript(_TABLES)

@@ -111,7 +111,7 @@ def open_store(directory: Path, owner: bytes) -> Iterator[sqlite3.Connection]:
             resources.callback(db.close)
             if db.execute("PRAGMA user_version").fetchone()[0] > _FORMAT:
                 raise BadConfiguration("the keeper's store was written by a newer version", where=str(directory))
-            db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;" + _TABLES)
+            db.executescript("PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;" + _TABLES)
             with db:
                 db.execute("INSERT INTO progress SELECT ?, 0, 0 WHERE NOT EXISTS (SELECT 1 FROM progress)", [owner])
             if db.execute("SELECT owner FROM progress").fetchone()[0] != owner:

@@ -17,6 +17,7 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
 
+from p2pledger.engine import system
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
@@ -83,7 +84,7 @@ class Journal:
                 if reader is None or not reader.log_id or int(segment.name) != len(log):
                     raise _damaged(segment)
                 with (segment / LOG_FILE).open("rb") as file:
-                    os.fsync(file.fileno())  # A killed process may have written an entry without syncing it.
+                    system.sync_file(file.fileno())  # A killed process may have written an entry without syncing it.
                 log += [entry.data for entry in reader.entries_after(Cursor(reader.log_id, len(log)))]
                 if reader.highest_sequence() > len(log) + 1:
                     raise _damaged(segment)

@@ -2,15 +2,14 @@
 
 from __future__ import annotations
 
-import os
 import socket
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.engine.server.monitoring import Probe, Status, blocked, serving
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.services.web.app import application
@@ -81,12 +80,7 @@ async def serve(
 
 def give_way() -> None:
     """Lower the priority of this process, so that the node gets the processor first."""
-    os.nice(_NICENESS)
-    # Linux may share processors among sessions first, and each node has its own. Niceness then counts only within a
-    # session (sched(7), autogroup). One that others are in, such as a terminal's, is left as it is.
-    if os.getsid(0) == os.getpid():
-        with suppress(OSError):
-            Path("/proc/self/autogroup").write_text(str(_NICENESS), encoding="ascii")
+    system.lower_priority(_NICENESS)
 
 
 async def _opened(directory: Path, reach: Reach) -> Shelf:

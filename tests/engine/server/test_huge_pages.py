@@ -4,7 +4,7 @@ import sys
 import pytest
 
 PROGRAM = """
-from p2pledger.engine.server.huge_pages import collapse_heap
+from p2pledger.engine.system import collapse_heap
 
 def huge_bytes():
     return next(int(line.split()[1]) for line in open("/proc/self/smaps_rollup") if "AnonHugePages" in line) * 1024

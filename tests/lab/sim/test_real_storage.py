@@ -1,6 +1,5 @@
 """The server's storage code in the simulator: it survives the faults, and the checkers find bugs planted in it."""
 
-import os
 import re
 import tempfile
 from collections.abc import Callable
@@ -67,7 +66,7 @@ def recover_no_votes(patch: pytest.MonkeyPatch) -> None:
 
 
 def sync_no_snapshot(patch: pytest.MonkeyPatch) -> None:
-    patch.setattr(snapshots, "os", SimpleNamespace(**vars(os) | {"fsync": lambda file: None}))
+    patch.setattr(snapshots, "system", SimpleNamespace(sync_file=lambda file: None))
 
 
 def prune_past_anchor(patch: pytest.MonkeyPatch) -> None:

@@ -3,7 +3,7 @@
 sessions.py    all sessions of one node: listens, dials, writes for many
 opening.py     from an address to an open session
 session.py     one session: its queue, its reader and its writer
-poller.py      one epoll descriptor, through which a node reads all its sessions
+poller.py      one selector, through which a node reads all its sessions
 tls.py         TLS over a socket that does not block
 """
 

@@ -12,8 +12,9 @@ dead.
 from __future__ import annotations
 
 import socket
-import struct
 from typing import Final
+
+from p2pledger.engine import system
 
 __all__ = ["LOOK_EVERY_S", "SILENCE_MS", "is_gone", "keep_alive", "silent_ms"]
 
@@ -23,32 +24,17 @@ SILENCE_MS: Final = 25_000
 """The shortest silence after which a peer's machine counts as dead."""
 _LONGEST_INTERVAL_MS: Final = 120_000
 """The kernel's longest retransmission interval (TCP_RTO_MAX)."""
-_TCP_INFO: Final = struct.Struct("=8B13I")
-"""The beginning of struct tcp_info in linux/tcp.h, up to ``tcpi_last_ack_recv``."""
 
 
 def keep_alive(sock: socket.socket) -> None:
     """Enable TCP keep-alive probes. They cost nothing on loopback."""
-    sock.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, 1)
-    for name, value in (("TCP_KEEPIDLE", 10), ("TCP_KEEPINTVL", 5), ("TCP_KEEPCNT", 3)):
-        if hasattr(socket, name):  # Linux
-            sock.setsockopt(socket.IPPROTO_TCP, getattr(socket, name), value)
+    system.enable_keep_alive(sock, idle_s=10, interval_s=5, probes=3)
 
 
 def silent_ms(sock: socket.socket) -> int:
     """Return how long a dead peer machine has been silent; 0 if it is alive, or its state is unknown."""
-    option = getattr(socket, "TCP_INFO", None)
-    if option is None:
-        return 0
-    try:
-        data = sock.getsockopt(socket.IPPROTO_TCP, option, _TCP_INFO.size)
-    except OSError:
-        return 0  # Whoever reads or writes next is told.
-    if len(data) < _TCP_INFO.size:
-        return 0
-    _, _, _, probes, backoff, _, _, _, rto_us, *more = _TCP_INFO.unpack(data)
-    unanswered, last_heard_ms = more[3], more[11]
-    return last_heard_ms if is_gone(unanswered, probes, backoff, rto_us // 1_000, last_heard_ms) else 0
+    state = system.retransmission_state(sock)
+    return state.silent_ms if state is not None and is_gone(*state) else 0
 
 
 def is_gone(unanswered: int, probes: int, backoff: int, rto_ms: int, last_heard_ms: int) -> bool:

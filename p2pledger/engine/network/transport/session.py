@@ -21,16 +21,15 @@ a session closes cleanly before that limit, and the dialling node reconnects.
 
 from __future__ import annotations
 
-import socket
 from collections import deque
 from collections.abc import Awaitable, Callable
-from contextlib import suppress
 from functools import partial
 from math import inf
 from typing import Final
 
 import trio
 
+from p2pledger.engine import system
 from p2pledger.engine.network.events import (
     Identity,
 )
@@ -164,10 +163,7 @@ class Session:
 
     def limit_unsent(self, size_bytes: int) -> None:
         """Limit the kernel's buffer of unsent bytes, so that the queue reflects a slow peer's progress."""
-        # 25 is Linux's number. A Python built against old headers, such as conda-forge's, lacks the name.
-        option = getattr(socket, "TCP_NOTSENT_LOWAT", 25)
-        with suppress(OSError):  # The connection has ended already.
-            self._stream.socket.setsockopt(socket.IPPROTO_TCP, option, size_bytes)
+        system.limit_unsent(self._stream.socket, size_bytes)
 
     def shape(self, link: Link | None) -> None:
         """Send future frames over a modelled link, or over none. Frames in flight are not affected."""

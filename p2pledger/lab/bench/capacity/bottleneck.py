@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
 from typing import Final
 
+from p2pledger.engine import system
 from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.capacity.budget import END_S, Budget, Run, what_is_overdue_ends_it
 from p2pledger.lab.bench.capacity.saturation import Saturated, saturate, saturating_rate, saturating_s
@@ -18,8 +18,6 @@ _LESS_BINDS: Final = 1.5
 """The speed-up that is assumed when a constraint is removed, to choose the load and length of the next run."""
 _BINDING_GAIN: Final = 0.10
 """The smallest gain for which a constraint counts as the bottleneck."""
-_MEMORY_DISK: Final = Path("/dev/shm")
-"""An in-memory folder that replaces the disk."""
 
 
 def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tuple[str | None, dict[str, float | None]]:
@@ -38,8 +36,8 @@ def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tup
         topology = Topology.parse(plan.network)
         relaxed["delay"] = replace(plan, network=topology.without_distance().manifest())
         relaxed["uplink"] = replace(plan, network=topology.without_bandwidth().manifest())
-    if _MEMORY_DISK.is_dir():
-        relaxed["fsync"] = replace(plan, disk=str(_MEMORY_DISK))
+    if system.MEMORY_DISK.is_dir():
+        relaxed["fsync"] = replace(plan, disk=str(system.MEMORY_DISK))
     gains: dict[str, float | None] = dict.fromkeys(relaxed)
     before = at.carried_per_s
     if at.paced_ms or not before:

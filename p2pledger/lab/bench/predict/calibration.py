@@ -16,6 +16,7 @@ from typing import Final
 import trio
 
 from p2pledger.cluster.temporary import TemporaryFolder
+from p2pledger.engine import system
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Event, Received, SessionOpened
 from p2pledger.engine.network.handshake import LocalEnd
@@ -166,24 +167,18 @@ def _large_commit(number: int) -> Sequence[Record]:
 def _commit_times(directory: Path, commits: Iterable[Sequence[Record]]) -> _CommitTimes:
     """Append to the record log of a new store, and transfer it now and then, as a server does."""
     used_us, waits_us, transfers_ns = [], [], []
-    with Store.open(directory, network_id=bytes(8), node_key=bytes(32), name="calibration", fresh=True) as store:
+    with (
+        Store.open(directory, network_id=bytes(8), node_key=bytes(32), name="calibration", fresh=True) as store,
+        closing(system.RunQueueClock()) as run_queue,  # A wait for a core is not the disk's.
+    ):
         store.start_log()
         for number, records in enumerate(commits, 1):
-            began_ns, processor_ns = time.perf_counter_ns() - _queued_ns(), time.thread_time_ns()
+            began_ns, processor_ns = time.perf_counter_ns() - run_queue.waited_ns(), time.thread_time_ns()
             store.append(records)
             used_us.append((time.thread_time_ns() - processor_ns) // 1_000)
-            waits_us.append(max(0, (time.perf_counter_ns() - _queued_ns() - began_ns) // 1_000 - used_us[-1]))
+            waits_us.append(max(0, (time.perf_counter_ns() - run_queue.waited_ns() - began_ns) // 1_000 - used_us[-1]))
             if number % _COMMITS_PER_TRANSFER == 0:
                 processor_ns = time.thread_time_ns()
                 store.transfer()
                 transfers_ns.append(time.thread_time_ns() - processor_ns)
     return _CommitTimes(fmean(used_us), tuple(waits_us), sum(transfers_ns) / 1_000 / len(used_us))
-
-
-def _queued_ns() -> int:
-    """Return how long this thread has waited for a core, where Linux reports it. That wait is not the disk's."""
-    try:
-        with open("/proc/thread-self/schedstat", "rb", buffering=0) as file:
-            return int(file.read().split()[1])
-    except OSError:
-        return 0

@@ -10,6 +10,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any, Concatenate, Generic, ParamSpec, Protocol, TypeVar
 
+from p2pledger.engine import system
 from p2pledger.engine.server.children import module_command, start_child
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -73,9 +74,7 @@ class Worker(Generic[_Object]):
 
 def memory_bytes(peak: bool = False) -> int:
     """Return this process's current or peak resident memory, in bytes."""
-    name = b"VmHWM:" if peak else b"VmRSS:"
-    lines = Path("/proc/self/status").read_bytes().splitlines()
-    return next(1_024 * int(line.split()[1]) for line in lines if line.startswith(name))
+    return system.peak_resident_bytes() if peak else system.resident_bytes()
 
 
 def _serve() -> None:
