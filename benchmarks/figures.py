@@ -239,7 +239,7 @@ def blocks_of(results: Results) -> dict[str, str]:
             ("measurement", "result"),
             ("median time to finality on four validators, at 100 trades a second",
              beside_peer("p50 at 100/s (ms)", "ms")),
-            ("trades a second under overload, signed beforehand", text(f"{OURS}: throughput")),
+            ("peak trades a second in an overload of seconds, signed beforehand", text(f"{OURS}: throughput")),
             (f"median time to finality in a market's daily mix, at {size['market_rate']:,} transactions a second",
              text("market p50", "ms")),
             ("trades a second from one bulk call of the library", text("each_of")),

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import ast
 import inspect
+import json
 import re
 import textwrap
 from collections.abc import Iterator, Mapping
@@ -25,6 +26,13 @@ from scripts.generate.markdown import anchor_of, cell
 from scripts.generate.protocol_tables import DESCRIBED, GENERATED
 
 
+def format_default(name: str, source: str) -> str:
+    """Return a field's default as a JSON file spells it."""
+    if source in ("None", "UNSET"):
+        return "left out"
+    return f"`{json.dumps({} if name == 'peers' else ast.literal_eval(source))}`"
+
+
 def fields_table(kind: type) -> Iterator[str]:
     """The fields of a dataclass, with the sentence that stands below each in its source."""
     (body,) = (
@@ -36,7 +44,7 @@ def fields_table(kind: type) -> Iterator[str]:
         # The directory is where config.json lies, and not in it.
         if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name) and node.target.id != "directory":
             said = below.value.value if isinstance(below, ast.Expr) and isinstance(below.value, ast.Constant) else ""
-            default = "" if node.value is None else f"`{ast.unparse(node.value)}`"
+            default = "" if node.value is None else format_default(node.target.id, ast.unparse(node.value))
             yield f"| `{node.target.id}` | {default} | {cell(str(said)).replace('``', '`')} |"
 
 

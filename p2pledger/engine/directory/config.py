@@ -122,6 +122,7 @@ class ServerConfig:
     name: str
     """The node's display name: 1 to 64 bytes."""
     listen_host: str = "127.0.0.1"
+    """The address on which the node listens; 0.0.0.0 or :: for all of the machine's."""
     listen_port: int = 0
     """The port on which the node listens; 0 picks a free port at every start."""
     peers: tuple[PeerAddress, ...] = ()
@@ -135,7 +136,7 @@ class ServerConfig:
     degree: int = 0
     """The number of neighbours in gossip; 0 connects to every node instead."""
     seeds: tuple[tuple[str, int], ...] | None = None
-    """Host and port of the seed nodes for peer discovery; empty on a seed itself. None disables discovery, so the node
+    """Host and port of the seed nodes for peer discovery; empty on a seed itself. Without this setting, the node
     connects only to its peers.
     """
     trace: bool = False

@@ -131,7 +131,7 @@ class Table(IntEnum):
     CAPACITY = 54, 81
     DRAFTS = 55, 81
     RECOVERY = 56, 81
-    # Empty in all released rules versions. Each holds up to 256 kinds of ``PartRow``.
+    # Each of the following holds up to 256 kinds of ``PartRow``.
     ORDER_BOOKS = 57, 81
     ISSUER_SERVICES = 58, 81
     PROGRAMS = 59, 81
@@ -340,7 +340,7 @@ class PartRow(TableRow):
     """Base class of rows that share a table with other kinds of rows (docs/internals/decisions.md).
 
         class Pledge(PartRow):
-            table: ClassVar[Table] = Table.COLLATERAL
+            table: ClassVar[Table] = Table.SHARED
             kind: ClassVar[int] = 1
             amount: int
 

@@ -1,4 +1,4 @@
-"""Sessions, gossip, fetch and sync around a node, without I/O; transport.py alone moves bytes."""
+"""Sessions, gossip, fetch and sync around a node, without I/O; ``transport/`` alone moves bytes."""
 
 from typing import TYPE_CHECKING
 

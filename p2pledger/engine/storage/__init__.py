@@ -1,4 +1,4 @@
-"""Durable storage: the block log, vote log, snapshots and query index."""
+"""Durable storage: the record log, block log, vote log and snapshots."""
 
 from typing import TYPE_CHECKING
 

@@ -98,6 +98,7 @@ class Parameters:
     max_signatures: int = 16
     """The maximum number of signatures on one transaction."""
     max_transaction_bytes: int = 65_536
+    """The maximum size of a signed transaction, in bytes."""
     max_batch_bytes: int = 262_144
     """The maximum size of a signed batch, in bytes."""
     max_batch_signatures: int = 4_096
@@ -123,6 +124,7 @@ class Parameters:
     drop_after_heights: int = 2_000
     """The number of blocks after which an unordered batch may be dropped, if it is also older than drop_after_ms."""
     drop_after_ms: int = 120_000
+    """The age after which an unordered batch may be dropped, if ``drop_after_heights`` blocks have passed too."""
     slot_ms: int = 1_000
     """The length of a slot under pos, dpos and poa; the target block time under pow."""
     finality_depth: int = 30
