@@ -120,7 +120,7 @@ def test_the_index_is_read_without_a_rebuild(facts):
         explained = index.entries_between(1, index.height, explained=True)
         causes = {entry[-5] for _, _, entries in explained for entry in entries if entry[1] == 0}
     expected = {"issue", "pool_entry", "rscoin_issue", "trade_purchase", "trade_sale", "trading_reservation"}
-    assert causes == expected | ({"transfer"} if Path("replica").exists() else set())
+    assert causes == expected | ({"cash_transfer"} if Path("replica").exists() else set())
 
 
 def test_a_followed_export_has_its_rows_and_its_hold(facts, run):
