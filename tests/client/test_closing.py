@@ -61,7 +61,7 @@ async def test_a_connection_closes_its_outbox_and_its_streams(library, cluster, 
 
 
 @in_each_style
-async def test_a_connection_that_fails_leaves_nothing(library, tmp_path):
+async def test_a_failed_connection_leaks_no_resources(library, tmp_path):
     async with leaving_nothing():
         with pytest.raises(BadConfiguration):
             async with using(library.connect(tmp_path)):

@@ -29,7 +29,7 @@ def without_node(cluster, open_one, calls):
             each.close()
 
 
-def test_the_calls_of_a_ledger_and_its_client_the_light_client_and_the_audits():
+def test_ledger_client_light_client_and_audit_calls_survive_a_lost_node():
     with sync.Cluster(4, seed=11, members=REGULATORS, processes=False, index=False) as cluster:
         cluster.run_trio(open_pools, cluster.inner, BOND)
         setup, account = cluster.ledger("broker-5"), cluster.consortium.account("broker-5")
@@ -69,7 +69,7 @@ def test_the_calls_of_a_ledger_and_its_client_the_light_client_and_the_audits():
         assert setup.holdings("broker-6")[CASH] - before == Decimal("0.50")
 
 
-def test_the_calls_of_linked_ledgers_and_the_relayer():
+def test_linked_ledger_and_relayer_calls_survive_a_lost_node():
     with sync.LinkedClusters(seed=11, validators=4, processes=False, index=False) as pair:
         terms, spare = pair.ledgers.terms(*LEGS), pair.ledgers.terms(*LEGS)
         cash = pair.ledgers.describe("cash")
@@ -123,7 +123,7 @@ def test_high_level_calls_wait_for_their_only_node_and_a_client_does_not():
         assert client.final_height() > 0
 
 
-async def test_a_read_that_moves_does_not_hide_the_loss_of_submitted_transactions():
+async def test_a_read_that_fails_over_does_not_hide_the_loss_of_submitted_transactions():
     async with Cluster(4, seed=11, processes=False, index=False) as cluster:
         ledger = await cluster.ledger("broker-5")
         client, operations = ledger.client, [await ledger.operation("transfer", **PAYMENT)]

@@ -15,7 +15,7 @@ from p2pledger.primitives.text.amounts import smallest_units, units_of, units_or
         ("871.0", 0, 871), ("1.000", 3, 1_000), ("0.0500", 2, 5), ("150 units", 2, 150), ("1,500 units", 0, 1_500),
     ],
 )  # fmt: skip
-def test_an_amount_has_one_meaning_in_every_writing(text: str, decimals: int, units: int) -> None:
+def test_every_notation_of_an_amount_gives_the_same_value(text: str, decimals: int, units: int) -> None:
     assert units_of(text, decimals, "CNY@ICBC") == units
 
 
@@ -32,18 +32,18 @@ def test_an_amount_has_one_meaning_in_every_writing(text: str, decimals: int, un
         ("−5", 2, "amounts are positive"),
     ],
 )
-def test_what_may_mean_two_amounts_is_refused_with_both(text: str, decimals: int, words: str) -> None:
+def test_an_ambiguous_amount_is_refused_with_both_readings(text: str, decimals: int, words: str) -> None:
     with pytest.raises(InvalidInput, match=words):
         units_of(text, decimals, "CNY@ICBC")
 
 
-def test_a_count_of_smallest_units_has_no_parts() -> None:
+def test_a_count_of_smallest_units_has_no_fraction() -> None:
     assert smallest_units("105,025") == 105_025
     with pytest.raises(InvalidInput, match="have no fractions"):
         smallest_units("1.5")
 
 
-def test_whole_numbers_stay_smallest_units_where_they_were_and_it_is_told() -> None:
+def test_plain_integers_stay_smallest_units_with_a_warning() -> None:
     heard: list[str] = []
     assert units_or_amount("5", 2, "CNY@ICBC", heard.append) == 5
     assert heard == ["5 was taken as 0.05 CNY@ICBC, counted in smallest units; for 5 CNY@ICBC write 5.00"]

@@ -36,7 +36,7 @@ headers = st.builds(
 
 
 @given(headers, st.lists(hashes, max_size=40, unique=True), st.sampled_from([b"", bytes(64)]))
-def test_a_block_reads_back(header: Header, digests: list[bytes], seal: bytes) -> None:
+def test_a_block_round_trips(header: Header, digests: list[bytes], seal: bytes) -> None:
     block = Block(replace(header, batches_root=core.merkle_root(digests)), tuple(digests), seal)
     again = Block.decode(block.encode())
     assert again == block
@@ -45,7 +45,7 @@ def test_a_block_reads_back(header: Header, digests: list[bytes], seal: bytes) -
 
 
 @given(headers, headers)
-def test_the_id_names_every_field(first: Header, second: Header) -> None:
+def test_the_id_commits_to_every_field(first: Header, second: Header) -> None:
     assert (first == second) is (first.id == second.id)
     for name in ("view", "height", "time_ms", "epoch"):
         assert replace(first, **{name: getattr(first, name) ^ 1}).id != first.id
@@ -89,7 +89,7 @@ def test_a_seal_has_64_bytes_or_none_and_a_proof_at_most_512() -> None:
     assert refusal((replace(block.header, proof=bytes(513)).values(), block.digests, b"")) == "malformed"
 
 
-def test_unknown_versions_are_refused_by_name() -> None:
+def test_unknown_versions_are_refused_with_a_reason() -> None:
     block = samples.full_block()
     assert refusal(((2, *block.header.values()[1:]), block.digests, b"")) == "unknown_version"
     for version in (0, 2):
@@ -133,7 +133,7 @@ def test_a_signed_batch_is_what_the_core_scans() -> None:
     assert [columns.transaction(index) for index in range(columns.count)] == transactions
 
 
-def test_a_spoiled_batch_is_refused_or_has_another_digest() -> None:
+def test_a_corrupted_batch_is_refused_or_has_another_digest() -> None:
     """A batch is named by its bytes: no other bytes pass under the same name, but for the maker's signature."""
     maker = KEYS[0]
     batch = core.encode_batch(NETWORK, maker.public_key, 0, 1, samples.signed_transactions())

@@ -67,13 +67,13 @@ def test_a_value_is_encoded_in_its_shortest_form_and_read_back(value: Value) -> 
 
 
 @pytest.mark.parametrize("edge", [0, 127, 128, 255, 256, 65_535, 65_536, 2**32 - 1, 2**32, U64_MAX])
-def test_integers_change_their_form_at_the_edges(edge: int) -> None:
+def test_integer_encoding_changes_at_width_boundaries(edge: int) -> None:
     assert read(encode(edge)) == edge
     assert encode(edge) == by_hand(edge)
 
 
 @pytest.mark.parametrize("length", [0, 31, 32, 255, 256, 65_535, 65_536])
-def test_lengths_change_their_form_at_the_edges(length: int) -> None:
+def test_length_encoding_changes_at_width_boundaries(length: int) -> None:
     for value in (b"x" * length, "x" * length):
         assert encode(value) == by_hand(value)
         assert read(encode(value)) == value
@@ -82,7 +82,7 @@ def test_lengths_change_their_form_at_the_edges(length: int) -> None:
 
 
 @given(st.binary(max_size=60))
-def test_whatever_is_read_is_written_the_same_way(data: bytes) -> None:
+def test_any_accepted_input_reencodes_to_the_same_bytes(data: bytes) -> None:
     try:
         value = read(data)
     except PeerFault:
@@ -157,7 +157,7 @@ def test_nested_arrays_that_claim_too_much_take_no_memory(mark: bytes, width: in
 
 
 @pytest.mark.parametrize("size_bytes", [1_000, 5_000])
-def test_what_is_long_is_read_like_what_is_short(size_bytes: int) -> None:
+def test_long_and_short_inputs_decode_alike(size_bytes: int) -> None:
     value = (1, (b"x" * size_bytes, (2, None, True)), "y")
     assert read(encode(value)) == value
     assert decode(memoryview(encode(value)), limit_bytes=10_000, what="value") == value
@@ -175,7 +175,7 @@ def test_depth_counts_arrays() -> None:
         encode((deepest,))
 
 
-def test_the_limit_is_judged_before_the_bytes() -> None:
+def test_the_size_limit_is_checked_before_decoding() -> None:
     with pytest.raises(PeerFault) as caught:
         decode(b"\xff" * 11, limit_bytes=10, what="value")
     assert caught.value.code == "too_large"

@@ -27,7 +27,7 @@ def test_every_day_of_1970_to_2110_and_around_the_turns_of_centuries() -> None:
     st.datetimes(datetime(1970, 1, 3), datetime(9999, 12, 30)),  # noqa: DTZ001
     st.integers(-1_439, 1_439),
 )
-def test_moments_of_any_place(moment: datetime, offset: int) -> None:
+def test_timestamps_with_any_utc_offset(moment: datetime, offset: int) -> None:
     there = moment.replace(microsecond=moment.microsecond // 1_000 * 1_000, tzinfo=timezone(timedelta(minutes=offset)))
     time_ms = (there - datetime(1970, 1, 1, tzinfo=UTC)) // timedelta(milliseconds=1)
     assert time_of_text(there.isoformat(timespec="milliseconds")) == time_ms
@@ -35,7 +35,7 @@ def test_moments_of_any_place(moment: datetime, offset: int) -> None:
     assert datetime.fromisoformat(time_text(time_ms)) == there
 
 
-def test_what_is_written_in_short() -> None:
+def test_short_timestamp_formats() -> None:
     assert time_of_text("2026-03-02T10:00+08:00") == time_of_text("2026-03-02 02:00:00Z") == 1_772_416_800_000
     assert time_text(1_772_416_800_000) == "2026-03-02T02:00:00Z"
     assert time_text(1_772_416_800_001) == "2026-03-02T02:00:00.001Z"
@@ -48,7 +48,7 @@ def test_what_is_written_in_short() -> None:
     ["", "2026-3-2", "2026-02-29", "2026-13-01", "2026-00-01", "2026-01-00", "1969-12-31", "20260302", "2100-02-29",
      "2026-03-02T10:00:00Z", "٢026-03-02"],
 )  # fmt: skip
-def test_what_is_no_day(text: str) -> None:
+def test_invalid_dates_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match="not a day"):
         day_of_text(text)
 
@@ -59,6 +59,6 @@ def test_what_is_no_day(text: str) -> None:
      "2026-03-02T10:00:00.0001Z", "2026-03-02T10:00:00+8", "2026-03-02T10:00:00+24:00", "1970-01-01T00:00+00:01",
      "2026-02-30T10:00Z", "tomorrow"],
 )  # fmt: skip
-def test_what_is_no_moment(text: str) -> None:
+def test_invalid_timestamps_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match=r"not a time|not a day|before 1970"):
         time_of_text(text)

@@ -93,18 +93,18 @@ def behaviour(kind: Any) -> list[object]:
     [(dataclass, dataclass), (dataclass, dataclasses.dataclass), (dataclasses.dataclass, dataclass)],
     ids=["both", "child", "base"],
 )
-def test_they_behave_as_standard_dataclasses(child: Any, base: Any) -> None:
+def test_deferred_dataclasses_behave_like_standard_ones(child: Any, base: Any) -> None:
     standard = classes(dataclasses.dataclass, dataclasses.dataclass)
     for ours, theirs in zip(classes(child, base), standard, strict=True):
         assert behaviour(ours) == behaviour(theirs)
 
 
 @pytest.mark.skipif(not hasattr(copy, "replace"), reason="copy.replace is new in Python 3.13")
-def test_they_are_copied_with_changes() -> None:
+def test_deferred_dataclasses_support_replace() -> None:
     assert copy.replace(Lot(3), units=4) == Lot(4)
 
 
-def test_they_are_pickled() -> None:
+def test_deferred_dataclasses_can_be_pickled() -> None:
     assert pickle.loads(pickle.dumps(Lot(3))) == Lot(3)
 
 
@@ -118,7 +118,7 @@ def test_an_attribute_is_made_once_at_its_first_use_for_the_class_that_has_it() 
 
 
 @pytest.mark.slow
-def test_whatever_the_package_defers_can_be_made() -> None:
+def test_every_deferred_attribute_in_the_package_can_be_built() -> None:
     """A field without an encoding would otherwise show only when its class is first used."""
     names = [found.name for found in pkgutil.walk_packages(p2pledger.__path__, "p2pledger.") if "._" not in found.name]
     things = [thing for name in names for thing in vars(import_module(name)).values()]

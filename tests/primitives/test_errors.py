@@ -5,7 +5,7 @@ import pytest
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError, PeerFault
 
 
-def test_the_sentence_has_all_its_parts() -> None:
+def test_the_error_message_has_all_its_parts() -> None:
     error = InvalidInput("it broke", where="here", why="it was old", hint="Buy another")
     assert str(error) == "it broke (in here): it was old. Buy another"
     assert str(InvalidInput("it broke")) == "it broke"

@@ -71,7 +71,7 @@ def test_votes_that_contradict_each_other_convict_their_signer(first: bytes, sec
         (ballot(NOTARISE, OTHER), ballot(FINALISE)),
     ],
 )
-def test_what_honest_signers_do_is_no_evidence(first: bytes, second: bytes) -> None:
+def test_honest_votes_are_not_evidence(first: bytes, second: bytes) -> None:
     """Among it: to notarise a leader's one block and to finalise its other one, which the others notarised."""
     assert judge(first, second) == "no_contradiction"
 
@@ -172,7 +172,7 @@ def test_bytes_that_are_no_statements_are_malformed() -> None:
             assert not isinstance(judge(statement, mutant), Culprit), "no mutant of one statement convicts its signer"
 
 
-def test_evidence_reads_back_and_says_its_kind() -> None:
+def test_evidence_round_trips_and_says_its_kind() -> None:
     one, other = ballot(NOTARISE), ballot(NOTARISE, OTHER)
     evidence = Evidence.of(EvidenceKind.VOTES, one, other)
     assert evidence == Evidence.of(EvidenceKind.VOTES, other, one), "equal contradictions give equal bytes"

@@ -127,7 +127,7 @@ def test_texts_ascend_by_their_bytes_not_by_their_length() -> None:
                 field.read(fields)
 
 
-def test_a_value_and_its_array_say_the_same() -> None:
+def test_a_value_matches_its_array_encoding() -> None:
     part = Part("abc", 5)
     assert values_of(Part.form, part) == ("abc", 5)
     assert ListOf("parts", Record("part", Part)).encode((part, part)) == (("abc", 5), ("abc", 5))
@@ -160,7 +160,7 @@ class Whole(Operation):
     amount: Amount = 7
 
 
-def test_annotations_say_the_form() -> None:
+def test_annotations_define_the_schema() -> None:
     assert Whole.form == (
         f.Account("by"),
         f.Account("absent", optional=True),
@@ -183,7 +183,7 @@ def test_a_record_is_written_read_and_restored_by_functions_of_its_own() -> None
     assert type(restorer_of(Inner)(1, "red").side) is Side
 
 
-def test_what_somebody_sent_is_a_fault_and_what_was_stored_a_broken_state() -> None:
+def test_malformed_input_is_a_peer_fault_and_malformed_storage_a_broken_state() -> None:
     with pytest.raises(PeerFault, match="an integer up to 1") as caught:
         reader_of(Inner)(Fields((2, "red"), what="inner", count=2))
     assert caught.value.code == "malformed"
@@ -193,7 +193,7 @@ def test_what_somebody_sent_is_a_fault_and_what_was_stored_a_broken_state() -> N
         restorer_of(Inner)(2, "red")
 
 
-def test_an_operation_may_still_say_its_form_beside_plain_fields() -> None:
+def test_an_operation_may_still_declare_an_explicit_schema() -> None:
     @dataclass(frozen=True)
     class Old(Operation):
         code: ClassVar[int] = 201

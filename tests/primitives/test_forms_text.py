@@ -110,7 +110,7 @@ WRITTEN: list[tuple[f.Field, Any, Any]] = [
 
 
 @pytest.mark.parametrize(("field", "plain", "value"), WRITTEN)
-def test_what_people_may_write(field: f.Field, plain: Any, value: Any) -> None:
+def test_accepted_notations(field: f.Field, plain: Any, value: Any) -> None:
     assert t.value_of(field, plain, NAMES) == value
 
 
@@ -179,7 +179,7 @@ REFUSED: list[tuple[f.Field, Any, str]] = [
 
 
 @pytest.mark.parametrize(("field", "plain", "words"), REFUSED)
-def test_what_else_is_refused_with_what_it_should_be(field: f.Field, plain: Any, words: str) -> None:
+def test_invalid_notation_is_refused_with_the_expected_format(field: f.Field, plain: Any, words: str) -> None:
     with pytest.raises(InvalidInput, match=words):
         t.value_of(field, plain, NAMES)
 
@@ -196,7 +196,7 @@ def test_amounts_are_in_the_decimals_of_the_asset_beside_them() -> None:
     }  # fmt: skip
 
 
-def test_what_a_number_was_taken_for_is_told_with_the_name_of_its_field() -> None:
+def test_the_interpretation_of_a_number_is_reported_with_its_field() -> None:
     heard: list[str] = []
     fields = {
         "by": "alice", "name": "SH", "utc_offset": "480", "weekend": "5,sun", "holidays": "2026-10-01",
@@ -272,7 +272,7 @@ def test_a_plain_integer_is_whole_units_or_refused_except_under_released_spellin
     assert read("0", whole_units=True) == 0
 
 
-def test_what_is_meant_by_all_is_written_so() -> None:
+def test_unlimited_values_are_written_as_all_or_any() -> None:
     heard: list[str] = []
     names = t.Names({}, {CASH: 2}, heard.append)
     quantity = next(field for field in Order.form if field.name == "quantity")
@@ -290,7 +290,7 @@ def test_what_is_meant_by_all_is_written_so() -> None:
 
 
 @pytest.mark.parametrize("kind", OPERATIONS.values(), ids=f.operation_name)
-def test_what_a_field_is_said_to_take_it_takes(kind: type[f.Operation]) -> None:
+def test_each_field_accepts_its_documented_notation(kind: type[f.Operation]) -> None:
     """The example that help and refusals give is tried: nobody is refused what he was told to write."""
     names = t.Names({}, {BOND: 0, CASH: 2})
     for field, _ in f.fields_within(kind.form):
@@ -306,7 +306,7 @@ def test_the_assets_of_amounts_can_be_looked_up_first() -> None:
     assert t.assets_named("pay", {}) == set()
 
 
-def test_a_salt_is_given_to_what_asks_for_one() -> None:
+def test_operations_that_need_a_salt_get_one() -> None:
     fields = {"account": "alice", "amount": "5", "key": KEY.hex()}
     assert t.operation_of("stake", fields, NAMES, b"s" * 16) == tx.Stake(ALICE, 5, b"s" * 16, KEY)
     assert t.operation_of("stake", fields | {"salt": "00" * 16}, NAMES, b"s" * 16).values()[3] == bytes(16)
@@ -314,7 +314,7 @@ def test_a_salt_is_given_to_what_asks_for_one() -> None:
         t.operation_of("stake", fields, NAMES)
 
 
-def test_wrong_names_are_answered_with_the_nearest_right_one() -> None:
+def test_unknown_names_suggest_the_closest_match() -> None:
     with pytest.raises(InvalidInput, match=r"'set-polcy' is not an operation. Did you mean set_policy\?") as caught:
         t.operation_of("set-polcy", {}, NAMES)
     assert caught.value.code == "unknown_operation"
@@ -324,13 +324,13 @@ def test_wrong_names_are_answered_with_the_nearest_right_one() -> None:
         t.operation_of("transfer", {"source": "alice"}, NAMES)
 
 
-def test_what_is_wrong_as_a_whole_is_refused_before_it_is_sent() -> None:
+def test_an_inconsistent_operation_is_refused_before_it_is_sent() -> None:
     policy = Policy(5, ((KEY, 1),))
     with pytest.raises(InvalidInput, match="the arguments of set_policy are not valid"):
         t.operation_of("set_policy", {"account": "alice", "policy": policy}, NAMES)
 
 
-def test_an_lei_with_check_digits_that_none_has_is_refused_before_it_is_sent() -> None:
+def test_an_lei_with_impossible_check_digits_is_refused_before_it_is_sent() -> None:
     fields = {"sponsor": "00" * 32, "party": "11" * 32, "name": "A fund", "country": "DE", "roles": "broker"}
     t.operation_of("register_party", {**fields, "lei": "5493001KJTIIGC8Y1R12"}, NAMES)
     with pytest.raises(InvalidInput, match="ends in 01, and the check digits of an LEI are 02 to 98"):

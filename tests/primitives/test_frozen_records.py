@@ -30,7 +30,7 @@ class Derived:
         object.__setattr__(self, "double", 2 * self.one)
 
 
-def test_a_replaced_record_is_that_of_dataclasses() -> None:
+def test_replace_matches_dataclasses_replace() -> None:
     changes = {"reason": IsoReason.FUTU, "entry": Moment(3, 4), "due_ms": 5}
     made = replace(ROW, **changes)
     assert made == dataclasses.replace(ROW, **changes) != ROW
@@ -41,7 +41,7 @@ def test_a_replaced_record_is_that_of_dataclasses() -> None:
 
 
 @pytest.mark.parametrize("record", [ROW, SetHold(b"i" * 32, b"p" * 32, True)])
-def test_what_was_made_cannot_be_changed(record: InstructionRow | SetHold) -> None:
+def test_built_records_are_immutable(record: InstructionRow | SetHold) -> None:
     made, first = replace(record), dataclasses.fields(record)[0].name
     with pytest.raises(FrozenInstanceError):
         setattr(made, first, b"another")
@@ -49,7 +49,7 @@ def test_what_was_made_cannot_be_changed(record: InstructionRow | SetHold) -> No
         delattr(made, first)
 
 
-def test_the_limits_that_a_class_has_are_asked() -> None:
+def test_class_invariants_are_checked() -> None:
     with pytest.raises(AssertionError, match="a holding is negative"):
         replace(Holding(1, 2), free=-1)
 
@@ -59,7 +59,7 @@ def test_other_dataclasses_are_made_by_their_constructors() -> None:
     assert replace(Derived(1), one=4).double == 8
 
 
-def test_a_field_that_there_is_not_is_named() -> None:
+def test_an_unknown_field_is_reported() -> None:
     with pytest.raises(TypeError, match="Moment has no field day"):
         replace(Moment(1, 2), day=3)  # type: ignore[call-arg]
     with pytest.raises(TypeError, match="no field double"):

@@ -95,7 +95,7 @@ def test_real_messages_are_read(decoder: Decoder) -> None:
 
 
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
-def test_spoiled_messages_are_refused_by_name_or_mean_exactly_their_bytes(decoder: Decoder) -> None:
+def test_corrupted_messages_are_refused_with_a_reason_or_mean_exactly_their_bytes(decoder: Decoder) -> None:
     dice, accepted, refused = random.Random(decoder.name), 0, 0
     for original in decoder.originals:
         for mutant in spoiled(original, dice, 3_000 // len(decoder.originals)):
@@ -127,7 +127,7 @@ def test_noise_is_refused() -> None:
                 decoder.through(noise)
 
 
-def test_spoiled_policies_are_refused_or_mean_exactly_their_values() -> None:
+def test_corrupted_policies_are_refused_or_mean_exactly_their_values() -> None:
     original = encode(Policy.of(*(key.public_key for key in samples.KEYS), threshold=3).values())
     policies = Decoder("policy", through_policy, [original])
     for mutant in samples.spoiled_values(original, random.Random(2), 3_000):
@@ -193,7 +193,7 @@ TEXTS = {
 
 
 @pytest.mark.parametrize("text", TEXTS.values(), ids=TEXTS)
-def test_both_read_the_same_texts(text: bytes) -> None:
+def test_the_core_and_python_accept_the_same_texts(text: bytes) -> None:
     """Names in other encodings than UTF-8, cut short, written too long, or of surrogates."""
     original = samples.transaction(samples.OPERATIONS[5]).sign(samples.KEYS[:1])
     written = "Renminbi 人民币".encode()

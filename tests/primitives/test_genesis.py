@@ -37,7 +37,7 @@ PUBLIC = replace(
 ).check()
 
 
-def test_a_genesis_reads_back_with_the_same_hash() -> None:
+def test_a_genesis_round_trips_with_the_same_hash() -> None:
     again = Genesis.decode(GENESIS.encode())
     assert again == GENESIS
     assert again.hash == GENESIS.hash == hashlib.sha256(b"p2pl.ge1" + GENESIS.encode()).digest()
@@ -48,7 +48,7 @@ def test_the_order_in_which_validators_were_written_does_not_matter() -> None:
     assert replace(GENESIS, validators=GENESIS.validators[::-1]).hash == GENESIS.hash
 
 
-def test_every_part_of_it_names_the_network() -> None:
+def test_every_genesis_field_changes_the_network_id() -> None:
     others = [
         replace(GENESIS, name="another"),
         replace(GENESIS, time_ms=1),
@@ -61,7 +61,7 @@ def test_every_part_of_it_names_the_network() -> None:
     assert len({genesis.hash for genesis in [GENESIS, *others]}) == len(others) + 1
 
 
-def test_money_stakes_profile_and_engine_name_the_network_and_read_back() -> None:
+def test_money_stakes_profile_and_engine_change_the_network_id_and_round_trip() -> None:
     assert Genesis.decode(PUBLIC.encode()) == PUBLIC
     assert PUBLIC.issued == 707
     others = [
@@ -93,7 +93,7 @@ def test_the_genesis_block_carries_its_hash_and_validators() -> None:
     assert GENESIS.members[0].account == account_named("csdc")
 
 
-def test_another_way_of_writing_the_same_genesis_is_refused() -> None:
+def test_a_noncanonical_genesis_is_refused() -> None:
     """Otherwise two files of one network would have two hashes."""
     first, second = (seat.key for seat in GENESIS.validator_set.members[:2])
     data = GENESIS.encode()
@@ -132,12 +132,12 @@ CONTRADICTIONS = {
 
 
 @pytest.mark.parametrize("genesis", CONTRADICTIONS.values(), ids=CONTRADICTIONS)
-def test_contradictions_are_told(genesis: Genesis) -> None:
+def test_an_inconsistent_genesis_is_refused(genesis: Genesis) -> None:
     with pytest.raises(BadConfiguration):
         genesis.check()
 
 
-def test_contradictions_are_told_when_it_is_read() -> None:
+def test_an_inconsistent_genesis_is_refused_when_decoded() -> None:
     for name in ("unknown profile", "an unknown role", "a register of nobody", "limits that do not nest"):
         with pytest.raises(BadConfiguration):
             Genesis.decode(CONTRADICTIONS[name].encode())

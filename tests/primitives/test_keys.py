@@ -13,7 +13,7 @@ SIGNATURE = bytes.fromhex(
 )
 
 
-def test_the_example_of_the_standard() -> None:
+def test_the_standards_test_vector() -> None:
     keypair = Keypair.from_seed(SEED)
     assert keypair.public_key == PUBLIC
     assert keypair.seed == SEED
@@ -29,7 +29,7 @@ def test_every_bit_of_a_signature_counts() -> None:
         assert not verify(PUBLIC, bytes(spoiled), b"\x72")
 
 
-def test_the_secret_is_not_shown_and_equality_asks_for_the_public_key() -> None:
+def test_the_secret_is_hidden_and_equality_uses_the_public_key() -> None:
     keypair = Keypair.from_seed(SEED)
     assert SEED.hex() not in repr(keypair)
     assert repr(SEED) not in repr(keypair)

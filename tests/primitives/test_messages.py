@@ -10,7 +10,7 @@ from tests.primitives import samples
 
 
 @pytest.mark.parametrize("message", samples.sample_messages(), ids=lambda message: type(message).__name__)
-def test_a_message_reads_back(message: Message) -> None:
+def test_a_message_round_trips(message: Message) -> None:
     assert decode_message(message.encode()) == message
     assert len(message.values()) == message.count - 1
 
@@ -53,11 +53,11 @@ def test_every_message_has_a_number_of_its_own_and_a_sample() -> None:
         (bytes(MAX_MESSAGE_BYTES + 1), "too_large"),
     ],
 )
-def test_what_is_no_message_is_refused(payload: bytes, code: str) -> None:
+def test_malformed_messages_are_refused(payload: bytes, code: str) -> None:
     with pytest.raises(PeerFault) as caught:
         decode_message(payload)
     assert caught.value.code == code
 
 
-def test_the_names_that_are_offered_exist() -> None:
+def test_exported_names_exist() -> None:
     assert all(hasattr(messages, name) for name in messages.__all__)

@@ -28,7 +28,7 @@ REAL = ("US0378331005", "AU0000XVGZA3", "GB0002634946", "DE0005140008", "DE00076
 
 
 @given(instruments, register_codes)
-def test_a_name_is_16_bytes_and_reads_back(instrument: str, register: str) -> None:
+def test_a_name_is_16_bytes_and_round_trips(instrument: str, register: str) -> None:
     text = f"{instrument}@{register}"
     asset = asset_id(text)
     assert len(asset) == 16
@@ -48,7 +48,7 @@ def test_the_registers_of_one_instrument_are_neighbours(pairs: list[tuple[str, s
     ["", "@", "CNY", "CNY@", "@ICBC", "cny@ICBC", "CNY@icbc", "CNY@ICBCX", "DE00051400081@CSDC", "C Y@ICBC", "CNY@IC@B",
      "CNY\n@ICBC", "CNY@ICBC\n", "ÄÖÜ@ICBC", "CNY\0@ICBC"],
 )  # fmt: skip
-def test_what_is_no_name_is_refused(text: str) -> None:
+def test_invalid_names_are_refused(text: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         asset_id(text)
     assert caught.value.code == "bad_asset_name"
@@ -66,7 +66,7 @@ def test_real_isins_are_valid_and_only_with_their_own_check_digit(isin: str) -> 
 
 
 @pytest.mark.parametrize("isin", REAL)
-def test_every_exchange_of_neighbouring_digits_but_0_and_9_is_caught(isin: str) -> None:
+def test_every_adjacent_transposition_except_0_and_9_is_detected(isin: str) -> None:
     """What a Luhn sum promises."""
     for at in range(2, 11):
         first, second = isin[at], isin[at + 1]
@@ -79,7 +79,7 @@ def test_every_exchange_of_neighbouring_digits_but_0_and_9_is_caught(isin: str) 
     ["", "US037833100", "US03783310055", "us0378331005", "0S0378331005", "US037833100A", "US03783310\u0665\u0660",
      "US0378331005\n", "US0378331005\0", "USÉ378331005"],
 )  # fmt: skip
-def test_other_texts_are_no_isin(text: str) -> None:
+def test_invalid_isins_are_refused(text: str) -> None:
     assert not isin_is_valid(text)
 
 
@@ -93,7 +93,7 @@ def test_all_isins_of_a_trading_day_are_valid(shared_data) -> None:
     assert all(asset_text(asset_id(f"{isin}@CSDC")) == f"{isin}@CSDC" for isin in isins)
 
 
-def test_accounts_are_hashes_of_what_the_protocol_says() -> None:
+def test_account_ids_are_hashed_as_the_protocol_specifies() -> None:
     assert account_named("alice") == tagged_hash(b"p2pl.ac1", b"\xa5alice")
     policy = (1, ((b"k" * 32, 1),), 1)
     opened = account_opened(b"o" * 32, b"s" * 16, policy)

@@ -27,7 +27,7 @@ def test_a_policy_is_satisfied_by_weight(weights: dict[bytes, int], data: st.Dat
     assert not policy.satisfied_by([])
 
 
-def test_two_of_three() -> None:
+def test_a_two_of_three_policy() -> None:
     policy = Policy.of(C, A, B, threshold=2)
     assert [key for key, _ in policy.keys] == [A, B, C]
     for count in range(4):
@@ -58,7 +58,7 @@ def test_two_of_three() -> None:
         (1, tuple((bytes([number]) * 32, 1) for number in range(MAX_POLICY_KEYS + 1)), 1),
     ],
 )
-def test_every_other_form_is_refused(values: Value) -> None:
+def test_malformed_policies_are_refused(values: Value) -> None:
     with pytest.raises(PeerFault) as caught:
         Policy.decode(values)
     assert caught.value.code == "malformed"

@@ -22,6 +22,6 @@ def test_a_rate_is_read_as_it_is_written(written: str, billionths: int, shown: s
 
 
 @pytest.mark.parametrize("written", ["3.125", "3,125%", "1.12345678%", "1000.1%", "-2000%", "%", ""])
-def test_what_is_no_rate_is_refused(written: str) -> None:
+def test_invalid_rates_are_refused(written: str) -> None:
     with pytest.raises(ValueError, match="a rate"):
         read_rate(written)

@@ -68,7 +68,7 @@ def test_lines_are_counted_as_an_editor_does() -> None:
         ("", 1, "no line names the columns"),
     ],
 )  # fmt: skip
-def test_what_may_mean_two_things_is_refused_with_its_line(text: str, line: int, why: str) -> None:
+def test_an_ambiguous_table_is_refused_with_its_line(text: str, line: int, why: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         list(table(text))
     assert caught.value.where == f"t.csv, line {line}"

@@ -27,7 +27,7 @@ SAVED = {
 
 
 @pytest.mark.parametrize("form", SAVED)
-def test_one_text_in_all_the_forms_in_which_it_is_saved(form: str) -> None:
+def test_every_file_encoding_gives_the_same_text(form: str) -> None:
     assert text_of(SAVED[form], "file.toml") == TEXT
 
 
@@ -42,7 +42,7 @@ def test_one_text_in_all_the_forms_in_which_it_is_saved(form: str) -> None:
         (b"\x1f\x8brest", "file.toml", "compressed"),
     ],
 )  # fmt: skip
-def test_what_cannot_be_known_is_refused_with_its_line_and_what_to_do(data: bytes, where: str, why: str) -> None:
+def test_undecodable_text_is_refused_with_its_line_and_a_hint(data: bytes, where: str, why: str) -> None:
     with pytest.raises(InvalidInput) as caught:
         text_of(data, "file.toml", error=BadConfiguration, code="some_code")
     error = caught.value
@@ -53,7 +53,7 @@ def test_what_cannot_be_known_is_refused_with_its_line_and_what_to_do(data: byte
     assert "UTF-8" in error.hint
 
 
-def test_json_is_read_from_any_of_them_and_says_what_is_wrong() -> None:
+def test_json_is_read_in_any_encoding_and_errors_are_explained() -> None:
     text = '{\n "name": "上海",\n "weight": 2\n}\n'
     for data in (text.encode("utf-8-sig"), text.encode("utf-16"), text.replace("\n", "\r\n").encode()):
         assert json_of(data, "file.json", "proposal") == {"name": "上海", "weight": 2}
@@ -77,20 +77,20 @@ def test_json_is_read_from_any_of_them_and_says_what_is_wrong() -> None:
         ("```\na = 1\n", "line 1", ""),
     ],
 )
-def test_toml_says_what_only_looks_right(text: str, where: str, hint: str) -> None:
+def test_toml_errors_give_a_location_and_a_hint(text: str, where: str, hint: str) -> None:
     with pytest.raises(InvalidInput, match="the manifest is not TOML") as caught:
         toml_of(text, "network.toml", "the manifest")
     assert where in caught.value.why
     assert hint in caught.value.hint
 
 
-def test_an_empty_file_is_told_as_one() -> None:
+def test_an_empty_file_is_reported_as_empty() -> None:
     for data in (b"", b"\r\n \r\n", codecs.BOM_UTF16_LE):
         with pytest.raises(InvalidInput, match="the file is empty"):
             text_of(data, "file.toml")
 
 
-def test_values_of_json_are_what_they_should_be() -> None:
+def test_json_values_are_type_checked() -> None:
     assert (whole_number(3, "n"), whole_number(3.0, "n"), text_value("上海", "name")) == (3, 3, "上海")
     for wrong in (3.5, "3", True, None, float("nan"), float("inf")):
         with pytest.raises(ValueError, match=r"weight is .*, which is not a whole number"):
@@ -100,7 +100,7 @@ def test_values_of_json_are_what_they_should_be() -> None:
             text_value(wrong, "name")
 
 
-def test_it_is_seen_how_a_file_that_is_no_text_was_spoilt() -> None:
+def test_the_cause_of_a_corrupted_binary_file_is_diagnosed() -> None:
     proof = bytes(range(256)) * 4 + b"\n\n"
     assert spoilt(proof) == ""
     for data, why in (

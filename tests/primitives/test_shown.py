@@ -31,7 +31,7 @@ class Letter:
     day: int
 
 
-def test_what_others_wrote_is_text_in_one_line() -> None:
+def test_untrusted_text_is_escaped_and_kept_on_one_line() -> None:
     told = html_of((Letter("<script>alert('x')</script>\n\u202egnp.exe", 1_700_000_000_000, 20_000),))
     assert "<script>" not in told
     assert r"&lt;script&gt;alert(&#x27;x&#x27;)&lt;/script&gt;\n\u202egnp.exe" in told
@@ -45,7 +45,7 @@ def test_amounts_are_in_units_of_their_asset() -> None:
     assert "decimals" not in told
 
 
-def test_what_a_bond_pays_is_in_units_of_its_money() -> None:
+def test_bond_payments_are_shown_in_units_of_their_currency() -> None:
     """The bond has no decimals, its money has two, and its holders are counted."""
     bond, cash = asset_id("DE0005140008@CSDC"), asset_id("CNY@ICBC")
     action = ActionLine(b"a" * 32, "interest", "recorded", 0, 10, cash, 2, 150, "", 20_000, 0, 30_000, 0, 0, 2, "")
@@ -63,7 +63,7 @@ def test_outcomes_and_holdings_have_tables() -> None:
     assert SHOW(Holdings()) == "<table></table>"
 
 
-def test_the_codes_of_a_block_are_digits_and_no_name() -> None:
+def test_block_result_codes_are_shown_in_hexadecimal() -> None:
     """Its one transaction was refused as a whole: reason 8, and no operation (65535)."""
     told = html_of(BlockAnswer(b"block", b"", b"\x00\x08\xff\xff"))
     assert "<th>codes</th><td>0008ffff</td>" in told

@@ -166,7 +166,7 @@ BAD_FORMS = {
 
 
 @pytest.mark.parametrize(("data", "code"), BAD_FORMS.values(), ids=BAD_FORMS)
-def test_other_forms_are_refused_by_python_and_by_the_core(data: bytes, code: str) -> None:
+def test_malformed_transactions_are_refused_by_python_and_by_the_core(data: bytes, code: str) -> None:
     with pytest.raises(PeerFault) as caught:
         SignedTransaction.decode(data)
     assert caught.value.code == code

@@ -15,13 +15,13 @@ from p2pledger.primitives.text.typed_text import plain_number
         ("1.050,25", ",", "1050.25"), ("0,885", ",", "0.885"), ("1,234", ",", "1.234"), ("1,234", ".", "1234"),
     ],
 )  # fmt: skip
-def test_numbers_become_plain(text: str, point: str, number: str) -> None:
+def test_numbers_are_normalised(text: str, point: str, number: str) -> None:
     assert plain_number(text, point) == number
 
 
 @pytest.mark.parametrize(
     "text", ["", ".", "-", "1,5", "0,885", "1,23,456", "1,234 567", "1.234,5", "1e5", "٣", "1_000"]
 )
-def test_what_only_looks_like_a_number_is_none(text: str) -> None:
+def test_number_lookalikes_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not a number"):
         plain_number(text)

@@ -38,7 +38,7 @@ MOMENT_MS = 1_772_416_800_000  # 2026-03-02T02:00:00Z
         (read_utc_offset, "−03:30", NO_OFFSET - 210),
     ],
 )  # fmt: skip
-def test_what_can_mean_one_thing_only_is_taken_in_silence(read: Reader, given: str, value: int) -> None:
+def test_unambiguous_input_is_accepted_without_a_warning(read: Reader, given: str, value: int) -> None:
     heard: list[str] = []
     assert (read(given, heard.append), heard) == (value, [])
 
@@ -62,7 +62,7 @@ def test_what_can_mean_one_thing_only_is_taken_in_silence(read: Reader, given: s
          "1772416800 was taken as 1970-01-21T12:20:16.800Z, counted in milliseconds from 1970-01-01"),
     ],
 )  # fmt: skip
-def test_numbers_keep_their_meaning_and_say_it(read: Reader, given: str | int, value: int, told: str) -> None:
+def test_plain_numbers_keep_their_meaning_with_a_warning(read: Reader, given: str | int, value: int, told: str) -> None:
     heard: list[str] = []
     assert (read(given, heard.append), heard) == (value, [told])
 
@@ -89,7 +89,7 @@ def test_numbers_keep_their_meaning_and_say_it(read: Reader, given: str | int, v
         (read_utc_offset, "CET", "not an offset"),
     ],
 )
-def test_what_may_mean_two_things_is_refused(read: Reader, given: str, words: str) -> None:
+def test_ambiguous_input_is_refused(read: Reader, given: str, words: str) -> None:
     with pytest.raises(ValueError, match=words):
         read(given, lambda sentence: None)
 

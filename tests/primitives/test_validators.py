@@ -38,7 +38,7 @@ def test_well_known_sizes() -> None:
 
 
 @given(st.integers(1, 2**80))
-def test_the_two_promises_hold_for_any_total_weight(total: int) -> None:
+def test_quorums_are_safe_and_live_for_any_total_weight(total: int) -> None:
     f, quorum = faulty_of(total), quorum_of(total)
     assert 3 * f < total
     assert 2 * quorum - total > f

@@ -19,7 +19,7 @@ kinds = st.sampled_from(list(VoteKind))
 
 
 @given(kinds, st.integers(0, 3), st.integers(0, 2**64 - 1))
-def test_a_vote_reads_back_and_is_valid_for_its_signer_only(kind: VoteKind, signer: int, view: int) -> None:
+def test_a_vote_round_trips_and_is_valid_for_its_signer_only(kind: VoteKind, signer: int, view: int) -> None:
     vote = samples.vote(signer, kind, view=view)
     assert Vote.decode(vote.encode()) == vote
     assert vote.is_valid(NETWORK, VALIDATORS)
@@ -58,7 +58,7 @@ def test_votes_of_other_epochs_and_strangers_are_not_valid() -> None:
         (1, 0, 1, 1, BLOCK, 0),
     ],
 )
-def test_other_forms_of_votes_are_refused(values: tuple[object, ...]) -> None:
+def test_malformed_votes_are_refused(values: tuple[object, ...]) -> None:
     with pytest.raises(PeerFault):
         Vote.decode(encode(values))
 
@@ -71,7 +71,7 @@ def test_a_certificate_is_valid_from_a_quorum_on(kind: VoteKind, signers: set[in
     assert certificate.is_valid(NETWORK, VALIDATORS) is (len(signers) >= 3)
 
 
-def test_weights_make_quorums() -> None:
+def test_quorums_are_counted_by_weight() -> None:
     weights = [1, 1, 1, 6]
     heavy = Validators.of(0, [Validator(key.public_key, weight) for key, weight in zip(SIGNERS, weights, strict=True)])
     assert heavy.quorum == 7
@@ -80,7 +80,7 @@ def test_weights_make_quorums() -> None:
     assert not samples.certificate(VoteKind.FINALISE, (0, 1, 2)).is_valid(NETWORK, heavy)
 
 
-def test_one_bad_signature_spoils_a_certificate() -> None:
+def test_one_bad_signature_invalidates_a_certificate() -> None:
     certificate = samples.certificate(VoteKind.NOTARISE, (0, 1, 2, 3))
     assert certificate.is_valid(NETWORK, VALIDATORS)
     for at in range(4):

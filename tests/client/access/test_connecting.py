@@ -16,7 +16,7 @@ pytestmark = pytest.mark.slow
 BOND, MONEY = "CND100000017@CSDC", "CNY@ICBC"
 
 
-async def test_a_market_is_traded_on_as_people_speak_of_it(tmp_path: Path) -> None:
+async def test_a_ledger_trades_by_names_and_decimal_amounts(tmp_path: Path) -> None:
     directory = tmp_path / "ledger"
     async with Cluster(1, seed=7, directory=directory) as cluster, trio.open_nursery() as nursery:
         await nursery.start(supervise, cluster)

@@ -30,7 +30,7 @@ def test_the_default_is_the_joint_bond_ledger() -> None:
     assert {register.code for register in consortium.genesis.registers} == {"CCDC", "CSDC", "ICBC"}
 
 
-def test_equal_seeds_give_equal_networks_and_others_give_others() -> None:
+def test_the_seed_determines_the_network() -> None:
     assert Consortium.make(seed=7).genesis.hash == Consortium.make(seed=7).genesis.hash
     assert Consortium.make(seed=7).genesis.hash != Consortium.make(seed=8).genesis.hash
     assert Consortium.make().genesis.hash != Consortium.make().genesis.hash
@@ -69,7 +69,7 @@ def test_members_can_be_added() -> None:
     assert consortium.account("regulator") in {member.account for member in consortium.genesis.members}
 
 
-def test_what_was_saved_is_read_again(tmp_path: Path) -> None:
+def test_a_saved_consortium_round_trips(tmp_path: Path) -> None:
     made = Consortium.make(seed=3)
     made.save(tmp_path)
     read = Consortium.load(tmp_path, seed=3)
@@ -85,7 +85,7 @@ def test_secret_keys_are_for_their_owner_only(tmp_path: Path) -> None:
         assert stat.S_IMODE(path.stat().st_mode) == 0o600
 
 
-def test_a_directory_without_a_cluster_is_named(tmp_path: Path) -> None:
+def test_a_directory_without_a_cluster_is_reported(tmp_path: Path) -> None:
     with pytest.raises(BadConfiguration) as caught:
         Consortium.load(tmp_path)
     assert caught.value.code == "no_cluster"
@@ -146,7 +146,7 @@ def test_a_bad_key_file_is_refused(tmp_path: Path, change: dict[str, str]) -> No
 @pytest.mark.parametrize(
     ("text", "why"), [("{}", "'schema' is missing"), ("[]", "not an object with string values"), ("x", "line 1")]
 )
-def test_what_is_no_key_file_says_why(tmp_path: Path, text: str, why: str) -> None:
+def test_an_invalid_key_file_is_refused_with_a_reason(tmp_path: Path, text: str, why: str) -> None:
     path = tmp_path / "alice.json"
     path.write_text(text)
     with pytest.raises(BadConfiguration) as caught:
@@ -154,7 +154,7 @@ def test_what_is_no_key_file_says_why(tmp_path: Path, text: str, why: str) -> No
     assert why in caught.value.why
 
 
-def test_a_missing_key_file_is_named(tmp_path: Path) -> None:
+def test_a_missing_key_file_is_reported(tmp_path: Path) -> None:
     with pytest.raises(BadConfiguration) as caught:
         KeyFile.load(tmp_path / "bob.json")
     assert "bob.json" in str(caught.value)
@@ -170,7 +170,7 @@ def test_a_key_file_does_not_show_its_secret() -> None:
     ("kept", "typed"),
     [("Société", "Socie\u0301te\u0301"), ("Socie\u0301te\u0301", "Société"), ("ICBC", "\uff29\uff23\uff22\uff23")],
 )
-def test_a_name_is_kept_as_typed_first_and_found_however_it_is_typed(kept: str, typed: str) -> None:
+def test_names_keep_their_first_spelling_and_match_any_spelling(kept: str, typed: str) -> None:
     consortium = Consortium.make(1, seed=1, brokers=0, members=[MemberPlan(kept, ("broker",))])
     assert typed not in consortium.member_keys
     assert consortium.keypair(typed) == consortium.member_keys[kept]

@@ -65,16 +65,16 @@ def test_a_profile_has_its_engine() -> None:
         chosen("", "raft")
 
 
-def test_how_many_must_run() -> None:
+def test_required_weight_for_each_engine() -> None:
     needed = {engine: needed_weight(Consortium.make(4, seed=7, engine=engine).genesis) for engine in ENGINES}
     assert needed == {"simplex": 3, "pow": 1, "pos": 1, "dpos": 3, "poa": 3}
 
 
-def test_the_time_between_blocks() -> None:
+def test_block_interval() -> None:
     assert block_ms("pow", development_parameters("public", "pow", 4)) == 500
     assert block_ms("pos", development_parameters("public", "pos", 4)) == 400
     assert development_parameters("public", "pos", 4).coin_age_cap == 16
 
 
-def test_the_difficulty_is_that_of_this_machine() -> None:
+def test_difficulty_is_calibrated_to_this_machine() -> None:
     assert measured_difficulty(10) > 0

@@ -34,7 +34,7 @@ def a_dead_process() -> ProcessIdentity:
     return identity
 
 
-def test_a_process_is_known_by_its_id_and_its_start() -> None:
+def test_a_process_is_identified_by_pid_and_start_time() -> None:
     this = this_process()
     assert this.is_alive
     assert not ProcessIdentity(this.pid, this.started + 1).is_alive
@@ -49,7 +49,7 @@ def test_a_dead_process_is_not_alive_and_cannot_be_killed_again() -> None:
     assert usage_of(dead.pid).rss_mib == 0
 
 
-def test_use_of_the_machine_is_read_from_the_kernel() -> None:
+def test_resource_usage_is_read_from_the_kernel() -> None:
     usage = usage_of(os.getpid())
     assert usage.cpu_s > 0
     assert usage.rss_mib > 1
@@ -59,14 +59,14 @@ def state_of(supervisor: ProcessIdentity, node: ProcessIdentity | None) -> Clust
     return ClusterState("ab" * 8, 7, supervisor, (NodeState("CSDC", "cd" * 32, "running", 5000, node, "node.log"),))
 
 
-def test_the_state_is_read_as_it_was_written(tmp_path: Path) -> None:
+def test_the_state_file_round_trips(tmp_path: Path) -> None:
     state = state_of(this_process(), None)
     state.save(tmp_path)
     assert ClusterState.load(tmp_path) == state
     assert not list(tmp_path.glob("*.partial"))
 
 
-def test_no_state_is_none(tmp_path: Path) -> None:
+def test_a_missing_state_file_reads_as_none(tmp_path: Path) -> None:
     assert ClusterState.load(tmp_path) is None
 
 
@@ -77,7 +77,7 @@ def test_a_foreign_state_file_is_refused(tmp_path: Path, text: str) -> None:
         ClusterState.load(tmp_path)
 
 
-def test_what_a_dead_supervisor_left_behind_is_named() -> None:
+def test_leftovers_of_a_dead_supervisor_are_reported() -> None:
     dead = a_dead_process()
     assert [node.name for node in state_of(dead, this_process()).leftovers] == ["CSDC"]
     assert state_of(dead, dead).leftovers == ()

@@ -63,7 +63,7 @@ def test_only_the_named_terms_change(terms, signers, changes):
         amended(world, terms, EarlierNode, **changes)
 
 
-def test_a_link_that_has_expired_is_agreed_anew():
+def test_a_link_that_has_expired_is_agreed_again():
     world = founded()
     world.do(LINK, "csdc", "ccdc")
     world.wait_until(UNTIL_MS + 1)
@@ -92,6 +92,6 @@ def test_a_share_class_that_cannot_be_read_is_not_amended_with_defaults():
         amended(world, terms)
 
 
-def test_help_says_what_becomes_of_omitted_terms():
+def test_help_explains_omitted_terms():
     for names, words in ((AMENDING, "keeps the terms"), (REPLACING, "replaces all")):
         assert all(words in getattr(Market(print), name).__doc__ for name in names)

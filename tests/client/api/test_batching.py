@@ -175,7 +175,7 @@ async def test_closing_the_client_ends_its_shared_requests():
             await trio.sleep(0.05)
 
 
-async def test_once_holds_across_concurrent_calls_and_a_restart(tmp_path, monkeypatch):
+async def test_idempotency_key_holds_across_concurrent_calls_and_a_restart(tmp_path, monkeypatch):
     async with local(directory=tmp_path / "cluster") as cluster:
         options = {"member": "broker-1", "outbox": tmp_path / "outbox"}
         async with p2pledger.connect(cluster.directory, **options) as ledger:
@@ -228,7 +228,7 @@ async def test_a_vote_is_not_submitted_among_trades():
         assert requests["submit"] == 3 + 1
 
 
-async def test_a_node_without_the_query_several_is_asked_one_by_one(monkeypatch):
+async def test_queries_are_sent_singly_to_a_node_without_batched_queries(monkeypatch):
     def lacking(*_):
         raise NoAnswer("unknown_query", "there is no query 'several'")
 
@@ -244,7 +244,7 @@ async def test_a_node_without_the_query_several_is_asked_one_by_one(monkeypatch)
         assert not requests["directory"]
 
 
-async def test_several_takes_only_small_queries_and_may_end_early(monkeypatch):
+async def test_a_batched_query_takes_only_small_queries_and_may_end_early(monkeypatch):
     async with local() as cluster:
         client = await cluster.client()
         parties = [("party", (member.account,)) for member in cluster.genesis.members]

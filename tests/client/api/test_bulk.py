@@ -52,7 +52,7 @@ async def test_many_items_take_few_requests():
         assert requests.total() < 60, requests
 
 
-async def test_a_bad_item_is_named_before_anything_is_sent():
+async def test_a_bad_item_is_reported_before_anything_is_sent():
     async with local() as cluster:
         ledger = await cluster.ledger()
         (await give(ledger, once="used")).check()
@@ -73,7 +73,7 @@ async def test_a_bad_item_is_named_before_anything_is_sent():
             await ledger.each_of(None)
 
 
-async def test_each_call_reads_the_keys_anew():
+async def test_each_call_reads_the_keys_again():
     async with local() as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()

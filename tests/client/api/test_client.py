@@ -62,7 +62,7 @@ from tests.engine.server.small_node import (
 # --- a real node ----------------------------------------------------------------------------------------------------
 
 
-async def test_a_client_trades_and_asks_everything_that_can_be_asked(tmp_path: Path) -> None:
+async def test_a_client_trades_and_runs_every_query(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
         status = await client.status()
@@ -116,7 +116,7 @@ async def test_a_client_waits_for_the_next_block_without_polling(tmp_path: Path)
         assert 0 < heights[0] <= await client.next_block(0)
 
 
-async def test_questions_that_make_no_sense_are_answered_with_a_code(tmp_path: Path) -> None:
+async def test_invalid_queries_return_an_error_code(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         for question, code in (
             (client.holdings(bytes(32)), "unknown_account"),
@@ -134,7 +134,7 @@ async def test_questions_that_make_no_sense_are_answered_with_a_code(tmp_path: P
             assert caught.value.exit_code == 2
 
 
-async def test_views_are_read_in_one_state_each_and_many_may_ask_at_once(tmp_path: Path) -> None:
+async def test_concurrent_views_each_read_one_state_version(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
         answers: list[object] = []
@@ -229,13 +229,13 @@ async def test_outcomes_that_are_not_in_memory_are_read_from_the_blocks(tmp_path
 
 
 @pytest.mark.slow
-async def test_an_index_tells_them_without_the_blocks(tmp_path: Path) -> None:
+async def test_an_index_returns_outcomes_without_reading_blocks(tmp_path: Path) -> None:
     await settle_many(tmp_path, 1_100, 1_000, 3 * PATIENCE_S, index=True)
 
 
 @pytest.mark.slow
 @pytest.mark.full_size
-async def test_the_outcomes_of_80_000_transactions_are_told(tmp_path: Path) -> None:
+async def test_outcomes_of_80_000_transactions_are_returned(tmp_path: Path) -> None:
     await settle_many(tmp_path, 80_000, 65_536, 3_000)
 
 
@@ -313,7 +313,7 @@ async def test_a_holding_is_proved_by_rows_of_one_state(tmp_path: Path) -> None:
         assert caught.value.code == "bad_arguments"
 
 
-async def test_a_stranger_is_refused_with_a_hint(tmp_path: Path) -> None:
+async def test_an_unknown_key_is_refused_with_a_hint(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server]:
         with pytest.raises(NodeRefused, match="Use the key of a member") as caught:
             async with connect(server, GENESIS, Keypair.from_seed(bytes(32))):
@@ -330,7 +330,7 @@ async def test_another_genesis_is_refused_with_a_hint(tmp_path: Path) -> None:
                 pass
 
 
-async def test_nobody_there(tmp_path: Path) -> None:
+async def test_connecting_fails_when_no_node_listens(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server]:
         pass
     with pytest.raises(CannotConnect, match=r"Connection refused\. Is the node running\?") as caught:
@@ -355,7 +355,7 @@ def only(group: BaseExceptionGroup[BaseException]) -> BaseException:
     return only(error) if isinstance(error, BaseExceptionGroup) else error
 
 
-async def test_a_node_that_no_genesis_names_is_not_believed(mock_clock: MockClock) -> None:
+async def test_a_node_outside_the_genesis_is_not_trusted(mock_clock: MockClock) -> None:
     with pytest.raises(BaseExceptionGroup) as caught:
         async with client_of(FakeNode(silent, key=node_key(9))):
             pass
@@ -382,7 +382,7 @@ async def test_many_transactions_travel_in_as_many_messages_as_they_need(mock_cl
         assert (await client.submit([])).codes == ()
 
 
-async def test_what_fits_no_message_is_refused_here(mock_clock: MockClock) -> None:
+async def test_an_oversized_submission_is_refused_locally(mock_clock: MockClock) -> None:
     async with client_of(FakeNode(silent)) as client:
         with pytest.raises(InvalidInput) as caught:
             await client.submit([bytes(2_000_000)])
@@ -391,7 +391,7 @@ async def test_what_fits_no_message_is_refused_here(mock_clock: MockClock) -> No
             await client.query("holdings", bytes(2_000_000))
 
 
-async def test_settlements_come_to_all_who_listen_and_are_remembered(mock_clock: MockClock) -> None:
+async def test_settlements_reach_all_subscribers_and_are_cached(mock_clock: MockClock) -> None:
     node = FakeNode(keeps_all)
     first, second = b"1" * 32, b"2" * 32
     async with client_of(node) as client:
@@ -410,7 +410,7 @@ def final(height: int, *ids: bytes) -> Settled:
     return Settled(height, 1_000, b"".join(ids), bytes(4 * len(ids)))
 
 
-async def test_what_is_submitted_is_waited_for_whatever_the_node_has_to_do_first(mock_clock: MockClock) -> None:
+async def test_accepted_retried_and_refused_submissions_return_outcomes_in_order(mock_clock: MockClock) -> None:
     """One is taken at once, one when the node is no longer busy, one never; each keeps its place."""
     (one, taken), (two, late), (three, refused) = (signed(GENESIS, n, Issue(CASH, BANK, n)) for n in (1, 2, 3))
     answers = {taken: [Reason.OK], late: [Reason.BUSY, Reason.NOT_READY, Reason.DUPLICATE], refused: [Reason.TOO_LARGE]}
@@ -449,7 +449,7 @@ async def test_block_full_is_not_the_outcome_of_the_next_attempt(mock_clock: Moc
         assert (await client.wait_settled([identifier], 1))[identifier].height == 6
 
 
-async def test_what_is_not_final_in_time_may_still_become_so(mock_clock: MockClock) -> None:
+async def test_a_timed_out_transaction_may_still_become_final(mock_clock: MockClock) -> None:
     _, data = signed(GENESIS, 1, Issue(CASH, BANK, 1))
     mock_clock.autojump_threshold = 0.05
     async with client_of(FakeNode(keeps_all)) as client:
@@ -460,7 +460,7 @@ async def test_what_is_not_final_in_time_may_still_become_so(mock_clock: MockClo
             assert (caught.value.code, caught.value.exit_code) == ("timeout", 5)
 
 
-async def test_to_wait_in_vain_takes_as_long_as_was_said(mock_clock: MockClock) -> None:
+async def test_waiting_ends_at_the_given_timeout(mock_clock: MockClock) -> None:
     async with client_of(FakeNode(keeps_all)) as client:
 
         async def jump() -> None:
@@ -474,7 +474,7 @@ async def test_to_wait_in_vain_takes_as_long_as_was_said(mock_clock: MockClock) 
         assert caught.value.exit_code == 5
 
 
-async def test_a_lost_session_wakes_everybody(mock_clock: MockClock) -> None:
+async def test_a_lost_session_wakes_all_waiters(mock_clock: MockClock) -> None:
     node = FakeNode(silent)
     lost: list[str] = []
 
@@ -522,9 +522,7 @@ async def test_a_lost_session_wakes_everybody(mock_clock: MockClock) -> None:
     ],
     ids=["another kind", "nothing", "wrong types", "wrong width"],
 )
-async def test_answers_that_are_none_are_a_fault_of_the_node(
-    mock_clock: MockClock, answer: Callable[[int], Message]
-) -> None:
+async def test_malformed_responses_are_a_node_fault(mock_clock: MockClock, answer: Callable[[int], Message]) -> None:
     def respond(message: Message) -> list[Message]:
         assert isinstance(message, Query)
         return [answer(message.request)]
@@ -535,14 +533,14 @@ async def test_answers_that_are_none_are_a_fault_of_the_node(
         assert caught.value.code == "malformed"
 
 
-async def test_messages_that_no_client_gets_end_the_session(mock_clock: MockClock) -> None:
+async def test_unexpected_message_types_end_the_session(mock_clock: MockClock) -> None:
     node = FakeNode(lambda message: [Status(1, bytes(32), 1)])
     async with client_of(node) as client:
         with pytest.raises(ConnectionLost, match="a node sent Status to a client"):
             await client.status()
 
 
-async def test_a_follower_hears_every_word_and_nobody_else_does(mock_clock: MockClock) -> None:
+async def test_only_followers_receive_progress_updates(mock_clock: MockClock) -> None:
     node = FakeNode(keeps_all)
     async with client_of(node) as client:
         news, settlements = await client.follow(), client.settlements()
@@ -563,7 +561,7 @@ async def test_a_follower_hears_every_word_and_nobody_else_does(mock_clock: Mock
     assert [message.wanted for message in node.heard if isinstance(message, Follow)] == [True, False]
 
 
-async def test_who_does_not_listen_is_told_what_he_missed(mock_clock: MockClock) -> None:
+async def test_a_slow_subscriber_is_notified_of_missed_updates(mock_clock: MockClock) -> None:
     node = FakeNode(keeps_all)
     async with client_of(node) as client:
         settlements = client.settlements()
@@ -579,7 +577,7 @@ async def test_who_does_not_listen_is_told_what_he_missed(mock_clock: MockClock)
         assert caught.value.code == "settlements_overflow"
 
 
-async def test_errors_of_the_body_come_out_as_they_are(tmp_path: Path) -> None:
+async def test_errors_in_the_with_block_propagate_unchanged(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server]:
         with pytest.raises(ZeroDivisionError):
             async with connect(server, GENESIS):

@@ -82,7 +82,7 @@ async def issued(client: Client) -> int:
     return line.issued
 
 
-async def test_a_client_goes_on_when_its_node_is_back_elsewhere(tmp_path: Path) -> None:
+async def test_a_client_reconnects_to_its_node_at_a_new_address(tmp_path: Path) -> None:
     async with one_node(tmp_path) as node, node.connect() as client:
         await open_books(client, GENESIS)
         found: list[Outcome] = []
@@ -101,7 +101,7 @@ async def test_a_client_goes_on_when_its_node_is_back_elsewhere(tmp_path: Path) 
         assert client.unfinished == {}
 
 
-async def test_a_call_that_was_given_up_leaves_its_bytes_and_their_outcome_is_told_later(tmp_path: Path) -> None:
+async def test_a_cancelled_call_keeps_its_transaction_and_reports_the_outcome_later(tmp_path: Path) -> None:
     async with one_node(tmp_path) as node, node.connect() as client:
         await open_books(client, GENESIS)
         identifier, data = signed(GENESIS, 7, Issue(CASH, BANK, 5))
@@ -119,7 +119,7 @@ async def test_a_call_that_was_given_up_leaves_its_bytes_and_their_outcome_is_to
         assert await issued(client) == 1_000_005
 
 
-async def test_the_outcome_of_what_the_ledger_has_forgotten_is_in_the_blocks(tmp_path: Path) -> None:
+async def test_an_outcome_beyond_the_replay_window_is_read_from_the_blocks(tmp_path: Path) -> None:
     genesis = genesis_of(1, parameters=Parameters(replay_window=20))
     async with running(make_directory(tmp_path, genesis, 0)) as [server], connect(server, genesis) as client:
         identifier, data = signed(genesis, 7, Issue(CASH, BANK, 5), valid_until=8)
@@ -140,7 +140,7 @@ async def test_the_outcome_of_what_the_ledger_has_forgotten_is_in_the_blocks(tmp
         assert await judged(client, replace(late, id=other.id), never) == replace(late, id=other.id)
 
 
-async def test_an_outcome_says_what_is_still_open(tmp_path: Path) -> None:
+async def test_an_outcome_reports_whether_the_transaction_can_still_execute(tmp_path: Path) -> None:
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
         stranger = Keypair.from_seed(bytes(32))
@@ -156,7 +156,7 @@ async def test_an_outcome_says_what_is_still_open(tmp_path: Path) -> None:
         assert done.check() is done
 
 
-async def test_a_program_that_died_finds_its_orders_in_the_outbox(tmp_path: Path) -> None:
+async def test_a_crashed_program_recovers_its_transactions_from_the_outbox(tmp_path: Path) -> None:
     path = tmp_path / "orders.outbox"
     identifier, data = signed(GENESIS, 7, Issue(CASH, BANK, 5))
     before = Outbox(path)
@@ -175,7 +175,7 @@ async def test_a_program_that_died_finds_its_orders_in_the_outbox(tmp_path: Path
         assert await issued(client) == 1_000_005
 
 
-async def test_an_outbox_keeps_what_is_open_and_refuses_other_files(tmp_path: Path) -> None:
+async def test_an_outbox_keeps_pending_transactions_and_refuses_other_files(tmp_path: Path) -> None:
     orders = dict(signed(GENESIS, salt, Issue(CASH, BANK, 5)) for salt in range(5))
     first, *others = orders
     box = Outbox(tmp_path / "box")
@@ -191,7 +191,7 @@ async def test_an_outbox_keeps_what_is_open_and_refuses_other_files(tmp_path: Pa
     assert (tmp_path / "letter").read_text().startswith("Dear Sir")
 
 
-async def test_a_name_that_an_earlier_program_gave_keeps_its_one_outcome(tmp_path: Path) -> None:
+async def test_an_idempotency_key_from_an_older_outbox_keeps_its_outcome(tmp_path: Path) -> None:
     path, order = tmp_path / "orders.outbox", Issue(CASH, BANK, 5)
     identifier, data = signed(GENESIS, 7, order)
     before = Outbox(path)
@@ -211,7 +211,7 @@ async def test_a_name_that_an_earlier_program_gave_keeps_its_one_outcome(tmp_pat
         assert await issued(client) == 1_000_005
 
 
-async def test_an_order_is_signed_once_whoever_asks_and_however_often(tmp_path: Path) -> None:
+async def test_repeated_calls_sign_a_transaction_only_once(tmp_path: Path) -> None:
     path = tmp_path / "orders.outbox"
     found: list[Outcome] = []
 

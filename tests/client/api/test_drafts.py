@@ -31,7 +31,7 @@ def trade(*, valid_until: int = 1_000) -> Draft:
     return Draft(body, policies, names=NAMES)
 
 
-def test_it_collects_signatures_until_nobody_is_missing(tmp_path: Path) -> None:
+def test_a_draft_collects_all_required_signatures(tmp_path: Path) -> None:
     draft, path = trade(), tmp_path / "trade.draft"
     draft.save(path)
     assert draft.missing == ("alice", "bob")
@@ -47,7 +47,7 @@ def test_it_collects_signatures_until_nobody_is_missing(tmp_path: Path) -> None:
     assert copy.signed == draft.transaction.sign([KEYS[0], KEYS[1], KEYS[3]])
 
 
-def test_its_words_come_from_what_is_signed() -> None:
+def test_draft_text_is_derived_from_the_signed_bytes() -> None:
     told = " ".join(trade().sign(KEYS[0]).text().split())
     for words in (
         "1. transfer source alice target bob asset CND100000017@CSDC amount 50",
@@ -61,7 +61,7 @@ def test_its_words_come_from_what_is_signed() -> None:
     assert "501,250 units" in nameless
 
 
-def test_a_name_that_somebody_wrote_forges_no_line() -> None:
+def test_a_crafted_name_cannot_inject_a_line_into_draft_text() -> None:
     evil = "Bond\nmissing      nobody\u202e"
     body = Transaction(b"network!", 9, bytes(16), ALICE, (Define(BOND, 0, 0, ALICE, evil),))
     text = Draft(body, {ALICE: Policy.of(KEYS[0].public_key)}).text()
@@ -93,7 +93,9 @@ def test_a_draft_with_one_changed_byte_is_refused() -> None:
         (bytes(MAX_DRAFT_BYTES + 1), "too_large"),
     ],
 )
-def test_other_files_and_those_that_an_editor_saved_are_refused_by_name(tmp_path: Path, data: bytes, code: str) -> None:
+def test_other_files_and_those_that_an_editor_saved_are_refused_with_a_reason(
+    tmp_path: Path, data: bytes, code: str
+) -> None:
     path = tmp_path / "trade.draft"
     path.write_bytes(data)
     with pytest.raises(InvalidInput, match=r"trade\.draft") as refused:
@@ -101,7 +103,7 @@ def test_other_files_and_those_that_an_editor_saved_are_refused_by_name(tmp_path
     assert refused.value.code == code
 
 
-def test_strangers_and_other_drafts_are_refused() -> None:
+def test_unknown_signers_and_other_drafts_are_refused() -> None:
     draft = trade()
     for work, code in (
         (lambda: draft.sign(KEYS[4]), "stranger"),
@@ -125,7 +127,7 @@ def test_the_format_is_the_documented_one() -> None:
     assert sha256(data).hexdigest() == "28bce9574b0d675a21548b2575d33f15245100676b61527d9325c623aa54c23a"
 
 
-async def test_a_ledger_makes_signs_and_settles_them(tmp_path: Path) -> None:
+async def test_a_ledger_creates_signs_and_settles_drafts(tmp_path: Path) -> None:
     genesis = genesis_of(1, parameters=Parameters(replay_window=20))
     async with running(make_directory(tmp_path, genesis, 0)) as [server], connect(server, genesis) as client:
         bank, stranger = Ledger(client, [BANK_KEY]), Ledger(client, [KEYS[0]])

@@ -45,7 +45,7 @@ async def test_a_list_that_is_too_large_for_one_reply_comes_in_pages(name, monke
 
 
 @pytest.mark.parametrize(("has_pages", "count"), [(True, 2_100), (False, 1_000)])
-async def test_a_list_that_was_cut_is_whole_unless_the_node_is_old(has_pages, count, monkeypatch):
+async def test_a_truncated_list_is_completed_unless_the_node_is_old(has_pages, count, monkeypatch):
     lines = tuple(BreakLine(BOND, 0, day, day, 1, 2, bytes(32), 0, False) for day in range(2_100, 0, -1))
     monkeypatch.setattr(instrument_views, "breaks_of", lambda read, asset: lines)
     assert (await Local(house(), has_pages).breaks(with_closed=True)).statement.lines == lines[:count]

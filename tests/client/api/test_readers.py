@@ -93,7 +93,7 @@ def unsigned(operation: Operation) -> bytes:
     return body.sign([KEYS["alice"]])[:-64] + bytes(64)
 
 
-async def test_only_those_who_read_everything_run_a_node_that_observes(configs: list[ServerConfig]) -> None:
+async def test_only_unrestricted_readers_may_run_an_observer(configs: list[ServerConfig]) -> None:
     async def nothing(payloads: list[bytes]) -> None:
         await trio.lowlevel.checkpoint()
 
@@ -112,7 +112,7 @@ async def test_only_those_who_read_everything_run_a_node_that_observes(configs: 
         assert caught.value.code == "not_entitled"
 
 
-async def test_each_question_is_answered_to_those_whom_it_concerns(configs: list[ServerConfig]) -> None:
+async def test_each_query_is_answered_only_to_entitled_parties(configs: list[ServerConfig]) -> None:
     async with market(*configs) as (server, paid):
         about_alice: dict[str, Callable[[Client], Awaitable[Any]]] = {
             "holdings": lambda client: client.holdings(ALICE),
@@ -169,7 +169,7 @@ async def _batch(client: Client, height: int) -> bytes:
     return await client.batch(digest)
 
 
-async def test_of_a_block_one_gets_the_header_and_the_transactions_that_concern_him(
+async def test_a_party_gets_a_blocks_header_and_only_its_own_transactions(
     configs: list[ServerConfig],
 ) -> None:
     async with market(*configs) as (server, paid):
@@ -194,7 +194,7 @@ async def test_of_a_block_one_gets_the_header_and_the_transactions_that_concern_
                 await alice.transactions(999)
 
 
-async def test_who_only_gives_or_only_gets_in_a_leg_has_the_instruction_from_its_block(
+async def test_the_deliverer_or_receiver_of_a_leg_can_read_the_instruction_from_its_block(
     configs: list[ServerConfig],
 ) -> None:
     async with market(*configs) as (server, _), session(server, "alice") as alice, session(server, "carol") as carol:
@@ -220,7 +220,7 @@ async def test_a_forgotten_outcome_is_found_in_blocks_that_one_may_not_read(conf
         assert (await from_blocks(bob, never.id, never.sign([KEYS["bob"]]))).code == Reason.EXPIRED
 
 
-async def test_a_proof_stays_good_in_the_hands_of_who_could_not_make_it(configs: list[ServerConfig]) -> None:
+async def test_a_proof_verifies_for_a_party_that_could_not_request_it(configs: list[ServerConfig]) -> None:
     async with market(*configs) as (server, _):
         async with session(server, "alice") as alice:
             data = await fetch_holding_proof(alice, GENESIS, ALICE, CASH)
@@ -251,14 +251,14 @@ async def test_no_proof_of_absence_shows_a_row_of_others(configs: list[ServerCon
         assert await proved(carol, Table.ACCOUNTS, CAROL) is not None
 
 
-async def test_whoever_names_a_transaction_learns_its_end_and_not_what_it_did(configs: list[ServerConfig]) -> None:
+async def test_a_transaction_id_reveals_the_outcome_but_not_the_content(configs: list[ServerConfig]) -> None:
     async with market(*configs) as (server, paid), session(server, "carol") as carol:
         assert (await carol.transactions(paid.height)).lines == ()
         [line] = (await carol.transactions(paid.height, [paid.id])).lines
         assert (line.id, line.code, line.signed) == (paid.id, 0, b"")
 
 
-async def test_rows_are_handed_out_as_their_table_says(configs: list[ServerConfig]) -> None:
+async def test_row_access_follows_the_tables_read_policy(configs: list[ServerConfig]) -> None:
     async with market(*configs) as (server, _), session(server, "bob") as bob:
         for table in Table:
             if TABLES[table] is Tells.PUBLIC:
@@ -269,7 +269,9 @@ async def test_rows_are_handed_out_as_their_table_says(configs: list[ServerConfi
             assert refused.value.code == "not_entitled", table.name
 
 
-async def test_the_decision_outlives_a_restart_and_is_taken_back_by_who_made_it(configs: list[ServerConfig]) -> None:
+async def test_closing_a_network_survives_a_restart_and_is_reversible_by_its_authors(
+    configs: list[ServerConfig],
+) -> None:
     async with market(*configs):
         pass
     async with running(*configs) as [server, _], session(server, "bob") as bob:

@@ -154,7 +154,7 @@ class ReleasedNode(Node):
         return await super().query(kind, name, arguments)
 
 
-def test_a_released_node_completes_only_instructions_and_says_so() -> None:
+def test_a_released_node_completes_only_instructions_and_reports_it() -> None:
     node, pairs = ReleasedNode(crowded()[0].world), crowded()[1]
     trade, escrow = pairs["cancel"][0].id, pairs["return_escrow"][0].id
     assert made(node, "cancel", by="alice", instruction=trade.hex()[:5]).instruction == trade
@@ -185,7 +185,7 @@ def test_a_contract_is_named_by_its_reference() -> None:
             made(Node(world), "end_contract", contract=text)
 
 
-def test_a_seizure_takes_what_positions_print() -> None:
+def test_a_seizure_accepts_the_identifiers_that_positions_print() -> None:
     world = house(alice={BOND: 1_000})
     escrows = twins(OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9)))
     world.do([*escrows, NAMES["lock"](ALICE, BOND, 5, BOB)], "alice")
@@ -198,7 +198,7 @@ def test_a_seizure_takes_what_positions_print() -> None:
             made(Node(world), "order", names, only=[text], **order)
 
 
-def test_a_fulfilment_without_signers_says_so() -> None:
+def test_a_fulfilment_without_signers_reports_it() -> None:
     node, pairs = crowded()
     with pytest.raises(InvalidInput, match="no signer is given"):
         trio.run(signed_by, node, [NAMES["fulfil_escrow"](pairs["return_escrow"][0].id)], (), PARTIES)

@@ -43,7 +43,7 @@ def test_the_shortcut_for_transfers_agrees_with_the_schema(amount, asset):
 
 
 @pytest.mark.slow
-async def test_every_spelling_means_what_the_whole_directory_says():
+async def test_every_spelling_resolves_as_with_the_full_directory():
     async with local() as cluster:
         setup = await cluster.ledger()
         alice, node = await register(setup, "Alice"), f"node {cluster.nodes[0]}"
@@ -75,7 +75,7 @@ async def test_every_spelling_means_what_the_whole_directory_says():
 
 
 @pytest.mark.slow
-async def test_a_name_means_the_party_that_has_it_now():
+async def test_a_name_resolves_to_its_current_owner():
     async with local() as cluster:
         ledger, other = await cluster.ledger(), await cluster.ledger()
         with pytest.raises(InvalidInput, match="there is no account"):
@@ -133,7 +133,7 @@ async def test_names_and_keys_are_right_after_a_failover():
 
 
 @pytest.mark.slow
-async def test_a_node_that_is_cut_off_decides_no_name():
+async def test_a_partitioned_node_resolves_no_name():
     async with local(4) as cluster:
         alone, *rest = cluster.nodes
         ledger, other = await ledger_with(cluster, node=alone), await ledger_with(cluster, node=rest[0])
@@ -334,7 +334,7 @@ async def test_a_call_that_raised_no_key_leaves_nothing_that_can_settle():
 
 
 @pytest.mark.slow
-async def test_the_directory_of_a_node_that_is_cut_off_decides_no_name():
+async def test_the_directory_of_a_partitioned_node_resolves_no_name():
     async with local(4) as cluster:
         alone, *rest = cluster.nodes
         ledger, other = await ledger_with(cluster, node=alone), await ledger_with(cluster, node=rest[0])

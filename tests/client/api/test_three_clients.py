@@ -99,7 +99,7 @@ async def test_the_low_level_client_its_streams_and_the_light_client(library):
 
 
 @pytest.mark.slow
-def test_a_reader_in_asyncio_that_keeps_giving_up_loses_no_event():
+def test_a_repeatedly_cancelled_asyncio_reader_loses_no_event():
     async def main():
         async with aio.Cluster(1, seed=5, processes=False, index=True) as cluster:
             ledger, amounts = await cluster.ledger("broker-4"), []

@@ -63,7 +63,7 @@ def test_every_hour_of_years_has_the_offset_of_the_zone(name: str) -> None:
         ("", "Zones are named after cities"),
     ],
 )
-def test_a_name_that_is_no_zone_is_answered_with_the_nearest(name: str, hint: str) -> None:
+def test_an_unknown_zone_suggests_the_closest_name(name: str, hint: str) -> None:
     with pytest.raises(InvalidInput) as refused:
         offsets_of(name, NOW_MS)
     assert refused.value.code == "unknown_zone"
@@ -81,7 +81,7 @@ def no_zones() -> Iterator[None]:
     zoneinfo.reset_tzpath()
 
 
-def test_a_machine_without_zones_says_so(no_zones: None) -> None:
+def test_a_missing_zone_database_is_reported(no_zones: None) -> None:
     with pytest.raises(InvalidInput, match="this machine has no time zone data") as refused:
         offsets_of("Europe/Berlin", NOW_MS)
     assert "install tzdata" in refused.value.hint

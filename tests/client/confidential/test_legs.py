@@ -69,7 +69,7 @@ def test_a_value_out_of_range_gets_no_valid_proof(value):
     assert core.verify_proofs([(core.ProofKind.RANGE, data)]) == b"\0"
 
 
-def test_wrong_legs_are_refused_by_name():
+def test_wrong_legs_are_refused_with_a_reason():
     inputs, (one, other) = held(10), notes(5, 5)
     for code, spent, made, keys in (
         ("unbalanced_leg", inputs, notes(5, 6), KEYS),

@@ -104,7 +104,7 @@ def test_a_ticket_needs_the_accounts_policy():
 
 
 @pytest.mark.parametrize(("signers", "amount"), [(0, 0), (1, 1), (4, 2**64 - 1)])
-def test_all_three_read_a_box_of_one_size(signers, amount):
+def test_all_three_readers_decrypt_a_fixed_size_box(signers, amount):
     contents = Contents.new(new_ticket(SEED, ACCOUNT).signed(NETWORK, SIGNERS[:signers]), amount)
     note = seal(contents, KEYS)
     assert len(note.box) == BOX_BYTES

@@ -26,7 +26,7 @@ from tests.client.confidential.desk import BOND, CNY, SHARE, A, B, C, code_of, o
         ([1, 2, 3, 4, 5], 15, "", "edcb"),
     ],
 )
-def test_selection(amounts, amount, required, expected):
+def test_note_selection(amounts, amount, required, expected):
     notes = {bytes([97 + at]): each for at, each in enumerate(amounts)}
     assert b"".join(select_notes(notes, amount, [each.encode() for each in required])) == expected.encode()
 

@@ -17,7 +17,7 @@ from tests.engine.server.small_node import BANK, CASH, genesis_of, node_key
 
 
 @pytest.mark.slow
-async def test_it_checks_a_pruned_node_keeps_little_and_never_goes_back(tmp_path: Path) -> None:
+async def test_a_light_client_verifies_a_pruned_node_with_small_monotonic_state(tmp_path: Path) -> None:
     path = tmp_path / "light.state"
     light = LightClient(GENESIS, path)
     async with started(grown(tmp_path, keep_blocks=20)) as server, client_of(server) as client:
@@ -57,7 +57,7 @@ LIES: dict[str, Any] = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("code", LIES)
-async def test_a_lie_is_named(tmp_path: Path, code: str) -> None:
+async def test_a_false_response_is_reported(tmp_path: Path, code: str) -> None:
     async with started(grown(tmp_path), make_peer=lying("proofs", LIES[code])) as server, client_of(server) as client:
         await trade(server, 1)
         with pytest.raises(PeerFault) as fault:

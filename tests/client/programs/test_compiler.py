@@ -35,7 +35,7 @@ FUNCTION = "@external\ndef f(amount: uint256):\n    pass\n"
         (f"from . import secret\n{FUNCTION}", "A program is one file"),
     ],
 )
-def test_an_error_names_its_place_and_no_file_is_read(source, words, tmp_path, monkeypatch):
+def test_an_error_gives_its_location_and_no_file_is_read(source, words, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     (tmp_path / "secret.vy").write_text("KEY: constant(uint256) = 7\n")
     with pytest.raises(InvalidInput, match=words) as raised:

@@ -71,7 +71,7 @@ def test_a_freeze_of_the_buyer_does_not_hand_it_the_sellers_money(world):
     assert (program.gains, program.is_finished) == ({"broker": -10_000, "bob": 10_000}, True)
 
 
-def test_a_silent_arbiter_strands_nothing(world):
+def test_an_inactive_arbiter_does_not_strand_funds(world):
     program = escrow(world)
     program.call("dave", "dispute")
     world.pass_days(29)
@@ -134,7 +134,7 @@ def test_a_split_adjusts_the_strike_even_after_its_price_has_retired(world, rete
 
 
 @pytest.mark.parametrize("action", ["spin_off", "merger"])
-def test_a_note_ends_at_the_last_price_when_its_underlying_is_another(world, action):
+def test_a_note_ends_at_the_last_price_when_its_underlying_is_replaced(world, action):
     program = note(with_outturns(world))
     reorganise(world, MANDATORY[action])
     play(world, {3: "20", 5: "20"}, days=7)
@@ -199,7 +199,7 @@ def test_a_refused_backer_keeps_its_claim_and_holds_up_nobody(world):
     world.do(SweepProgram(account("broker"), program.id, CASH), "broker")
 
 
-def test_frequent_distributions_round_nobody_away(world):
+def test_frequent_distributions_lose_no_share_to_rounding(world):
     program = revenue_share(world)
     for _ in range(10):
         program.call("alice", "pay_in", "0.09", allow=f"0.09 {CNY}")
@@ -217,7 +217,7 @@ def test_revenue_that_is_frozen_at_the_end_is_still_shared(world):
     assert (program.gains, program.is_finished) == ({"alice": -9_000, "bob": 600, "dave": 300, "broker": 8_100}, True)
 
 
-def test_a_wake_up_has_gas_for_the_most_backers_of_a_guarded_asset(world):
+def test_a_wake_up_has_gas_for_the_maximum_backers_of_a_guarded_asset(world):
     backers = ["bob", "carol", "dave", "dealer", "cmbc", "sse", "ccdc", "csdc"]
     program = revenue_share(world, [(each, 1) for each in backers], cap="8")
     world.do(SetHolderRules(account("icbc"), CASH, most_holders=100), "icbc")

@@ -62,7 +62,7 @@ def of(kind, unit="", name="x", **more):
         (of("uint256[1]", "money"), "[1.10]", 110, "[1.10 CNY@ICBC]"),
     ],
 )
-def test_a_value_is_coded_and_shown(parameter, given, word, shown):
+def test_a_value_is_encoded_and_formatted(parameter, given, word, shown):
     coder, entry = function(parameter)
     data = coder.encode(entry, [given])
     assert data[4:] == word.to_bytes(32, "big")
@@ -112,7 +112,7 @@ def test_an_amount_is_of_the_asset_beside_it_in_each_struct():
         (of("string"), "\ud800", "not a valid string"),
     ],
 )
-def test_a_wrong_value_is_refused_by_name(parameter, given, words):
+def test_a_wrong_value_is_refused_with_a_reason(parameter, given, words):
     coder, entry = function(parameter)
     with pytest.raises(InvalidInput, match=words) as raised:
         coder.encode(entry, [given])

@@ -43,7 +43,7 @@ LIES = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("lie", LIES)
-async def test_a_lie_is_never_applied_and_an_honest_node_takes_over(tmp_path, lie):
+async def test_false_entries_are_never_applied_and_an_honest_node_takes_over(tmp_path, lie):
     async with network(tmp_path, 2, LIES[lie]) as connect:
         async with connect() as ledger, replicate(ledger, Journal(), **CHANNEL, by="bank") as replica:
             assert await replica.submit(b"four") == b"4"
@@ -58,7 +58,7 @@ async def test_a_lie_is_never_applied_and_an_honest_node_takes_over(tmp_path, li
 
 
 @pytest.mark.slow
-async def test_a_node_that_withholds_new_entries_is_left(tmp_path, monkeypatch):
+async def test_a_replica_fails_over_from_a_node_that_withholds_entries(tmp_path, monkeypatch):
     monkeypatch.setattr(feed, "PATIENCE_S", 1.0)
     answers = []
 
@@ -80,7 +80,7 @@ async def test_a_node_that_withholds_new_entries_is_left(tmp_path, monkeypatch):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("word", [b"one", b"ONE"])
-async def test_the_next_node_continues_a_download_unless_it_was_spoilt(tmp_path, word):
+async def test_the_next_node_continues_a_download_unless_it_was_corrupted(tmp_path, word):
     answers = []
 
     def fail_after_one_entry(proof, headers, signed, first_height, entries, *_):

@@ -187,7 +187,7 @@ async def test_a_machine_serves_one_replica(ledger, channel):
     assert machine.lines == [b"a"]
 
 
-async def test_bad_arguments_of_submit_are_named(ledger, channel):
+async def test_bad_arguments_of_submit_are_reported(ledger, channel):
     async with replicate(ledger, Journal(), **channel, by="broker-2") as replica:
         for name, value in (("once", 5), ("pay", ("broker-1", CASH, 1)), ("pay", ()), ("timeout_s", "1")):
             with pytest.raises(InvalidInput, match=f"{name} must be"):
@@ -397,7 +397,7 @@ async def test_replicas_continue_after_a_restore_has_undone_a_change_of_validato
         ({"timeout_s": None}, "usage"),
     ],
 )
-async def test_bad_arguments_are_named(ledger, channel, changes, code):
+async def test_bad_arguments_are_reported(ledger, channel, changes, code):
     with pytest.raises(P2PLedgerError) as raised:
         async with replicate(ledger, Journal(), **{**channel, "by": "broker-1", **changes}) as replica:
             await replica.submit(b"")

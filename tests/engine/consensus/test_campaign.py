@@ -145,7 +145,7 @@ def run_schedule(
 
 @pytest.mark.slow
 @pytest.mark.parametrize("block", [0, 1, *(pytest.param(block, marks=pytest.mark.slow) for block in range(2, 10))])
-def test_two_hundred_schedules_agree_progress_and_rest(block: int) -> None:
+def test_two_hundred_schedules_agree_progress_and_become_idle(block: int) -> None:
     for seed in range(block * 20, block * 20 + 20):
         try:
             run_schedule(seed)
@@ -153,7 +153,7 @@ def test_two_hundred_schedules_agree_progress_and_rest(block: int) -> None:
             raise AssertionError(f"seed {seed}: {error}") from error
 
 
-def test_a_quorum_one_too_small_is_noticed() -> None:
+def test_a_quorum_one_too_small_is_detected() -> None:
     """The check can fail: with a quorum of 2 of 4 and one equivocator, some schedule ends in two ledgers."""
 
     def run_until_caught() -> None:

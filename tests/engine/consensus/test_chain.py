@@ -89,7 +89,7 @@ def test_a_good_block_is_checked_stored_executed_and_followed() -> None:
     assert desk.engine.head.weight == 1
 
 
-def test_news_are_passed_on_old_blocks_are_not() -> None:
+def test_only_new_blocks_are_relayed() -> None:
     desk = Desk()
     old, new = block_on(START), block_on(START, time_ms=NOW_MS)
     assert not kinds(desk.feed(old), Announce)
@@ -141,7 +141,7 @@ def test_not_enough_work_is_refused() -> None:
     assert desk.engine.size == 1
 
 
-def test_what_stands_on_a_refused_block_is_refused_too_and_its_sender_blamed() -> None:
+def test_descendants_of_a_refused_block_are_refused_and_their_sender_blamed() -> None:
     desk = Desk()
     bad = block_on(START, digests=(BAD_DIGEST,))
     child, grandchild = chain_on(bad, 2)
@@ -152,7 +152,7 @@ def test_what_stands_on_a_refused_block_is_refused_too_and_its_sender_blamed() -
     assert offences(desk.feed(block_on(child, 5))) == ["wrong_parent"]
 
 
-def test_a_seal_can_be_mended_and_the_future_comes() -> None:
+def test_a_block_refused_for_its_seal_or_future_time_can_be_accepted_later() -> None:
     desk = Desk()
     assert offences(desk.feed(replace(GOOD, seal=bytes(64)), GOOD)) == ["bad_seal"]
     assert desk.engine.head.id == GOOD.id
@@ -171,7 +171,7 @@ def test_an_input_of_other_engines_is_an_error_of_the_caller() -> None:
 # --- ancestors ------------------------------------------------------------------------------------------------------
 
 
-def test_an_orphan_asks_for_its_ancestors_and_the_branch_comes_whole() -> None:
+def test_an_orphan_triggers_a_fetch_of_its_whole_branch() -> None:
     desk = Desk()
     blocks = chain_on(START, 5)
     [want] = kinds(desk.feed(blocks[4]), WantBranch)
@@ -182,7 +182,7 @@ def test_an_orphan_asks_for_its_ancestors_and_the_branch_comes_whole() -> None:
     assert not kinds(effects, WantBranch)
 
 
-def test_one_bad_seal_in_a_branch_spoils_nothing_but_what_stands_on_it() -> None:
+def test_a_bad_seal_invalidates_only_its_block_and_descendants() -> None:
     desk = Desk()
     blocks = chain_on(START, 4)
     effects = desk.step(BranchArrived((*blocks[:2], replace(blocks[2], seal=bytes(64)), blocks[3]), PEER))
@@ -193,7 +193,7 @@ def test_one_bad_seal_in_a_branch_spoils_nothing_but_what_stands_on_it() -> None
     assert desk.engine.head.id == blocks[3].id
 
 
-def test_it_asks_again_and_asks_others_too() -> None:
+def test_fetches_are_retried_with_other_peers() -> None:
     desk = Desk()
     parent = block_on(START)
     desk.feed(block_on(parent, 1), sender=PEER)
@@ -226,7 +226,7 @@ def test_a_child_waits_until_its_parent_is_executed() -> None:
     assert kinds(desk.execute(desk.executable[0]), Check) == [Check(child)]
 
 
-def test_answers_that_nobody_waits_for_do_nothing() -> None:
+def test_unsolicited_responses_are_ignored() -> None:
     desk = Desk()
     desk.feed(GOOD)
     assert desk.step(Checked(1, GOOD.id, False)) == [], "it was found right before"
@@ -361,7 +361,7 @@ def test_orphans_are_bounded_by_bytes_and_per_sender() -> None:
     assert (len(orphans), orphans.size_bytes, orphans.parents()) == (0, 0, [])
 
 
-def test_strays_do_not_fill_the_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_orphans_and_side_blocks_use_bounded_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(chain_module, "_SENDER_BYTES", 20_000)
     monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 40)
     desk = Desk()
@@ -382,7 +382,7 @@ def test_strays_do_not_fill_the_memory(monkeypatch: pytest.MonkeyPatch) -> None:
     assert desk.engine.head.id == winner[-1].id, "a full house still lets the heavier chain in"
 
 
-def test_a_producer_that_seals_many_blocks_for_a_slot_is_heard_twice_unless_others_build_on_it() -> None:
+def test_only_two_blocks_per_producer_and_slot_are_kept_unless_extended() -> None:
     toy = PoaToy(KEYS)
     desk = Desk(toy)
     leader = KEYS[1 % 4]
@@ -453,7 +453,7 @@ def test_a_restart_at_any_point_ends_with_the_same_head(steps: int) -> None:
     assert second.engine.final.id == whole.engine.final.id
 
 
-def test_after_a_restart_a_heavier_chain_below_the_final_block_is_still_noticed() -> None:
+def test_after_a_restart_a_heavier_chain_below_the_final_block_is_still_detected() -> None:
     trunk = chain_on(START, 30)
     first = Desk()
     first.feed(*trunk)
@@ -516,7 +516,7 @@ def test_a_rival_that_is_still_heavier_after_catching_up_stops_the_node() -> Non
 
 
 @pytest.mark.parametrize("excuse", ["silence", "unlinked blocks", "blocks in real time", "a growing rival"])
-def test_only_catching_up_puts_off_the_verdict(excuse: str) -> None:
+def test_only_catching_up_defers_the_verdict(excuse: str) -> None:
     desk, rest, rival = behind_a_minority()
     assert kinds(desk.effects, SetTimer)[-1] == SetTimer(desk.now_ms + DEFERRAL_MS)
     desk.wait(DEFERRAL_MS - 1)
@@ -646,7 +646,7 @@ def test_growing_made_up_rivals_do_not_keep_a_real_one_waiting(monkeypatch: pyte
     assert desk.engine.is_in_doubt
 
 
-def test_blocks_older_than_all_that_is_remembered_are_passed_over() -> None:
+def test_blocks_older_than_the_retained_history_are_ignored() -> None:
     trunk = chain_on(START, 30)
     desk = Desk(recovered=Recovered(BlockRef.of(trunk[19].header)))
     effects = desk.feed(block_on(trunk[3], 9))
@@ -658,7 +658,7 @@ def ask_of(standing: PowStanding) -> Callable[[bytes], PowStanding]:
     return lambda name: standing
 
 
-def test_counters_and_sizes_start_at_nothing() -> None:
+def test_counters_and_sizes_start_at_zero() -> None:
     desk = Desk(ask=ask_of(PowStanding(0)))
     assert (desk.engine.size, desk.engine.view, desk.engine.produces, desk.engine.has_work) == (1, 1, False, True)
     assert desk.engine.newest_blocks() == ()

@@ -30,7 +30,7 @@ def at_rest(world: World) -> bool:
 
 
 @pytest.mark.parametrize("n", [1, 2, 3, 4, 7, 10])
-def test_a_trade_is_final_after_three_message_delays_and_the_cluster_rests(n: int) -> None:
+def test_a_trade_is_final_after_three_message_delays_and_the_cluster_idles(n: int) -> None:
     world = World(n)
     world.start()
     world.run()
@@ -80,7 +80,7 @@ def test_a_dead_leader_costs_one_timeout_and_then_a_tenth_of_it() -> None:
     assert at_rest(world)
 
 
-def test_without_a_quorum_nothing_becomes_final_and_with_it_again_everything_does() -> None:
+def test_finality_stops_without_a_quorum_and_resumes_with_one() -> None:
     world = World(4)
     world.start(world.seats[:2])
     world.submit(TRADE, world.seats[:2])
@@ -114,7 +114,7 @@ def test_a_partition_stops_the_halves_and_after_it_they_agree() -> None:
 
 
 @pytest.mark.parametrize("kind", ["proposal", "notarise", "nullify", "finalise", "certificate", "everything"])
-def test_what_was_lost_once_is_made_good_by_saying_it_again(kind: str) -> None:
+def test_resending_recovers_lost_messages(kind: str) -> None:
     """For two seconds every message of one kind is lost."""
 
     def lossy(world: World, source: Seat, target: Seat, message: Message) -> int | None:
@@ -157,7 +157,7 @@ def test_a_node_that_missed_everything_catches_up_from_one_certificate() -> None
     assert disagreement(world.seats) is None
 
 
-def test_one_that_lost_only_the_last_certificate_is_told_by_those_that_rest() -> None:
+def test_idle_peers_supply_a_missed_last_certificate() -> None:
     def link(world: World, source: Seat, target: Seat, message: Message) -> int | None:
         last = isinstance(message, Vote | Certificate) and message.kind is VoteKind.FINALISE
         return None if target.index == 3 and world.now_ms < 1_000 and last else HOP_MS
@@ -179,7 +179,7 @@ def test_observers_follow() -> None:
     assert all(not seat.disk or not seat.engine.votes for seat in world.seats[4:] if seat.engine)
 
 
-def test_a_leader_who_shows_two_blocks_is_convicted_and_breaks_nothing() -> None:
+def test_an_equivocating_leader_is_convicted_and_safety_holds() -> None:
     world = World(4)
     villain, honest = world.seats[1], [world.seats[index] for index in (0, 2, 3)]
     world.start(honest)

@@ -61,7 +61,7 @@ def test_blocks_that_confirm_nothing_count_for_nothing() -> None:
     assert (tally.justified, tally.final, tally.ranges) == (0, 0, {})
 
 
-def test_a_gap_keeps_a_supporter_from_reaching_back() -> None:
+def test_a_confirmation_range_does_not_extend_below_a_gap() -> None:
     """C comes back with a range that begins above what it confirmed before: it was elsewhere meanwhile."""
     start = [(A, 1), (B, 1), (C, 1)]  # height 1 is justified, completed at 3
     assert tally_of(*start, (A, 2), (B, 3)).final == 1
@@ -71,7 +71,7 @@ def test_a_gap_keeps_a_supporter_from_reaching_back() -> None:
     assert gap.justified == 1
 
 
-def test_weights_count_not_heads() -> None:
+def test_the_tally_counts_weight_not_members() -> None:
     heavy = Members(((A, 5), (B, 1), (C, 1)))
     assert tally_of((A, 1), members=heavy).final == 1
     assert tally_of((B, 1), (C, 1), (B, 2), (C, 3), members=heavy).justified == 0
@@ -98,7 +98,7 @@ def test_after_a_change_became_final_the_old_set_does_not_count_any_more() -> No
 
 
 @pytest.mark.parametrize("seed", range(40))
-def test_the_tally_says_what_the_definition_says(seed: int) -> None:
+def test_the_tally_matches_the_definition(seed: int) -> None:
     """A naive count over sets of heights, block after block, on random chains with gaps, empty and strange ranges."""
     dice = random.Random(seed)
     keys = [bytes([at]) * 32 for at in range(dice.choice((1, 3, 4, 5, 7)))]
@@ -359,7 +359,7 @@ def run_schedule(
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["dpos", "poa"])
 @pytest.mark.parametrize("block", range(sized(1, full=4)))
-def test_random_worlds_agree_and_go_on(engine: str, block: int) -> None:
+def test_random_schedules_agree_and_progress(engine: str, block: int) -> None:
     for seed in range(block * 6, block * 6 + 6):
         try:
             run_schedule(seed, engine)
@@ -376,7 +376,7 @@ def test_twins_leave_evidence(engine: str) -> None:
     assert found
 
 
-def test_overlapping_ranges_are_noticed_in_the_world_too() -> None:
+def test_overlapping_ranges_are_detected_in_simulation() -> None:
     def run_until_caught() -> None:
         for seed in (42, *range(200)):
             for engine in ("dpos", "poa"):

@@ -70,7 +70,7 @@ def test_each_fault_has_its_own_reason(
     assert RULE.judge(header, START, standing(due)) == reason
 
 
-def test_a_stranger_is_told_from_a_delegate_in_the_wrong_slot() -> None:
+def test_an_unknown_producer_is_distinguished_from_a_delegate_in_the_wrong_slot() -> None:
     stranger = keypairs_of(6)
     outsider = next(keypair for keypair in stranger if keypair not in KEYS)
     header = make_block(START, outsider, DposProof(1, PROMISED).encode(), slot=1).header
@@ -90,14 +90,14 @@ def test_a_stranger_is_told_from_a_delegate_in_the_wrong_slot() -> None:
         ("bad_confirm_range", encode((3, PROMISED, b""))),
     ],
 )
-def test_a_proof_of_bad_form_is_refused_before_anything_is_asked(reason: str, proof: bytes) -> None:
+def test_a_malformed_proof_is_refused_before_any_lookup(reason: str, proof: bytes) -> None:
     assert RULE.form(header_of(proof)) == reason
     desk = Desk(DposToy(KEYS))
     assert offences(desk.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
     assert desk.engine.size == 1
 
 
-def test_proofs_are_written_in_one_way() -> None:
+def test_proof_encoding_is_canonical() -> None:
     proof = DposProof(7, PROMISED, SECRET)
     assert DposProof.decode(proof.encode()) == proof
     assert proof.encode() == encode((7, PROMISED, SECRET))
@@ -105,7 +105,7 @@ def test_proofs_are_written_in_one_way() -> None:
         DposProof.decode(proof.encode() + b"\x00")
 
 
-def test_a_secret_is_opened_again_by_whoever_has_the_key_and_by_nobody_else() -> None:
+def test_only_the_key_holder_can_recover_a_secret() -> None:
     """Nothing is kept for it: the key and the slot are enough, so it survives the loss of the disk."""
     committed = DposProof.decode(RULE.prove(standing(), Turn(1, 0), START, 1, KEYS[1])).commitment
     later = RULE.prove(standing(committed), Turn(9, 0), START, 2, KEYS[1])
@@ -121,7 +121,7 @@ def test_a_secret_is_opened_again_by_whoever_has_the_key_and_by_nobody_else() ->
     assert len(commitments) == 80
 
 
-def test_a_turn_is_the_next_own_slot() -> None:
+def test_the_next_turn_is_the_delegates_next_slot() -> None:
     for slot in range(9):
         turn = RULE.turn(standing(), START, KEYS[2].public_key, slot, 0)
         assert turn is not None
@@ -201,7 +201,7 @@ def split_twins(world: ChainWorld, source: Seat, target: Seat, message: Message)
     return 20
 
 
-def test_an_equivocator_is_found_out_and_changes_nothing() -> None:
+def test_an_equivocator_is_detected_and_has_no_effect() -> None:
     world = ChainWorld("dpos", 4, seed=4, link=split_twins)
     twin = world.add_twin(world.seats[0])
     world.start(world.seats[1:4])
@@ -221,7 +221,7 @@ def test_an_equivocator_is_found_out_and_changes_nothing() -> None:
     assert min(seat.finals[-1].height for seat in honest) > 20
 
 
-def test_more_than_a_third_of_liars_end_with_the_alarm_and_not_silently() -> None:
+def test_more_than_a_third_byzantine_raises_the_safety_alarm() -> None:
     """Two of four run twice, each copy in one half of a parted world: both halves get final blocks."""
 
     def link(world: ChainWorld, source: Seat, target: Seat, message: Message) -> int | None:
@@ -246,7 +246,7 @@ def test_more_than_a_third_of_liars_end_with_the_alarm_and_not_silently() -> Non
 
 @pytest.mark.slow
 @pytest.mark.parametrize("crash_at", range(1, 24, 2))
-def test_a_crash_after_any_write_breaks_no_promise(crash_at: int) -> None:
+def test_a_crash_after_any_write_causes_no_equivocation(crash_at: int) -> None:
     world = ChainWorld("dpos", 4, seed=crash_at)
     victim = world.seats[crash_at % 4]
     victim.crash_at_persist = crash_at
@@ -260,7 +260,7 @@ def test_a_crash_after_any_write_breaks_no_promise(crash_at: int) -> None:
     assert victim.finals[-1].height > 20
 
 
-def test_the_check_can_fail_when_the_disk_forgets() -> None:
+def test_the_crash_check_detects_lost_writes() -> None:
     def run_until_caught() -> None:
         for seed in range(40):
             world = ChainWorld("dpos", 4, seed=seed, link=lambda world, source, target, message: 400)

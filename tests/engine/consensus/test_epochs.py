@@ -197,7 +197,7 @@ def test_a_boundary_block_that_is_notarised_while_its_view_is_nullified_around_i
     assert [seat.timer for seat in world.seats] == [None] * 4
 
 
-def test_who_learns_late_who_validates_next_joins_late_and_what_came_early_waits() -> None:
+def test_a_node_that_learns_the_next_set_late_buffers_messages_and_joins_late() -> None:
     class Slow(World):
         def knowing_ms(self, seat: Seat) -> int:
             return 700 * seat.index
@@ -438,7 +438,7 @@ def test_a_closing_block_that_becomes_final_ends_the_epoch_with_the_block_below_
     assert desk.engine.newest_certificates() == (certificate(FINALISE, 2, CLOSING.id),)
 
 
-def test_a_leader_closes_only_after_a_grace_and_with_nothing_in_it() -> None:
+def test_a_leader_proposes_an_empty_closing_block_only_after_a_grace_period() -> None:
     desk = Desk(signer=2)
     desk.tell(WorkChanged(True))
     desk.propose(LAST)
@@ -456,7 +456,7 @@ def test_a_leader_closes_only_after_a_grace_and_with_nothing_in_it() -> None:
     assert desk.all(Build) == [Build(2, LAST_REF, needed=True, closing=True)]
 
 
-def test_a_closing_block_that_orders_something_gets_no_vote_and_its_leader_is_named() -> None:
+def test_a_nonempty_closing_block_gets_no_vote_and_its_leader_is_blamed() -> None:
     desk = Desk()
     desk.propose(LAST)
     desk.certify(NOTARISE, 1, LAST.id)
@@ -498,7 +498,7 @@ def test_work_and_own_votes_of_the_next_epoch_go_over_to_its_engine() -> None:
     assert FINALISE not in kinds, "it has voted to nullify this view before the crash"
 
 
-def test_a_peer_that_speaks_of_the_epoch_before_is_sent_what_ended_it() -> None:
+def test_a_peer_in_the_previous_epoch_is_sent_its_closing_certificate() -> None:
     desk = Desk()
     desk.propose(LAST)
     desk.certify(FINALISE, 1, LAST.id)
@@ -533,7 +533,7 @@ def test_an_engine_that_starts_after_the_boundary_starts_in_the_new_epoch(with_c
     assert engine.newest_certificates() == ((ended,) if with_certificate else ())
 
 
-def test_an_engine_whose_epoch_is_over_says_so_at_the_start() -> None:
+def test_an_engine_whose_epoch_is_over_reports_it_at_the_start() -> None:
     desk = Desk(recovered=Recovered(LAST_REF))
     assert desk.effects == (EpochEnded(LAST_REF),)
     desk = Desk(recovered=Recovered(ROOT, certificates=(certificate(FINALISE, 1, LAST.id),), blocks=(LAST,)))
@@ -547,7 +547,7 @@ def test_a_boundary_block_that_came_by_another_way_ends_the_epoch() -> None:
     assert desk.all(Finalised) == [], "the node knows"
 
 
-def test_what_comes_early_is_bounded() -> None:
+def test_the_buffer_of_early_messages_is_bounded() -> None:
     early = EarlyMessages(2)
     block = make_block(NEXT, 2, LAST_REF)
     for view in range(2, 200):
@@ -573,7 +573,7 @@ def test_epochs_follow_each_other() -> None:
         desk.engine.succeed(Validators(2, VALIDATORS.members), 3)
 
 
-def test_a_removed_validator_has_no_voice_in_the_epoch_after() -> None:
+def test_a_removed_validator_has_no_vote_in_the_next_epoch() -> None:
     """Its votes are of nobody, its proposals of somebody else's view, its old epoch's certificates of another epoch."""
     fewer = Validators(1, VALIDATORS.members[:3])
     desk = Desk()

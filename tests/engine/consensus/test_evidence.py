@@ -71,7 +71,7 @@ def test_a_leader_that_sends_different_blocks_to_different_peers_is_convicted(to
     assert bool(accusers(world, villain)) is (len(told_otherwise) < 3)
 
 
-def test_who_was_told_otherwise_convicts_the_leader_with_the_certificate_of_the_others() -> None:
+def test_a_conflicting_proposal_and_certificate_convict_the_leader() -> None:
     """The others notarise and finalise at full speed and never see the second block; the one that did sees both."""
     world = World(4)
     villain, honest = world.seats[1], [world.seats[index] for index in (0, 2, 3)]
@@ -154,7 +154,7 @@ def test_a_forged_vote_against_a_certificate_accuses_nobody() -> None:
 
 
 @pytest.mark.parametrize("seed", [1, 3, 5, 7])
-def test_a_villain_that_runs_its_key_twice_is_convicted_in_time(seed: int) -> None:
+def test_a_validator_that_runs_its_key_twice_is_eventually_convicted(seed: int) -> None:
     """Two well-behaved copies of one validator, each heard by half of the others, with work of their own."""
     world = World(4, seed=seed)
     villain = world.seats[seed % 4]

@@ -58,7 +58,7 @@ def test_out_of_turn_each_has_its_own_pause_and_confirms_nothing() -> None:
         assert judged(keypair, 1, 1, late_ms=pause_ms) == "bad_confirm_range"
 
 
-def test_nobody_goes_on_alone_out_of_turn() -> None:
+def test_one_authority_cannot_extend_the_chain_alone_out_of_turn() -> None:
     parent = BlockRef.of(make_block(START, KEYS[2], poa_proof(2), slot=1, time_ms=CLOCK.start_ms(1) + 500).header)
     assert judged(2, 3, 3, late_ms=900, parent=parent) == "twice_out_of_turn"
     assert judged(2, 2, 3, parent=parent) == 2, "in turn it may"
@@ -77,13 +77,13 @@ def test_nobody_goes_on_alone_out_of_turn() -> None:
         ("bad_confirm_range", poa_proof(3)),
     ],
 )
-def test_a_proof_of_bad_form_is_refused(reason: str, proof: bytes) -> None:
+def test_a_malformed_proof_is_refused(reason: str, proof: bytes) -> None:
     desk = Desk(PoaToy(KEYS))
     assert offences(desk.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
     assert desk.engine.size == 1
 
 
-def test_a_removed_authority_and_a_stranger_are_refused_each_by_name() -> None:
+def test_removed_and_unknown_authorities_are_refused_with_distinct_reasons() -> None:
     desk = Desk(PoaToy(KEYS))
     gone = KEYS[3]
     first = make_block(START, KEYS[1], poa_proof(1), slot=1, digests=(gone.public_key,))
@@ -102,7 +102,7 @@ def test_a_removed_authority_and_a_stranger_are_refused_each_by_name() -> None:
 # --- worlds ---------------------------------------------------------------------------------------------------------
 
 
-def test_one_authority_is_a_central_registrar_final_at_once_and_at_rest_without_work() -> None:
+def test_a_single_authority_finalises_at_once_and_idles_without_work() -> None:
     world = ChainWorld("poa", 1)
     world.start()
     world.run(5_000)
@@ -116,7 +116,7 @@ def test_one_authority_is_a_central_registrar_final_at_once_and_at_rest_without_
     assert (seat.engine is not None and seat.engine.has_work) is False
 
 
-def test_four_make_it_final_and_rest_again() -> None:
+def test_four_authorities_finalise_and_become_idle() -> None:
     world = ChainWorld("poa", 4)
     world.start()
     for number in range(4):
@@ -131,7 +131,7 @@ def test_four_make_it_final_and_rest_again() -> None:
     assert world.seats[0].head.height < 15
 
 
-def test_the_dead_are_stood_in_for_within_their_slot() -> None:
+def test_others_fill_the_slots_of_dead_authorities() -> None:
     world = ChainWorld("poa", 4)
     world.start(world.seats[1:])
     for number in range(30):
@@ -224,7 +224,7 @@ def slow(world: ChainWorld, source: Seat, target: Seat, message: Message) -> int
 
 
 @pytest.mark.parametrize("seed", range(6))
-def test_slow_links_make_forks_and_no_damage(seed: int) -> None:
+def test_slow_links_cause_forks_but_safety_holds(seed: int) -> None:
     world = ChainWorld("poa", 4, seed=seed, link=slow)
     world.start()
     for number in range(20):
@@ -237,7 +237,7 @@ def test_slow_links_make_forks_and_no_damage(seed: int) -> None:
 
 
 @pytest.mark.parametrize("crash_at", range(1, 20, 3))
-def test_a_crash_after_any_write_breaks_no_promise(crash_at: int) -> None:
+def test_a_crash_after_any_write_causes_no_equivocation(crash_at: int) -> None:
     world = ChainWorld("poa", 4, seed=crash_at, link=slow)
     victim = world.seats[crash_at % 4]
     victim.crash_at_persist = crash_at
@@ -268,7 +268,7 @@ def test_clocks_apart_by_less_than_the_drift_only_cost_time() -> None:
 # --- promises -------------------------------------------------------------------------------------------------------
 
 
-def test_promises_add_up_in_any_order() -> None:
+def test_promises_merge_in_any_order_and_round_trip() -> None:
     first = Promise(3, 4, 0, bytes(32), b"a" * 32)
     second = Promise(9, 4, 2, b"l" * 32, b"b" * 32)
     assert Promise.sum([]) == Promise()

@@ -58,7 +58,7 @@ def test_coin_age_is_amount_times_heights_and_capped_in_heights() -> None:
     assert coin_age(Stake(2**64 - 1, 0, b""), 2**63, 1_000_000) == (2**64 - 1) * 1_000_000, "exact beyond 64 bits"
 
 
-def test_a_lot_wins_in_proportion_and_a_target_is_capped() -> None:
+def test_winning_chance_is_proportional_and_the_target_is_capped() -> None:
     lot = kernel(ZERO_HASH, ROW, 5)
     value = int.from_bytes(lot, "big")
     assert kernel_wins(lot, value // 10 + 1, 10)
@@ -67,7 +67,7 @@ def test_a_lot_wins_in_proportion_and_a_target_is_capped() -> None:
     assert not kernel_wins(b"\xff" * 32, 2**200, 5)
 
 
-def test_nothing_that_the_producer_chooses_changes_its_luck() -> None:
+def test_a_producer_cannot_grind_its_winning_chance() -> None:
     """The kernel hashes the modifier, the row and the slot: content and time within the slot are free, and no lot."""
     table = standing(EVERYTHING // 1_000, a=Stake(100, 0, KEYS[0].public_key))
     name = sha256(b"a").digest()
@@ -102,7 +102,7 @@ def test_a_wrong_stake_has_its_own_reason(reason: str | int, row: bytes, base_ta
     assert RULE.form(make_block(START, KEYS[0], b"short", slot=3).header) == "malformed_proof"
 
 
-def test_refused_by_the_engine_with_the_same_reason_and_not_stored() -> None:
+def test_the_engine_refuses_a_wrong_stake_with_the_same_reason_and_stores_nothing() -> None:
     toy = PosToy(KEYS, [100] * 4)
     desk = Desk(toy)
     bad = make_block(START, KEYS[0], sha256(b"nobody").digest(), slot=3)
@@ -111,7 +111,7 @@ def test_refused_by_the_engine_with_the_same_reason_and_not_stored() -> None:
     assert desk.engine.size == 1
 
 
-def test_a_turn_is_a_slot_that_really_wins_with_the_oldest_row() -> None:
+def test_the_next_turn_is_a_winning_slot_of_the_oldest_stake() -> None:
     table = standing(EVERYTHING // 1_000, a=Stake(30, 0, KEYS[0].public_key), b=Stake(60, 0, KEYS[0].public_key))
     turn = RULE.turn(table, START, KEYS[0].public_key, 0, 0)
     assert turn is not None
@@ -125,7 +125,7 @@ def test_a_turn_is_a_slot_that_really_wins_with_the_oldest_row() -> None:
 
 
 @pytest.mark.slow
-def test_winning_starts_the_row_again_and_so_the_rich_wait_too() -> None:
+def test_winning_resets_coin_age_even_for_large_stakes() -> None:
     """Over a long run blocks are shared by stake, and no row wins twice in a row without coin-age."""
     world = ChainWorld("pos", 4, seed=3)
     world.start()
@@ -208,7 +208,7 @@ def test_a_long_range_attacker_is_neither_followed_nor_believed() -> None:
     assert victim.engine.counters["lighter_rival"] > 0
 
 
-def test_a_rival_with_forged_lots_weighs_nothing() -> None:
+def test_a_rival_with_forged_draws_has_no_weight() -> None:
     world = ChainWorld("pos", 4, seed=2)
     assert isinstance(world.toy, PosToy)
     world.toy.base_target //= 10
@@ -226,7 +226,7 @@ def test_a_rival_with_forged_lots_weighs_nothing() -> None:
     assert not victim.contradictions
 
 
-def test_modifiers_chain_the_lots() -> None:
+def test_stake_modifiers_chain_the_draws() -> None:
     first = next_modifier(ZERO_HASH, kernel(ZERO_HASH, ROW, 1))
     assert first != next_modifier(ZERO_HASH, kernel(ZERO_HASH, ROW, 2))
     assert len(first) == 32
@@ -303,7 +303,7 @@ def test_less_than_a_third_of_the_stake_stops_nobody() -> None:
 
 
 @pytest.mark.parametrize(("one", "other", "amounts"), [("01", "23", (1, 1, 1, 1)), ("0", "1", (2, 2, 1, 1))])
-def test_of_two_equal_sides_the_one_with_the_smaller_first_block_continues(one, other, amounts) -> None:
+def test_fork_tie_goes_to_the_smaller_first_block(one, other, amounts) -> None:
     first, second = sorted((one * 60, other * 60), key=lambda producers: chain_by(producers[0])[0].id)
     assert not stops(first, second, amounts)
     assert stops(second, first, amounts)
@@ -316,7 +316,7 @@ def test_a_withdrawal_does_not_stop_both_sides(is_restarted: bool) -> None:
     assert not stops("12121", "00000", amounts, withdrawn="2", is_restarted=is_restarted)
 
 
-def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_lots() -> None:
+def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_draws() -> None:
     toy = PosToy(KEYS, (5, 7, 1, 1))
     toy.base_target = 2**256
     past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH

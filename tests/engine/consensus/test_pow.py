@@ -67,7 +67,7 @@ def test_a_rival_with_harder_targets_gets_its_work_counted_once_that_cannot_be_l
     assert low < weight / (32 * blocks) < high
 
 
-def test_the_search_finds_what_the_judge_accepts() -> None:
+def test_nonces_found_by_the_search_pass_validation() -> None:
     template = make_block(START, KEYS[0], bytes(8))
     nonce = core.pow_search(search_prefix(template.header), 0, 10_000, TARGET)
     assert nonce is not None
@@ -170,7 +170,7 @@ def test_another_head_or_other_work_means_another_template() -> None:
     assert miner.step(WorkDone(1, nonce_of(work))) == [], "too late"
 
 
-def test_a_miner_starts_again_where_its_disk_ends() -> None:
+def test_a_miner_resumes_from_its_stored_head() -> None:
     miner = Miner()
     work = only(miner.build(only(miner.first, Build)), Work)
     effects = miner.step(WorkDone(1, nonce_of(work)))

@@ -42,7 +42,7 @@ def test_with_f_silent_there_is_finality_after_three_delays(n: int) -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("n", SIZES)
-def test_with_one_more_silent_nothing_is_final_and_nothing_is_broken(n: int) -> None:
+def test_with_f_plus_one_silent_finality_stops_and_safety_holds(n: int) -> None:
     silent = faulty_of(n) + 1
     assert n - silent < quorum_of(n)
     world = world_with(n, silent)

@@ -71,11 +71,11 @@ def test_a_crash_after_every_single_write(n: int, victim: int, down_ms: int) -> 
 
 
 @pytest.mark.parametrize("seed", range(12))
-def test_a_crash_in_the_middle_of_other_weather(seed: int) -> None:
+def test_a_crash_during_random_network_faults(seed: int) -> None:
     run_with_crash(4, seed, seed % 4, 1 + seed * 2, 50 + 150 * seed)
 
 
-def test_the_check_can_fail_when_the_disk_forgets() -> None:
+def test_the_crash_check_detects_lost_writes() -> None:
     """A validator whose disk loses its votes contradicts itself in some run: wiping a disk is not a restart."""
 
     def run_until_caught() -> None:
@@ -99,7 +99,7 @@ def test_the_check_can_fail_when_the_disk_forgets() -> None:
 
 
 @pytest.mark.parametrize("is_held", [True, False])
-def test_a_finalise_vote_is_worth_nothing_without_the_notarisation_under_it(is_held: bool) -> None:
+def test_a_finalise_vote_needs_its_stored_notarisation(is_held: bool) -> None:
     """Why the certificate that a finalise vote rests on is on the disk before the vote.
 
     The leader of view 1 shows its block to A and B, votes for it, and is never heard again. Only A sees the quorum

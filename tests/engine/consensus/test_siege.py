@@ -29,7 +29,7 @@ def let_go(desk: Desk) -> set[bytes]:
     return {name for effect in kinds(desk.effects, LetGo) for name in effect.blocks}
 
 
-def test_what_is_let_go_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_evicted_blocks_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 20)
     desk = Desk()
     desk.feed(*chain_on(START, 4))
@@ -40,7 +40,7 @@ def test_what_is_let_go_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     assert let_go(desk) == gone
 
 
-def test_blocks_that_never_show_their_content_do_not_fill_the_tree(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_blocks_with_withheld_content_do_not_fill_the_tree(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 20)
     desk = Desk(lazy=True)
     blocks = [block_on(START, nonce) for nonce in range(200)]
@@ -50,7 +50,7 @@ def test_blocks_that_never_show_their_content_do_not_fill_the_tree(monkeypatch: 
     assert sum(desk.engine.knows(block.id) for block in blocks) <= 2 * 20
 
 
-def test_a_long_branch_comes_in_however_full_the_house_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_long_branch_is_accepted_when_the_tree_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 10)
     desk = Desk(finality_depth=1_000)
     trunk = chain_on(START, 50)
@@ -80,7 +80,7 @@ def test_a_producer_cannot_fill_the_tree_with_blocks_for_one_slot_by_making_othe
     assert not offences(desk.effects)
 
 
-def test_the_one_that_others_have_built_on_survives_a_flood_of_its_like() -> None:
+def test_an_extended_block_survives_a_flood_for_its_slot() -> None:
     desk = Desk(PoaToy(KEYS), lazy=True)
     honest = alike(1_000)
     child = make_block(BlockRef.of(honest.header), KEYS[2], poa_proof(1), slot=2)
@@ -103,7 +103,7 @@ def test_a_rival_that_grows_block_by_block_is_not_weighed_each_time() -> None:
     assert 0 < desk.engine.counters["lighter_rival"] <= 100
 
 
-def test_strays_do_not_make_the_engine_look_at_all_orphans_each_time(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unconnected_blocks_do_not_trigger_a_scan_of_all_orphans(monkeypatch: pytest.MonkeyPatch) -> None:
     desk = Desk()
     looked: list[int] = []
     parents = Orphans.parents
@@ -123,7 +123,7 @@ def test_strays_do_not_make_the_engine_look_at_all_orphans_each_time(monkeypatch
     assert WantBranch(honest.id, OTHER) in [*desk.effects, *desk.step(TimerFired())], "within a second in any case"
 
 
-def test_one_look_weighs_a_few_rivals_and_the_next_one_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_poll_weighs_a_bounded_rotating_set_of_rivals(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(chain_module, "_WEIGHED_AT_ONCE", 4)
     desk = Desk()
     trunk = chain_on(START, DEPTH + 2)
@@ -140,7 +140,7 @@ def test_one_look_weighs_a_few_rivals_and_the_next_one_others(monkeypatch: pytes
 # --- a key that runs twice ------------------------------------------------------------------------------------------
 
 
-def test_a_block_of_the_own_key_from_elsewhere_ends_the_turn_and_not_the_node() -> None:
+def test_a_foreign_block_signed_with_the_own_key_skips_the_turn_without_halting() -> None:
     """An operator moved a node and forgot to stop the old one."""
     desk = Desk(PoaToy(KEYS), lazy=True, keypair=KEYS[1], now_ms=CLOCK.start_ms(1))
     desk.step(WorkChanged(True))

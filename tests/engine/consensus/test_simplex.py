@@ -65,7 +65,7 @@ THIRD = make_block(VALIDATORS, 3, SECOND_REF)
 # --- idle -----------------------------------------------------------------------------------------------------------
 
 
-def test_an_engine_without_work_says_nothing_and_sets_no_timer() -> None:
+def test_an_idle_engine_sends_nothing_and_sets_no_timer() -> None:
     desk = Desk()
     assert desk.effects == ()
     assert not desk.engine.has_work
@@ -88,7 +88,7 @@ def test_work_that_vanishes_stops_the_timer() -> None:
     assert desk.tell(WorkChanged(False)) == (SetTimer(None),)
 
 
-def test_more_than_f_others_who_want_to_leave_wake_an_idle_engine_and_one_does_not() -> None:
+def test_an_idle_engine_wakes_only_for_more_than_f_nullify_votes() -> None:
     desk = Desk()
     assert desk.vote(1, NULLIFY, 1) == ()
     desk.vote(2, NULLIFY, 1)
@@ -106,7 +106,7 @@ def test_an_idle_leader_is_asked_to_build_as_soon_as_there_is_work() -> None:
     assert desk.tell(WorkChanged(True)) == (), "asked once"
 
 
-def test_who_does_not_lead_is_not_asked() -> None:
+def test_only_the_leader_is_asked_to_build() -> None:
     desk = Desk(signer=0)
     desk.work()
     assert desk.all(Build) == []
@@ -204,7 +204,7 @@ def test_after_a_finalise_vote_there_is_never_a_nullify_vote() -> None:
     assert finalise in desk.said(), "it is said again instead"
 
 
-def test_who_has_notarised_may_still_nullify() -> None:
+def test_a_validator_may_nullify_after_notarising() -> None:
     desk = Desk()
     desk.propose(FIRST)
     desk.tell(Checked(1, FIRST.id, True))
@@ -212,7 +212,7 @@ def test_who_has_notarised_may_still_nullify() -> None:
     assert desk.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, NULLIFY, 1)]
 
 
-def test_a_quorum_of_nullify_votes_leads_on_without_any_payload() -> None:
+def test_a_nullify_quorum_advances_the_view_without_a_payload() -> None:
     desk = Desk()
     for signer in (1, 2, 3):
         desk.vote(signer, NULLIFY, 1)
@@ -245,9 +245,7 @@ def test_timeouts_double_with_nullified_views_up_to_the_cap_and_return_to_base_a
 
 
 @pytest.mark.parametrize(("heard", "wait_ms"), [(False, TIMEOUT_MS // 10), (True, TIMEOUT_MS)])
-def test_a_leader_that_was_silent_in_its_last_view_gets_little_time_until_it_is_heard(
-    heard: bool, wait_ms: int
-) -> None:
+def test_a_silent_leader_gets_a_short_timeout_until_it_sends_a_message(heard: bool, wait_ms: int) -> None:
     desk = Desk(signer=1)
     desk.work()
     parent = ROOT
@@ -270,7 +268,7 @@ def test_a_leader_that_was_silent_in_its_last_view_gets_little_time_until_it_is_
     assert desk.wait_until(began_ms + CAP_MS)[0][0] == began_ms + wait_ms * streak
 
 
-def test_the_sender_of_a_nullification_has_answered_the_roll_call() -> None:
+def test_the_sender_of_a_nullification_counts_as_responsive() -> None:
     desk = Desk(signer=1)
     desk.work()
     desk.tell(CertificateArrived(KEYPAIRS[2].public_key, make_certificate(KEYPAIRS, (0, 2, 3), NULLIFY, 1)))
@@ -305,7 +303,7 @@ def test_a_proposal_is_voted_for_once_its_content_is_checked_and_durable() -> No
     assert desk.tell(Checked(1, FIRST.id, True)) == (), "one vote"
 
 
-def test_content_that_is_wrong_is_not_voted_for_and_the_view_is_left_soon() -> None:
+def test_invalid_content_gets_no_vote_and_shortens_the_view() -> None:
     desk = Desk()
     desk.propose(FIRST)
     desk.tell(Checked(1, FIRST.id, False))
@@ -313,7 +311,7 @@ def test_content_that_is_wrong_is_not_voted_for_and_the_view_is_left_soon() -> N
     assert desk.wait_until(TIMEOUT_MS // 10) == [(TIMEOUT_MS // 10, NULLIFY, 1)]
 
 
-def test_a_verdict_that_comes_after_the_view_is_no_vote() -> None:
+def test_a_verdict_after_the_view_has_ended_causes_no_vote() -> None:
     desk = Desk()
     desk.propose(FIRST)
     desk.certify(NULLIFY, 1)
@@ -347,7 +345,7 @@ def test_a_second_block_of_a_leader_is_evidence_and_gets_no_vote() -> None:
         {"time_ms": ROOT.time_ms},
     ],
 )
-def test_a_header_that_is_wrong_gets_no_vote_and_its_leader_is_named(changes: dict[str, object]) -> None:
+def test_an_invalid_header_gets_no_vote_and_its_leader_is_blamed(changes: dict[str, object]) -> None:
     desk = Desk()
     desk.propose(make_block(VALIDATORS, 1, ROOT, **changes))
     assert desk.all(Check) == []
@@ -378,7 +376,7 @@ def test_a_block_whose_parent_is_not_notarised_gets_no_vote() -> None:
     assert desk.all(Check) == [Check(SECOND)]
 
 
-def test_what_is_missing_is_asked_for_again_with_each_resend_and_not_more_often() -> None:
+def test_missing_data_is_requested_once_per_resend() -> None:
     desk = Desk()
     desk.certify(NULLIFY, 2)
     desk.propose(make_block(VALIDATORS, 3, ROOT))
@@ -418,7 +416,7 @@ def test_a_proposal_for_a_later_view_waits_for_its_view() -> None:
         ),
     ],
 )
-def test_what_no_honest_peer_sends_is_refused_by_name(event: Input, reason: str) -> None:
+def test_protocol_violations_are_refused_with_a_reason(event: Input, reason: str) -> None:
     desk = Desk()
     desk.tell(event)
     assert [offence.reason for offence in desk.all(Offence)] == [reason]
@@ -426,7 +424,7 @@ def test_what_no_honest_peer_sends_is_refused_by_name(event: Input, reason: str)
     assert desk.voted() == []
 
 
-def test_another_epoch_is_ignored_by_name() -> None:
+def test_another_epoch_is_ignored_with_a_reason() -> None:
     desk = Desk()
     vote = make_vote(KEYPAIRS, 1, NULLIFY, 1)
     foreign = Vote(1, 1, NULLIFY, ZERO_HASH, 1, vote.signature)
@@ -441,7 +439,7 @@ def test_another_epoch_is_ignored_by_name() -> None:
 # --- P4, next view and finalise votes -------------------------------------------------------------------------------
 
 
-def test_a_notarisation_is_kept_passed_on_leads_on_and_gets_a_finalise_vote() -> None:
+def test_a_notarisation_is_stored_relayed_advances_the_view_and_gets_a_finalise_vote() -> None:
     desk = Desk()
     desk.propose(FIRST)
     desk.tell(Checked(1, FIRST.id, True))
@@ -455,7 +453,7 @@ def test_a_notarisation_is_kept_passed_on_leads_on_and_gets_a_finalise_vote() ->
     assert desk.said() == [certificate]
 
 
-def test_a_certificate_that_something_newer_made_needless_is_not_passed_on() -> None:
+def test_a_superseded_certificate_is_not_relayed() -> None:
     desk = Desk()
     desk.propose(FIRST)
     desk.tell(Checked(1, FIRST.id, True))
@@ -466,7 +464,7 @@ def test_a_certificate_that_something_newer_made_needless_is_not_passed_on() -> 
     assert desk.said() == [newest]
 
 
-def test_no_timer_runs_for_a_certificate_that_something_newer_made_needless() -> None:
+def test_no_timer_runs_for_a_superseded_certificate() -> None:
     desk = Desk()
     desk.work()
     desk.propose(FIRST)
@@ -511,7 +509,7 @@ def test_a_view_that_is_nullified_anyway_gets_no_finalise_vote() -> None:
     assert desk.voted() == []
 
 
-def test_a_certificate_for_a_view_far_ahead_leads_there_at_once() -> None:
+def test_a_certificate_far_ahead_advances_the_view_at_once() -> None:
     desk = Desk()
     desk.certify(NOTARISE, 1_000, FIRST.id)
     assert desk.engine.view == 1_001
@@ -563,7 +561,7 @@ def test_a_missing_block_is_asked_for_again() -> None:
     assert desk.voted() == [], "an incomplete chain is no reason to leave the view"
 
 
-def test_a_block_nobody_asked_for_is_dropped() -> None:
+def test_an_unsolicited_block_is_dropped() -> None:
     desk = Desk()
     assert desk.tell(BlockArrived(FIRST)) == ()
     assert desk.engine.counters["unasked_block"] == 1
@@ -593,9 +591,7 @@ def test_a_finalisation_supersedes_everything_before_it() -> None:
         ((NOTARISE, SECOND.id), (FINALISE, FIRST.id)),
     ],
 )
-def test_certificates_that_cannot_both_exist_are_reported(
-    first: tuple[VoteKind, bytes], second: tuple[VoteKind, bytes]
-) -> None:
+def test_conflicting_certificates_are_reported(first: tuple[VoteKind, bytes], second: tuple[VoteKind, bytes]) -> None:
     desk = Desk()
     held = desk.certify(first[0], 1, first[1])
     other = desk.certify(second[0], 1, second[1])
@@ -618,7 +614,7 @@ def test_a_certified_chain_that_leaves_out_the_final_block_is_reported_once() ->
 # --- resending, helping, bounds -------------------------------------------------------------------------------------
 
 
-def test_votes_are_said_again_less_and_less_often() -> None:
+def test_votes_are_resent_with_backoff() -> None:
     desk = Desk()
     desk.propose(FIRST)
     desk.tell(Checked(1, FIRST.id, True))
@@ -684,7 +680,7 @@ def test_late_votes_can_still_make_a_certificate() -> None:
 @pytest.mark.parametrize(
     "desk_options", [{"observer": True}, {"may_vote": False}, {"keypair": Keypair.from_seed(b"s" * 32)}]
 )
-def test_an_observer_follows_and_says_nothing_of_its_own(desk_options: dict[str, object]) -> None:
+def test_an_observer_follows_without_voting(desk_options: dict[str, object]) -> None:
     desk = Desk(**desk_options)  # type: ignore[arg-type]
     assert not desk.engine.votes
     desk.work()
@@ -699,7 +695,7 @@ def test_an_observer_follows_and_says_nothing_of_its_own(desk_options: dict[str,
     assert desk.all(WantCertificates) == [WantCertificates(2, 2)], "it cannot vote, but it can ask"
 
 
-def test_a_restarted_leader_says_its_proposal_again_and_makes_no_other() -> None:
+def test_a_restarted_leader_resends_its_proposal_and_makes_no_other() -> None:
     first = Desk(signer=1)
     first.work()
     first.tell(Built(1, FIRST))
@@ -710,7 +706,7 @@ def test_a_restarted_leader_says_its_proposal_again_and_makes_no_other() -> None
     assert desk.all(Build) == []
 
 
-def test_a_restarted_engine_hands_over_again_what_is_not_final() -> None:
+def test_a_restarted_engine_redelivers_unfinalised_blocks() -> None:
     notarisation = make_certificate(KEYPAIRS, (1, 2, 3), NOTARISE, 1, FIRST.id)
     desk = Desk(recovered=Recovered(ROOT, certificates=(notarisation,), blocks=(FIRST,)))
     assert desk.engine.view == 2
@@ -718,7 +714,7 @@ def test_a_restarted_engine_hands_over_again_what_is_not_final() -> None:
     assert desk.voted() == [(FINALISE, 1)], "the crash came before this vote"
 
 
-def test_a_restarted_engine_finishes_what_was_certified_as_final() -> None:
+def test_a_restarted_engine_completes_certified_finalisations() -> None:
     finalisation = make_certificate(KEYPAIRS, (1, 2, 3), FINALISE, 2, SECOND.id)
     desk = Desk(recovered=Recovered(ROOT, certificates=(finalisation,), blocks=(FIRST, SECOND)))
     assert desk.engine.view == 3

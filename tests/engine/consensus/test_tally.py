@@ -48,7 +48,7 @@ def test_a_certificate_needs_a_quorum_and_the_honest_ones_can_form_it(n: int) ->
     assert certificate_fault(certificate, NETWORK, validators, validators.quorum) is None
 
 
-def test_votes_for_different_things_do_not_add_up() -> None:
+def test_votes_for_different_statements_are_counted_separately() -> None:
     tally = tally_of(
         make_vote(KEYPAIRS, 0, VoteKind.NOTARISE, 5, BLOCK),
         make_vote(KEYPAIRS, 1, VoteKind.NOTARISE, 5, OTHER),
@@ -60,7 +60,7 @@ def test_votes_for_different_things_do_not_add_up() -> None:
         assert tally.certificate(kind, block, 3) == (None, [])
 
 
-def test_bad_votes_are_found_only_when_the_quorum_is_there_and_their_bringer_is_named() -> None:
+def test_bad_votes_are_detected_only_at_quorum_and_their_sender_is_blamed() -> None:
     tally = tally_of(make_vote(KEYPAIRS, 0, VoteKind.NOTARISE, 5, BLOCK), forged(1))
     assert tally.add(BOB, forged(2)) == [], "nothing is checked yet"
     certificate, found = tally.certificate(VoteKind.NOTARISE, BLOCK, 3)
@@ -127,7 +127,7 @@ GOOD = make_certificate(KEYPAIRS, (0, 1, 2), VoteKind.NOTARISE, 5, BLOCK)
         (Certificate(0, 5, VoteKind.NOTARISE, BLOCK, (*GOOD.signatures[:2], (3, bytes(64)))), "bad_signature"),
     ],
 )
-def test_what_a_certificate_must_prove(certificate: Certificate, fault: str | None) -> None:
+def test_certificate_validity_rules(certificate: Certificate, fault: str | None) -> None:
     known = tally_of()
     known.add(ALICE, make_vote(KEYPAIRS, 0, VoteKind.NOTARISE, 5, BLOCK), checked=True)
     for tally in (None, known):

@@ -28,7 +28,7 @@ def vectors() -> list[Json]:
 
 
 @pytest.mark.parametrize("script", SCRIPTS, ids=name_of)
-def test_a_script_records_what_its_file_holds(script: Callable[[], Recorder], rewrite: bool) -> None:
+def test_each_script_reproduces_its_vector_file(script: Callable[[], Recorder], rewrite: bool) -> None:
     check_golden(FOLDER / f"{name_of(script)}.json", text_of(script), rewrite=rewrite)
 
 
@@ -41,7 +41,7 @@ def test_there_is_one_file_for_each_script(rewrite: bool) -> None:
 
 
 @pytest.mark.parametrize("name", [name_of(script) for script in SCRIPTS])
-def test_the_engine_does_what_a_vector_says(name: str) -> None:
+def test_the_engine_conforms_to_each_vector(name: str) -> None:
     """From the file alone, as another implementation would."""
     vector = json.loads((FOLDER / f"{name}.json").read_text(encoding="utf-8"))
     assert vector["schema"] == SCHEMA
@@ -51,7 +51,7 @@ def test_the_engine_does_what_a_vector_says(name: str) -> None:
         assert player.play(step) == expected, f"step {number}: {step['note']}"
 
 
-def test_a_wrong_vector_is_noticed() -> None:
+def test_a_wrong_vector_is_detected() -> None:
     vector = json.loads((FOLDER / "happy-path.json").read_text(encoding="utf-8"))
     player = Player(vector)
     differences = 0
@@ -84,7 +84,7 @@ def test_the_vectors_cover_every_input_effect_and_reason() -> None:
     }  # fmt: skip
 
 
-def test_no_vector_breaks_a_promise() -> None:
+def test_no_vector_violates_a_voting_rule() -> None:
     """Of an honest validator, whatever it is told: the vectors themselves must be right, not only repeatable."""
     for vector in vectors():
         before_sending: set[str] = set()

@@ -22,7 +22,7 @@ from tests.engine.server.small_node import genesis_of, make_directory, node_key
 PEER = PeerAddress(node_key(1).public_key.hex(), "127.0.0.1", 40_123)
 
 
-def test_what_is_written_is_read_back(tmp_path: Path) -> None:
+def test_configuration_round_trips(tmp_path: Path) -> None:
     genesis = genesis_of(4)
     config = ServerConfig(tmp_path / "a", "CCDC", "127.0.0.1", 7_000, (PEER,), snapshot_every=50, log_level="debug")
     write_node_directory(config, genesis, node_key(0), never_voted=True)
@@ -61,7 +61,7 @@ def test_a_key_that_others_can_read_is_refused(tmp_path: Path) -> None:
         ("seed", "not JSON"),
     ],
 )
-def test_a_key_file_that_is_wrong_says_how(tmp_path: Path, text: str, sentence: str) -> None:
+def test_an_invalid_key_file_is_refused_with_a_reason(tmp_path: Path, text: str, sentence: str) -> None:
     path = tmp_path / "node.key"
     path.write_text(text)
     path.chmod(0o600)
@@ -88,7 +88,9 @@ def test_a_key_file_that_is_wrong_says_how(tmp_path: Path, text: str, sentence: 
         ({"degree": 4, "seeds": [["seed.example.org", 70_000]]}, "is not .host, port."),
     ],
 )
-def test_a_configuration_that_is_wrong_says_how(tmp_path: Path, changes: dict[str, object], sentence: str) -> None:
+def test_an_invalid_configuration_is_refused_with_a_reason(
+    tmp_path: Path, changes: dict[str, object], sentence: str
+) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     path = config.directory / "config.json"
     path.write_text(json.dumps({**json.loads(path.read_text()), **changes}))
@@ -96,7 +98,7 @@ def test_a_configuration_that_is_wrong_says_how(tmp_path: Path, changes: dict[st
         load_config(config.directory)
 
 
-def test_what_makes_no_sense_is_not_written(tmp_path: Path) -> None:
+def test_an_invalid_configuration_is_not_written(tmp_path: Path) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     before = (config.directory / "config.json").read_bytes()
     with pytest.raises(BadConfiguration):
@@ -105,7 +107,7 @@ def test_what_makes_no_sense_is_not_written(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("file", ["config.json", "genesis.bin", "node.key"])
-def test_a_missing_file_is_named(tmp_path: Path, file: str) -> None:
+def test_a_missing_file_is_reported(tmp_path: Path, file: str) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     os.unlink(config.directory / file)
     load = {"config.json": load_config, "genesis.bin": load_genesis, "node.key": load_keypair}[file]
@@ -113,7 +115,7 @@ def test_a_missing_file_is_named(tmp_path: Path, file: str) -> None:
         load(config.directory)
 
 
-def test_a_damaged_genesis_is_named(tmp_path: Path) -> None:
+def test_a_damaged_genesis_is_reported(tmp_path: Path) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     (config.directory / "genesis.bin").write_bytes(b"\x93")
     with pytest.raises(BadConfiguration, match="the genesis is damaged"):

@@ -39,7 +39,7 @@ def test_a_contact_that_the_state_never_confirms_loses_its_session() -> None:
 
 
 @pytest.mark.parametrize("change", [{"host": "a..b"}, {"host": "x" * 64}, {"port": 0}, {"name": "\x1b"}, {"key": b""}])
-def test_what_could_not_be_dialled_or_shown_is_refused(change: dict[str, object]) -> None:
+def test_undiallable_or_unprintable_contacts_are_refused(change: dict[str, object]) -> None:
     with pytest.raises(PeerFault):
         Contact.decode(replace(OLD, **change).values())
 

@@ -52,7 +52,7 @@ def test_chown_and_chmod_do_not_block_a_start(folder, view):
 
 
 @pytest.mark.parametrize("option", ["-a", "-r"])
-def test_a_backup_that_is_copied_over_the_files_is_noticed(folder, tmp_path, option):
+def test_a_backup_that_is_copied_over_the_files_is_detected(folder, tmp_path, option):
     require_newest_votes(folder, 7)
     shutil.copytree(folder, tmp_path / "backup")
     next_tick(folder)

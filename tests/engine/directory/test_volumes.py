@@ -45,7 +45,7 @@ def test_keys_are_open_to_a_group_of_the_process_and_to_nobody_else(
     assert_refused()
 
 
-def test_keys_may_be_links_into_a_secret_that_is_made_anew(bank: Institution, tmp_path: Path) -> None:
+def test_keys_may_be_links_into_a_secret_that_is_made_again(bank: Institution, tmp_path: Path) -> None:
     key, secret, keys = bank.folder / KEY_FILE, tmp_path / "secret", bank.member_key_file.parent
     files, member = {KEY_FILE: key.read_bytes()}, {"Bank.json": bank.member_key_file.read_bytes()}
     shutil.rmtree(keys)

@@ -8,7 +8,7 @@ from p2pledger.engine.gossip.envelope import Envelope
 
 
 @given(st.lists(st.integers(0, 30), max_size=100))
-def test_a_run_agrees_with_a_set(numbers):
+def test_duplicate_detection_agrees_with_a_set(numbers):
     run, seen = Run(), set()
     for number in numbers:
         assert run.add(number) == (number not in seen)
@@ -29,7 +29,7 @@ def test_too_many_gaps_close_the_oldest():
     assert run.missing == MAX_GAPS
 
 
-def test_only_the_runs_heard_last_keep_many_gaps():
+def test_only_recently_active_runs_keep_many_gaps():
     runs, each = Runs(), [Run() for _ in range(MAX_FRAGMENTED_RUNS + 1)]
     for number, run in enumerate(each):
         assert all(map(run.add, range(0, 2 * (MIN_GAPS + 2), 2)))

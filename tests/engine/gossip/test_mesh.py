@@ -225,7 +225,7 @@ def test_entries_beyond_the_limits_are_refused(entries):
         Envelope.decode(encode((1, bytes(32), bytes(8), 0, 0, (), entries, bytes(64))))
 
 
-def test_an_address_is_called_again_with_growing_pauses_and_one_warning():
+def test_an_address_is_redialled_with_backoff_and_one_warning():
     node, address, calls_ms = Node(), ("127.0.0.1", 7400), []
     node.mesh.targets[address] = Target()
     for now_ms in range(0, 10_000, 100):
@@ -236,7 +236,7 @@ def test_an_address_is_called_again_with_growing_pauses_and_one_warning():
     assert node.warnings == ["cannot connect to 127.0.0.1:7400 (cannot_connect); still trying"]
 
 
-def test_a_peer_that_has_called_first_is_called_only_after_its_session_ends():
+def test_an_inbound_peer_is_dialled_only_after_its_session_ends():
     node, address = Node(), ("127.0.0.1", 7400)
     node.mesh.targets[address] = Target()
     assert node.mesh.take_effects(0) == [Dial(*address)]
@@ -259,7 +259,7 @@ def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_publ
     assert ["before confirming" in text for text in node.warnings] == [True] * (has_published and not has_confirmed)
 
 
-def test_an_address_with_the_own_key_is_called_once():
+def test_an_address_with_the_own_key_is_dialled_once():
     node, address = Node(), ("localhost", 7400)
     node.mesh.targets[address] = Target()
     assert node.mesh.take_effects(0) == [Dial(*address)]

@@ -59,7 +59,7 @@ def test_a_row_may_be_read_by_another_kind_than_it_was_written_by() -> None:
     assert [row for _, row in books.rows(OfHoldings, key)] == [OfHoldings(5, 6)]
 
 
-def test_posted_books_see_what_others_have_written_since() -> None:
+def test_posted_books_see_later_writes_by_others() -> None:
     branch = founded().version.branch()
     books = Books(branch)
     assert books.holding(BOND, DAVE) == Holding()
@@ -86,7 +86,7 @@ FLOWS = st.dictionaries(KEYS, st.integers(0, 3), max_size=40)
 
 @given(below=FLOWS, above=FLOWS, prefix=st.binary(max_size=1).map(lambda data: bytes(byte % 8 for byte in data)),
        after=st.none() | KEYS)  # fmt: skip
-def test_rows_are_those_of_the_state_with_what_was_written_in_their_order(
+def test_iteration_merges_state_and_pending_writes_in_key_order(
     below: dict[bytes, int], above: dict[bytes, int], prefix: bytes, after: bytes | None
 ) -> None:
     """0 stands for a row that is taken away."""
@@ -104,7 +104,7 @@ def test_rows_are_those_of_the_state_with_what_was_written_in_their_order(
     assert list(Books(branch).rows(Flow)) == [(key, Flow(expected[key])) for key in sorted(expected)]
 
 
-def test_rows_that_change_while_they_are_read_are_seen_as_they_are_by_then() -> None:
+def test_iteration_sees_rows_changed_while_it_runs() -> None:
     branch = core.empty_state(KEY_WIDTHS).branch()
     keys = [bytes(14) + number.to_bytes(2, "big") for number in range(600)]
     for key in keys:
@@ -121,7 +121,7 @@ def test_rows_that_change_while_they_are_read_are_seen_as_they_are_by_then() -> 
     assert dict(seen)[keys[500]] == 9
 
 
-def test_what_was_written_since_a_mark_can_be_forgotten() -> None:
+def test_writes_since_a_mark_can_be_rolled_back() -> None:
     books = Books(founded().version)
     books.put_holding(BOND, DAVE, Holding(1))
     mark = books.mark()

@@ -91,7 +91,7 @@ def reasons(world: World, *transactions: bytes) -> list[str]:
         (ELASTIC | {"latency_band_ms": 500}, "latency_band_ms must be below latency_objective_ms"),
     ],
 )
-def test_what_could_halt_the_chain_is_refused_by_name(world: World, changes: dict[str, int], why: str) -> None:
+def test_parameters_that_could_halt_the_chain_are_refused(world: World, changes: dict[str, int], why: str) -> None:
     books = world.books
     with pytest.raises(Refused) as refusal:
         change_parameters(books, world.place, {"batch_delay_ms": 7, **changes})
@@ -188,7 +188,9 @@ def test_large_operations_share_the_due_budget(world: World) -> None:
         (1, 100, 601, Finding.SLOW, 1),
     ],
 )
-def test_the_rule_at_its_edges(size: int, full: int, latency_ms: int, finding: Finding, then: int) -> None:
+def test_elastic_capacity_decisions_at_their_thresholds(
+    size: int, full: int, latency_ms: int, finding: Finding, then: int
+) -> None:
     assert decide(CapacityTerms(**ELASTIC), size * MIB, Period(1, 1, 100, full), latency_ms) == (finding, then * MIB)
 
 

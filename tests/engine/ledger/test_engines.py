@@ -78,7 +78,7 @@ def something(chain: Chain, dice: random.Random, made: list[tuple[str, bytes]]) 
 @pytest.mark.slow
 @pytest.mark.parametrize("seed", sized([1], full=[1, 2, 3]))
 @pytest.mark.parametrize("engine", ENGINES)
-def test_the_second_ledger_has_the_same_rows(engine: str, seed: int) -> None:
+def test_rows_match_the_reference_ledger(engine: str, seed: int) -> None:
     dice = random.Random(f"{engine} {seed}")
     chain = Chain(network(engine, epoch_blocks=12, delegates=3, epoch_rounds=3, difficulty_window=8, modifier_depth=5))
     books, made = Books(chain.genesis.encode()), list[tuple[str, bytes]]()
@@ -110,7 +110,7 @@ def test_the_second_ledger_has_the_same_rows(engine: str, seed: int) -> None:
         assert "wrong_engine" in titles
 
 
-def test_producers_are_who_the_second_ledger_says() -> None:
+def test_producers_match_the_reference_ledger() -> None:
     """The next two hundred slots after chains with gaps, from both schedules."""
     dice = random.Random(4)
     chain = Chain(network("dpos", delegates=7, epoch_rounds=2))

@@ -49,7 +49,7 @@ def test_the_certificate_of_a_descendant_is_as_good_even_one_of_a_later_epoch() 
         assert (found.header.height, found.certified.height) == (height, certified)
 
 
-def test_a_turn_may_stand_on_any_block_of_its_epoch_certified_by_itself_or_by_a_later_one() -> None:
+def test_a_validator_set_proof_may_use_any_certified_block_of_its_epoch() -> None:
     turns = [CHAIN.turn(6), CHAIN.turn(7, up_to=9), CHAIN.turn(11)]
     assert check_finality(CHAIN.proof(14, turns=turns).encode()).validators == set_of(4)
 
@@ -75,7 +75,7 @@ def test_a_boundary_block_may_be_final_by_closing_blocks_which_are_no_part_of_th
     assert refused(beyond) == "wrong_epoch"
 
 
-def test_too_few_duplicate_and_unknown_signers() -> None:
+def test_too_few_duplicate_or_unknown_signers_are_refused() -> None:
     good, header = CHAIN.proof(8), CHAIN.headers[8]
     assert len(set_of(2)) == 5
     few = finalisation(header, (0, 1, 4))
@@ -89,7 +89,7 @@ def test_too_few_duplicate_and_unknown_signers() -> None:
     assert refused(replace(good, certificate=unknown.encode())) == "unknown_signer"
 
 
-def test_signatures_over_another_view_kind_or_block() -> None:
+def test_signatures_over_another_view_kind_or_block_are_refused() -> None:
     good, header = CHAIN.proof(8), CHAIN.headers[8]
     other_view = finalisation(header, signed_view=header.view + 1)
     assert refused(replace(good, certificate=other_view.encode())) == "bad_signature"
@@ -100,7 +100,7 @@ def test_signatures_over_another_view_kind_or_block() -> None:
     assert refused(replace(good, certificate=finalisation(CHAIN.headers[9]).encode())) == "other_block"
 
 
-def test_wrong_genesis_engine_and_network() -> None:
+def test_a_wrong_genesis_engine_or_network_is_refused() -> None:
     good = CHAIN.proof(8)
     assert refused(good, b"g" * 32) == "wrong_genesis"
     other = replace(GENESIS, name="another")
@@ -113,7 +113,7 @@ def test_wrong_genesis_engine_and_network() -> None:
     assert refused(replace(good, genesis=crowded.encode())) == "bad_genesis"
 
 
-def test_the_set_of_another_epoch_and_removed_validators() -> None:
+def test_another_epochs_set_and_removed_validators_are_refused() -> None:
     good, header = CHAIN.proof(14), CHAIN.headers[14]
     assert header.epoch == 4
     old = finalisation(header, (0, 1, 2, 3), validators=set_of(3))
@@ -142,7 +142,7 @@ def test_a_replaced_set_cannot_pretend_that_it_was_not_replaced() -> None:
     assert refused(replace(good, turns=(absent,))) == "bad_proof"
 
 
-def test_proofs_of_other_rows_and_turns_without_a_quorum() -> None:
+def test_validator_set_proofs_with_wrong_rows_or_no_quorum_are_refused() -> None:
     good = CHAIN.proof(8)
     other = replace(CHAIN.turn(4), proof=CHAIN.turn(13).proof)
     assert refused(replace(good, turns=(other,))) == "bad_proof"
@@ -152,7 +152,7 @@ def test_proofs_of_other_rows_and_turns_without_a_quorum() -> None:
     assert refused(replace(good, turns=(few,))) == "too_few_signers"
 
 
-def test_headers_that_do_not_follow_each_other() -> None:
+def test_nonconsecutive_headers_are_refused() -> None:
     good = CHAIN.proof(2, certified=5)
     assert refused(replace(good, headers=())) == "broken_chain"
     assert refused(replace(good, headers=(good.headers[0], *good.headers[2:]))) == "broken_chain"
@@ -162,7 +162,7 @@ def test_headers_that_do_not_follow_each_other() -> None:
     assert refused(replace(good, headers=(b"\x90",))) == "malformed"
 
 
-def test_spoiled_files_prove_nothing() -> None:
+def test_corrupted_proof_files_are_refused() -> None:
     """Whatever bytes are changed: never another block than the true one, and never another error than a fault."""
     data, dice = CHAIN.proof(11, certified=13).encode(), random.Random(6)
     for mutant in spoiled_bytes(data, dice, 600):

@@ -38,7 +38,7 @@ def test_the_members_have_their_accounts_and_parties() -> None:
     assert version.count(Table.ACCOUNTS) == len(genesis().members) + len(genesis().validators)
 
 
-def test_the_names_of_members_are_taken_and_of_two_that_look_alike_the_first_is() -> None:
+def test_member_names_are_reserved_and_the_first_lookalike_wins() -> None:
     founder = genesis()
     twin = replace(founder.members[0], name=founder.members[0].name.upper())
     version = genesis_state(replace(founder, members=(*founder.members, twin)))
@@ -48,7 +48,7 @@ def test_the_names_of_members_are_taken_and_of_two_that_look_alike_the_first_is(
     assert Lookalike.decode(row) == Lookalike(NameKind.PARTY, founder.members[0].name, founder.members[0].account)
 
 
-def test_native_money_and_stakes_are_there() -> None:
+def test_genesis_state_has_native_money_and_stakes() -> None:
     alice, bob, keys = account("alice"), account("bob"), (b"a" * 32, b"b" * 32)
     version = genesis_state(
         replace(
@@ -66,7 +66,7 @@ def test_native_money_and_stakes_are_there() -> None:
     assert account_of(version, account_of_key(keys[1])) == Account(Policy.of(keys[1]))
 
 
-def test_parameters_registers_and_validators_are_there() -> None:
+def test_genesis_state_has_parameters_registers_and_validators() -> None:
     version = genesis_state(genesis())
     assert parameters_of(version) == PARAMETERS
     assert list(registers(version)) == [
@@ -78,7 +78,7 @@ def test_parameters_registers_and_validators_are_there() -> None:
     assert validators_of(version, 1) is None
 
 
-def test_there_are_no_assets_holdings_or_memories() -> None:
+def test_genesis_state_has_no_assets_holdings_or_replay_records() -> None:
     version = genesis_state(genesis())
     for table in (Table.ASSETS, Table.HOLDINGS, Table.LOCKS, Table.REPLAY):
         assert version.count(table) == 0
@@ -93,6 +93,6 @@ def test_equal_geneses_give_equal_roots_and_others_do_not() -> None:
     assert genesis_state(replace(genesis(), members=genesis().members[1:], registers=())).root() != root
 
 
-def test_a_genesis_that_contradicts_itself_founds_nothing() -> None:
+def test_an_inconsistent_genesis_is_refused() -> None:
     with pytest.raises(BadConfiguration):
         genesis_state(replace(genesis(), registers=(GenesisRegister("CSDC", "nobody", "x"),)))

@@ -77,7 +77,7 @@ def test_a_mutated_proof_proves_nothing_else(key: bytes) -> None:
         assert statement == truth or row is None
 
 
-def test_each_part_of_a_lie_is_refused() -> None:
+def test_each_forged_part_of_a_proof_is_refused() -> None:
     version, table, key, leaf, path, tables = decode(
         proofs.prove(VERSION, Table.HOLDINGS, HOLDING_KEY), limit_bytes=10_000, what="proof"
     )
@@ -112,7 +112,7 @@ def test_each_part_of_a_lie_is_refused() -> None:
         assert caught.value.code == code, name
 
 
-def test_a_question_about_no_table_is_an_error_of_the_caller() -> None:
+def test_a_query_for_an_unknown_table_is_a_caller_error() -> None:
     with pytest.raises(ValueError):
         proofs.prove(VERSION, Table.HOLDINGS, b"short")
     assert isinstance(VERSION.prove(Table.HOLDINGS, HOLDING_KEY), core.Proof)

@@ -94,7 +94,7 @@ def test_an_opened_account_has_no_party(market: Market) -> None:
     assert queries.party_of(market.version, opened) is None
 
 
-def test_what_became_of_a_transaction(market: Market) -> None:
+def test_transaction_outcome_lookup(market: Market) -> None:
     payment = signed(Transfer(ALICE, BOB, BOND, 959), "alice")
     identifier = SignedTransaction.decode(payment).id
     assert queries.remembered(market.version, 50, identifier) is None
@@ -120,13 +120,13 @@ def test_a_missing_parameter_is_a_broken_state(market: Market) -> None:
         queries.parameters_of(market.version)
 
 
-def test_honest_books_add_up(market: Market) -> None:
+def test_consistent_books_pass_the_conservation_check(market: Market) -> None:
     assert check_conservation(market.version) == []
     market.block(signed(Issue(BOND, BOB, 5), "issuer"))
     assert check_conservation(market.version) == []
 
 
-def test_money_from_nowhere_is_found(market: Market) -> None:
+def test_unbacked_money_is_detected(market: Market) -> None:
     market.alter(Table.HOLDINGS, holding_key(BOND, BOB), Holding(1_001).encode())
     [finding] = check_conservation(market.version)
     assert finding == Finding(
@@ -150,13 +150,13 @@ def test_a_lock_without_any_holding_is_found(market: Market) -> None:
     assert finding == Finding(BOND, CAROL, "locks without a holding", 0, 2)
 
 
-def test_locked_without_locks_and_free_exchanged_is_found(market: Market) -> None:
+def test_a_locked_balance_without_a_lock_is_detected(market: Market) -> None:
     market.alter(Table.HOLDINGS, holding_key(BOND, BOB), Holding(999, 1).encode())
     [finding] = check_conservation(market.version)
     assert (finding.account, finding.expected, finding.found) == (BOB, 0, 1)
 
 
-def test_holdings_of_what_does_not_exist_are_found(market: Market) -> None:
+def test_holdings_of_unknown_assets_or_accounts_are_detected(market: Market) -> None:
     market.alter(Table.HOLDINGS, holding_key(UNKNOWN_ASSET, BOB), Holding(9).encode())
     [finding] = check_conservation(market.version)
     assert finding == Finding(UNKNOWN_ASSET, None, "holdings of an unknown asset", 0, 9)

@@ -21,7 +21,7 @@ def test_a_receipt_is_encoded_as_the_core_encodes_it(identifier: bytes, code: in
     assert Receipt.decode(expected) == receipt
 
 
-def test_sentences_say_which_operation() -> None:
+def test_receipt_messages_name_the_operation() -> None:
     assert Receipt(ID, 0).sentence == "All operations were executed."
     assert Receipt(ID, 0).succeeded
     failed = Receipt(ID, int(Reason.INSUFFICIENT_FREE), 2)
@@ -44,6 +44,6 @@ def test_sentences_say_which_operation() -> None:
         (1, ID, "0", 0),
     ],
 )
-def test_a_receipt_from_outside_must_have_the_right_form(values: tuple[object, ...]) -> None:
+def test_a_malformed_receipt_is_refused(values: tuple[object, ...]) -> None:
     with pytest.raises(PeerFault):
         Receipt.decode(encode(values))

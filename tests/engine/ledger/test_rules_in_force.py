@@ -23,7 +23,7 @@ def approved(chain: Chain, version: int, epoch: int, *names: str) -> ActivateRul
     return ActivateRules.approved(chain.spec.network_id, version, epoch, [key(name) for name in names])
 
 
-def test_the_first_version_is_left_by_a_signed_file_at_the_first_block_of_the_epoch() -> None:
+def test_a_signed_file_upgrades_the_first_version_at_the_start_of_the_epoch() -> None:
     chain = chain_of(rules=FIRST_RULES)
     signed = approved(chain, 3, 1, *PRODUCERS[:3])
 
@@ -56,7 +56,7 @@ def test_a_file_that_came_too_late_counts_from_the_next_epoch_on() -> None:
 
 
 @pytest.mark.parametrize("engine", ["simplex", "poa", "pow"])
-def test_from_the_next_version_on_the_ledger_activates_the_next(engine: str) -> None:
+def test_later_versions_are_activated_on_the_ledger(engine: str) -> None:
     chain = chain_of(engine)
     operation = approved(chain, 4, 2, *PRODUCERS[:3])
     assert chain.titles(chain.signed(operation, "alice")) == ["ok"]
@@ -70,7 +70,7 @@ def test_from_the_next_version_on_the_ledger_activates_the_next(engine: str) -> 
     assert rules_after(chain.last, chain.version, chain.spec) == 4
 
 
-def test_versions_only_grow_and_never_come_at_once() -> None:
+def test_versions_only_increase_and_never_activate_immediately() -> None:
     chain = chain_of()
     for version, epoch in ((3, 2), (2, 2), (1, 2), (4, 0), (4, 1)):
         operation = approved(chain, version, epoch, *PRODUCERS)
@@ -105,7 +105,7 @@ def test_an_operation_of_later_rules_is_not_executed_by_earlier_ones() -> None:
     assert activations(chain.version) == {}
 
 
-def test_activations_are_no_business_of_the_securities() -> None:
+def test_activations_do_not_change_the_securities_root() -> None:
     chain = chain_of()
     before = securities_root(chain.version)
     assert chain.titles(chain.signed(approved(chain, 4, 2, *PRODUCERS), "alice")) == ["ok"]

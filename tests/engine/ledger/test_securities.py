@@ -13,7 +13,7 @@ from tests.core.builders import naive_table_root
 from tests.market.small_market import BOND, account, founded, signed
 
 
-def test_it_is_what_the_protocol_says() -> None:
+def test_securities_root_matches_the_protocol() -> None:
     version = founded().version
     level = [
         hashlib.sha256(b"\0" + naive_table_root(table, dict(rows(version, table)))).digest()
@@ -32,7 +32,7 @@ def test_it_is_what_the_protocol_says() -> None:
 
 
 @pytest.mark.parametrize("table", list(Table), ids=lambda table: table.name)
-def test_it_commits_to_the_securities_tables_and_to_no_other(table: Table) -> None:
+def test_securities_root_commits_only_to_the_securities_tables(table: Table) -> None:
     market = founded()
     before, root = securities_root(market.version), market.version.root()
     market.alter(table, bytes(KEY_WIDTHS[table]), b"\x91\x01")
@@ -54,7 +54,7 @@ def test_a_later_table_counts_while_it_has_rows() -> None:
     assert securities_root(filled, later=[later]) != root
 
 
-def test_it_does_not_depend_on_the_order_of_trades_that_do_not_depend_on_each_other() -> None:
+def test_securities_root_ignores_the_order_of_independent_trades() -> None:
     trades = [
         signed(Transfer(account("alice"), account("bob"), BOND, 5), "alice"),
         signed(Transfer(account("fund"), account("dave"), BOND, 7), "fund-1", "fund-2", payer="fund"),

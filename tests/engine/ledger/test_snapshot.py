@@ -53,7 +53,7 @@ def test_chunks_are_bounded_and_depend_on_the_contents_only() -> None:
         assert list(export_chunks(copy_into(implementation, version), chunk_bytes=10_000)) == chunks
 
 
-def test_a_restored_state_goes_on_like_the_original() -> None:
+def test_a_restored_state_continues_like_the_original() -> None:
     """Replay memory travels: what was executed before the snapshot is a duplicate after it."""
     market = founded()
     payment = signed(Transfer(account("alice"), account("bob"), BOND_ACROSS, 1), "alice")
@@ -70,7 +70,7 @@ def test_another_root_is_refused() -> None:
     assert caught.value.code == "wrong_root"
 
 
-def test_lost_doubled_and_exchanged_chunks_are_refused() -> None:
+def test_missing_duplicated_and_swapped_chunks_are_refused() -> None:
     version = crowded(300).version
     chunks = list(export_chunks(version, chunk_bytes=2_000))
     last = len(chunks) - 1
@@ -117,7 +117,7 @@ def test_mutated_chunks_are_refused() -> None:
         (bytes(MAX_CHUNK_BYTES + 1), "too_large"),
     ],
 )
-def test_chunks_that_no_export_makes_are_refused(chunk: bytes, code: str) -> None:
+def test_noncanonical_chunks_are_refused(chunk: bytes, code: str) -> None:
     with pytest.raises(PeerFault) as caught:
         Importer().add(chunk)
     assert caught.value.code == code
@@ -130,7 +130,7 @@ def test_tables_must_come_in_order() -> None:
         importer.add(encode((1, ((bytes(KEY_WIDTHS[1]), b"v"),))))
 
 
-def test_a_chunk_is_what_the_docstring_says() -> None:
+def test_chunk_format_matches_the_docstring() -> None:
     version = founded().version
     [chunk] = [
         data for data in export_chunks(version) if decode(data, limit_bytes=10**6, what="chunk")[0] == Table.ASSETS

@@ -185,7 +185,7 @@ class Call(PartRow):
     reason: str
 
 
-def test_kinds_of_rows_share_a_table_and_never_meet() -> None:
+def test_row_kinds_share_a_table_without_key_collisions() -> None:
     state = core.empty_state({**KEY_WIDTHS, Room.SHARED: PART_KEY_WIDTH})
     assert state.root() == core.empty_state(KEY_WIDTHS).root()
     branch, books, other = state.branch(), Books(state), b"o" * 32
@@ -202,7 +202,7 @@ def test_kinds_of_rows_share_a_table_and_never_meet() -> None:
         Pledge.key(KEY, KEY, KEY)
 
 
-def test_a_remembered_outcome_has_a_version_of_its_own_where_a_rule_is_named() -> None:
+def test_a_stored_outcome_that_names_a_rule_has_its_own_row_version() -> None:
     row = ReplayRow(8, 19, 3, "order 0011aabb")
     assert row.encode() == encode((2, 8, 19, 3, "order 0011aabb"))
     assert ReplayRow.decode(row.encode()) == row

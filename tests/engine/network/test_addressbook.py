@@ -58,7 +58,7 @@ def is_hostile(endpoint: Endpoint) -> bool:
 # --- endpoints ------------------------------------------------------------------------------------------------------
 
 
-def test_an_endpoint_is_an_address_that_somebody_can_be_called_at() -> None:
+def test_an_endpoint_is_a_diallable_address() -> None:
     assert at("1.2.3.4").encode() == b"\x01\x02\x03\x04\x0f\xa0"
     assert Endpoint.decode(at("2001:db9::1").encode()) == at("2001:db9::1")
     assert at("::ffff:1.2.3.4") == at("1.2.3.4"), "one machine, one form"
@@ -70,12 +70,12 @@ def test_an_endpoint_is_an_address_that_somebody_can_be_called_at() -> None:
 
 
 @pytest.mark.parametrize("data", [b"", bytes(5), bytes(7), bytes(17), b"\x01\x02\x03\x04\x00\x00"])
-def test_what_is_no_endpoint_is_a_fault(data: bytes) -> None:
+def test_an_invalid_endpoint_is_a_peer_fault(data: bytes) -> None:
     with pytest.raises(PeerFault):
         Endpoint.decode(data)
 
 
-def test_the_group_is_what_an_attacker_has_few_of() -> None:
+def test_addresses_are_grouped_by_network_prefix() -> None:
     assert at("1.2.3.4").group == at("1.2.200.9").group != at("1.3.3.4").group
     assert at("2a00:1:2::1").group == at("2a00:1:ffff::9").group != at("2a00:2::1").group
 
@@ -83,7 +83,7 @@ def test_the_group_is_what_an_attacker_has_few_of() -> None:
 # --- keeping --------------------------------------------------------------------------------------------------------
 
 
-def test_what_is_heard_is_new_and_who_was_met_is_tried() -> None:
+def test_advertised_addresses_are_new_and_connected_ones_are_tried() -> None:
     book = AddressBook(SECRET)
     assert book.hear(honest(1), honest(2), NOW_MS)
     assert (book.new_count, book.tried_count) == (1, 0)
@@ -110,11 +110,11 @@ def test_what_is_heard_is_new_and_who_was_met_is_tried() -> None:
         ("100.63.255.255", 2), ("100.128.0.1", 2), ("60.0.0.1", 2), ("2a00::1", 2),
     ],
 )  # fmt: skip
-def test_the_internet_is_what_the_internet_reaches(host: str, reach: int) -> None:
+def test_addresses_are_classified_by_scope(host: str, reach: int) -> None:
     assert at(host).reach == reach
 
 
-def test_a_source_tells_of_its_own_reach_or_of_a_wider_one() -> None:
+def test_a_source_may_advertise_only_its_own_or_a_wider_scope() -> None:
     book = AddressBook(SECRET)
     world, private, loopback = at("60.0.0.1"), at("10.0.0.1"), at("127.0.0.1")
     assert not book.hear(private, world, NOW_MS)
@@ -125,7 +125,7 @@ def test_a_source_tells_of_its_own_reach_or_of_a_wider_one() -> None:
     assert book.hear(private, loopback, NOW_MS)
 
 
-def test_who_does_not_answer_is_left_in_peace_ever_longer() -> None:
+def test_unresponsive_addresses_are_retried_with_backoff() -> None:
     book = AddressBook(SECRET)
     book.met(honest(1), KEY, NOW_MS)
     now_ms, waits_ms = NOW_MS, []
@@ -143,7 +143,7 @@ def test_who_does_not_answer_is_left_in_peace_ever_longer() -> None:
     assert book.choose(now_ms, anybody) == honest(1)
 
 
-def test_in_new_a_place_is_given_up_only_by_the_worthless() -> None:
+def test_only_bad_entries_are_evicted_from_the_new_table() -> None:
     book, source = AddressBook(SECRET), honest(0)
     told = [hostile(1, number) for number in range(400)]  # one group of one source: one bucket
     kept = [endpoint for endpoint in told if book.hear(endpoint, source, NOW_MS)]
@@ -170,7 +170,7 @@ def _colliding(book: AddressBook) -> tuple[Endpoint, Endpoint]:
     raise AssertionError("nobody ever collides")
 
 
-def test_in_tried_the_holder_is_tested_before_it_is_displaced() -> None:
+def test_a_tried_entry_is_probed_before_eviction() -> None:
     book = AddressBook(SECRET)
     holder, newcomer = _colliding(book)
     standing, waiting = book.entry(holder), book.entry(newcomer)
@@ -191,7 +191,7 @@ def test_in_tried_the_holder_is_tested_before_it_is_displaced() -> None:
     assert holder in book
 
 
-def test_choices_are_those_of_the_secret() -> None:
+def test_selection_is_determined_by_the_secret() -> None:
     def choices(secret: bytes) -> list[Endpoint | None]:
         book = AddressBook(secret)
         for number in range(100):
@@ -205,7 +205,7 @@ def test_choices_are_those_of_the_secret() -> None:
         AddressBook(b"short")
 
 
-def test_a_sample_is_a_part_and_says_nothing_of_the_worthless() -> None:
+def test_a_sample_is_partial_and_omits_bad_entries() -> None:
     book = AddressBook(SECRET)
     for number in range(1_000):
         book.hear(honest(number), honest(number), NOW_MS)
@@ -234,7 +234,7 @@ def _full_book(told: int = 3_000) -> AddressBook:
     return book
 
 
-def test_a_book_reads_back_and_goes_on_as_before() -> None:
+def test_a_reloaded_address_book_behaves_the_same() -> None:
     book = _full_book()
     again = AddressBook.decode(book.encode())
     assert again.encode() == book.encode()
@@ -283,7 +283,7 @@ def _attacked(groups: int, sources: int) -> tuple[AddressBook, list[Endpoint]]:
     return book, nodes
 
 
-def test_who_tells_from_one_group_fills_no_more_than_its_buckets() -> None:
+def test_one_source_group_fills_only_its_own_buckets() -> None:
     book, nodes = _attacked(groups=64, sources=1)
     there = sum(is_hostile(endpoint) for endpoint in book)
     assert there <= NEW_BUCKETS_OF_SOURCE * BUCKET_SIZE == MOST_NEW // 8
@@ -292,7 +292,7 @@ def test_who_tells_from_one_group_fills_no_more_than_its_buckets() -> None:
     assert all(node in book for node in nodes[::2])
 
 
-def test_many_addresses_of_few_groups_do_not_decide_whom_a_node_calls() -> None:
+def test_many_addresses_in_few_groups_do_not_dominate_dialling() -> None:
     """What counts is in how many buckets an attacker is: with four groups it is in few, however much it tells."""
     book, nodes = _attacked(groups=4, sources=4)
     there = sum(is_hostile(endpoint) for endpoint in book)
@@ -302,7 +302,7 @@ def test_many_addresses_of_few_groups_do_not_decide_whom_a_node_calls() -> None:
     assert sum(node in book for node in nodes) >= 285
 
 
-def test_who_answers_every_call_displaces_nobody_that_answers_too() -> None:
+def test_a_responsive_attacker_evicts_no_responsive_peer() -> None:
     """The worst that an attacker can be: it is met at all its addresses. Honest nodes that answer tests stay tried."""
     book, nodes = _attacked(groups=8, sources=8)
     honest_before = {node for node in nodes if _is_tried(book, node)}
@@ -337,7 +337,7 @@ def _is_tried(book: AddressBook, endpoint: Endpoint) -> bool:
     return entry is not None and entry.is_tried
 
 
-def test_a_call_that_was_stored_with_a_clock_ahead_delays_no_further_call() -> None:
+def test_a_stored_attempt_with_a_future_time_does_not_delay_dialling() -> None:
     book, endpoint, now_ms = AddressBook(SECRET), at("192.0.2.7"), 1_700_000_000_000
     book.hear(endpoint, endpoint, now_ms)
     book.failed(endpoint, now_ms + 86_400_000)

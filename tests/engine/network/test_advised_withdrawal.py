@@ -10,7 +10,7 @@ from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork
 OWNER, KEY = ACCOUNTS["A"], NODE_KEYS[0].public_key
 
 
-def test_the_chain_goes_on_after_staking_a_tenth_and_withdrawing():
+def test_the_chain_continues_after_staking_a_tenth_and_withdrawing():
     start = chain_genesis("pos", 1, slot_ms=1_000, coin_age_cap=30, finality_depth=30, difficulty_window=45)
     stakes, money = (genesis.Stake(OWNER, 250_000, KEY),), (genesis.Money(OWNER, 100_000),)
     network = SmallNetwork(replace(start, stakes=stakes, money=money, rules=5))

@@ -52,7 +52,7 @@ def test_a_branch_comes_in_pieces_and_is_handed_over_whole_oldest_first() -> Non
     assert branches.next_due_ms is None
 
 
-def test_a_peer_that_is_busy_is_asked_for_the_newest_wish_afterwards() -> None:
+def test_a_busy_peer_is_next_asked_for_the_latest_wanted_block() -> None:
     branches, known = Branches(), {CHAIN[0].id}
     assert branches.want(PEER, CHAIN[2].id, 0) is not None
     assert branches.want(PEER, CHAIN[5].id, 0) is None
@@ -63,7 +63,7 @@ def test_a_peer_that_is_busy_is_asked_for_the_newest_wish_afterwards() -> None:
 
 
 @pytest.mark.parametrize("datas", [data_of([CHAIN[3]]), data_of([CHAIN[5], CHAIN[3]]), data_of([CHAIN[5], CHAIN[5]])])
-def test_a_piece_that_is_not_what_was_asked_for_is_an_offence(datas: tuple[bytes, ...]) -> None:
+def test_a_piece_that_does_not_match_the_request_is_an_offence(datas: tuple[bytes, ...]) -> None:
     branches = Branches()
     branches.want(PEER, CHAIN[5].id, 0)
     with pytest.raises(PeerFault) as caught:
@@ -71,7 +71,7 @@ def test_a_piece_that_is_not_what_was_asked_for_is_an_offence(datas: tuple[bytes
     assert caught.value.code == "bad_branch"
 
 
-def test_what_does_not_come_is_given_up_and_counted() -> None:
+def test_unanswered_requests_time_out_and_are_counted() -> None:
     branches = Branches()
     branches.want(PEER, CHAIN[5].id, 0)
     assert branches.came(PEER, (), 1, lambda name: False) == ([], None)
@@ -96,7 +96,7 @@ def test_a_slow_peer_is_no_offender_and_its_late_piece_counts() -> None:
     assert branches.came(PEER, data_of([CHAIN[7], CHAIN[6]]), 2_004, known.__contains__) == ([CHAIN[6], CHAIN[7]], None)
 
 
-def test_an_answer_that_comes_again_changes_nothing() -> None:
+def test_a_duplicate_response_is_ignored() -> None:
     branches, known = Branches(), {CHAIN[3].id}
     branches.want(PEER, CHAIN[5].id, 0)
     answer = data_of([CHAIN[5], CHAIN[4]])
@@ -106,7 +106,7 @@ def test_an_answer_that_comes_again_changes_nothing() -> None:
     assert branches.came(PEER, data_of([CHAIN[7], CHAIN[6]]), 4, {CHAIN[5].id}.__contains__)[0] == CHAIN[6:8]
 
 
-def test_what_was_never_asked_for_is_an_offence_whenever_it_comes() -> None:
+def test_an_unsolicited_response_is_always_an_offence() -> None:
     branches = Branches()
     with pytest.raises(PeerFault):
         branches.came(PEER, data_of([CHAIN[2]]), 1, lambda name: False)
@@ -145,7 +145,7 @@ def test_pieces_follow_each_other_while_they_are_executed() -> None:
     assert not sync.is_waiting
 
 
-def test_who_brings_nothing_is_not_believed_any_more() -> None:
+def test_the_claimed_height_of_a_peer_that_sends_nothing_is_reset() -> None:
     sync, peers = Sync(is_proved=False), sessions(a=10**9, b=5)
     first = sync.request(peers, 0, 0, 0, lambda name: False)
     assert first is not None
@@ -163,7 +163,7 @@ def test_a_silent_validator_is_passed_over_and_asked_again_in_turn() -> None:
     assert peers[b"a" * 32].final_height == 9
 
 
-def test_who_brings_the_chain_forward_is_asked_again_before_those_who_only_claim() -> None:
+def test_peers_that_deliver_blocks_are_preferred_to_those_that_only_claim_them() -> None:
     sync, peers, executed = Sync(is_proved=False), sessions(a=10**9, b=2_000, c=10**9), set[bytes]()
     asked = sync.request(peers, 0, 0, 0, executed.__contains__)
     assert asked is not None
@@ -179,7 +179,7 @@ def test_who_brings_the_chain_forward_is_asked_again_before_those_who_only_claim
         asked = sync.request(peers, height, height - 5, 2_000, executed.__contains__)
 
 
-def test_who_brings_what_is_known_is_not_asked_for_ever() -> None:
+def test_a_peer_that_sends_only_known_blocks_is_eventually_skipped() -> None:
     sync, peers = Sync(is_proved=False), sessions(a=10**9, b=2_000)
     first = sync.request(peers, 100, 90, 0, lambda name: True)
     assert first is not None
@@ -192,7 +192,7 @@ def test_who_brings_what_is_known_is_not_asked_for_ever() -> None:
 # --- conduct, allowance, admission ----------------------------------------------------------------------------------
 
 
-def test_offences_add_up_and_fade() -> None:
+def test_offence_scores_accumulate_and_decay() -> None:
     conduct = Conduct()
     assert [conduct.offend(PEER, "bad_content", 0) for _ in range(4)] == [25, 50, 75, LIMIT_POINTS]
     assert conduct.offend(OTHER, "from_the_future", 0) == 5
@@ -202,7 +202,7 @@ def test_offences_add_up_and_fade() -> None:
     assert conduct.offences == 6
 
 
-def test_what_may_be_a_wrong_clock_never_ends_a_session_by_itself() -> None:
+def test_clock_skew_alone_never_disconnects() -> None:
     """A miner can date its blocks so that half of the honest take them, and pass them on to the other half."""
     conduct = Conduct()
     points = [conduct.offend(PEER, "from_the_future", 0) for _ in range(100)]
@@ -222,7 +222,7 @@ def test_the_list_of_offenders_is_bounded_and_keeps_the_worst() -> None:
     assert sum(conduct.points(number.to_bytes(32, "big"), 0) > 0 for number in range(1_100)) == 1_023
 
 
-def test_an_allowance_is_used_up_and_comes_back_with_time() -> None:
+def test_a_rate_allowance_is_consumed_and_refills() -> None:
     allowance = Allowance()
     assert allowance.take(4_096, 1_000)
     assert not allowance.take(0, 1_000), "an empty answer costs something too"
@@ -231,7 +231,7 @@ def test_an_allowance_is_used_up_and_comes_back_with_time() -> None:
     assert allowance.refused == 2
 
 
-def test_seats_open_and_close_the_door() -> None:
+def test_admission_follows_the_validator_seats() -> None:
     seats: set[bytes] = set()
     admission = Admission(genesis_of(), NODE_KEYS[0].public_key, seats.__contains__)
     identity = Identity(PEER, VALIDATOR, "joiner")

@@ -26,7 +26,7 @@ async def visit(node: Node, source: str) -> Session:
     return await open_session(raw, local, NodeCertificate.fresh(), is_server=False, admit=lambda identity: None)
 
 
-async def test_an_address_has_its_share_of_sessions_and_the_own_machine_has_all() -> None:
+async def test_sessions_are_limited_per_address_except_for_localhost() -> None:
     node = Node(SMALL, max_sessions_per_address=2)
     async with running(node):
         sessions = [await visit(node, source) for source in ["127.0.0.2"] * 2 + ["127.0.0.1"] * 3 + ["127.0.0.3"]]

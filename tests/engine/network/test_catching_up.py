@@ -32,7 +32,7 @@ def intercept(network: SmallNetwork, is_dropped: Callable[[int, Message], bool])
 
 
 @pytest.mark.parametrize("trick", ["repeats the piece", "announces one block at a time"])
-def test_a_piece_that_does_not_connect_does_not_hold_the_turn(trick: str) -> None:
+def test_an_unconnected_piece_does_not_block_sync_from_other_peers(trick: str) -> None:
     network = SmallNetwork(chain_genesis("pos", slot_ms=1_000))
     network.crash(LATE)
     network.run(80_000)

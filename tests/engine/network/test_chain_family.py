@@ -86,7 +86,7 @@ def shares_of(network: SmallNetwork, number: int, name: str) -> int:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ENGINES)
-def test_trades_handed_to_all_nodes_are_settled_once_and_all_nodes_agree(engine: str) -> None:
+def test_trades_submitted_to_all_nodes_settle_once_and_all_nodes_agree(engine: str) -> None:
     network = founded(engine)
     trades = [network.transfer() for _ in range(40)]
     for at, trade in enumerate(trades):
@@ -100,7 +100,7 @@ def test_trades_handed_to_all_nodes_are_settled_once_and_all_nodes_agree(engine:
     assert not network.ended
 
 
-def test_authorities_rest_when_all_is_final() -> None:
+def test_authorities_idle_when_all_blocks_are_final() -> None:
     network = founded("poa")
     network.run(ROUND_MS)
     assert network.is_quiet
@@ -123,7 +123,7 @@ def test_one_authority_is_a_central_register_and_final_at_once() -> None:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ENGINES)
-def test_a_restart_goes_on_from_the_disk_and_a_wiped_one_syncs_without_certificates(engine: str) -> None:
+def test_a_restart_continues_from_the_disk_and_a_wiped_one_syncs_without_certificates(engine: str) -> None:
     network = founded(engine)
     network.submit(0, network.transfer(3))
     network.run(ROUND_MS)
@@ -145,7 +145,7 @@ def test_a_restart_goes_on_from_the_disk_and_a_wiped_one_syncs_without_certifica
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["pow", "pos"])
-def test_two_parts_that_made_chains_of_their_own_come_together_and_no_trade_is_lost(engine: str) -> None:
+def test_partitions_with_separate_chains_merge_without_losing_a_trade(engine: str) -> None:
     """The lone node follows the heavier chain of the three; what it had told its client is taken back and redone."""
     network = founded(engine, finality_depth=16)
     network.run(500)
@@ -176,7 +176,7 @@ def test_two_parts_that_made_chains_of_their_own_come_together_and_no_trade_is_l
 
 
 @pytest.mark.slow
-def test_two_parts_that_were_apart_for_longer_than_finality_stop_with_the_alarm() -> None:
+def test_a_partition_beyond_the_finality_depth_raises_the_safety_alarm() -> None:
     network = founded("pow", finality_depth=4)
     network.cut = {frozenset((one, other)) for one in (0, 1) for other in (2, 3)}
     network.run(ROUND_MS)
@@ -222,9 +222,7 @@ def template(network: SmallNetwork, **changes: object) -> Block:
         ({"proof": b"?"}, "malformed_proof"),
     ],
 )
-def test_a_block_of_bad_form_is_refused_with_its_own_reason_and_nothing_is_stored(
-    changes: dict[str, object], code: str
-) -> None:
+def test_a_malformed_block_is_refused_with_a_reason_and_not_stored(changes: dict[str, object], code: str) -> None:
     network = founded("poa")
     block = template(network, **changes).sealed(NODE_KEYS[1])
     records, known = len(network.disks[0].records), len(network.peers[0].node.chain)
@@ -268,7 +266,7 @@ def test_a_bad_seal_and_wrong_content_are_refused_as_well() -> None:
     assert refused == ["foreign_state_root"]
 
 
-def test_who_goes_on_sending_bad_blocks_is_let_go_and_offences_fade() -> None:
+def test_repeated_bad_blocks_disconnect_a_peer_and_offences_decay() -> None:
     network = founded("poa")
     for number in range(4):
         block = template(network, height=0, view=number).sealed(NODE_KEYS[1])
@@ -283,7 +281,7 @@ def test_who_goes_on_sending_bad_blocks_is_let_go_and_offences_fade() -> None:
     assert points == [25, 50, 75, LIMIT_POINTS, 25]
 
 
-def test_blocks_that_lead_nowhere_do_not_fill_the_memory() -> None:
+def test_orphan_blocks_use_bounded_memory() -> None:
     network = founded("poa")
     node = network.peers[0].node
     known = len(node.chain)
@@ -316,7 +314,7 @@ def test_a_branch_is_served_newest_first_and_bounded(monkeypatch: pytest.MonkeyP
     assert answer == Branch(())
 
 
-def test_who_asks_for_more_than_its_share_gets_no_answer_until_time_has_passed() -> None:
+def test_requests_over_the_rate_limit_are_ignored_until_it_refills() -> None:
     network = founded("dpos")
     head = head_of(network, 0)
     answers = [len(sent_to(network, 0, 1, WantBranch(head.id, 128))) for _ in range(40)]
@@ -328,7 +326,7 @@ def test_who_asks_for_more_than_its_share_gets_no_answer_until_time_has_passed()
     assert len(sent_to(network, 0, 2, WantBranch(head.id, 128))) == 1
 
 
-def test_a_branch_that_nobody_asked_for_ends_the_session() -> None:
+def test_an_unsolicited_branch_ends_the_session() -> None:
     network = founded("poa")
     network.receive(0, 1, Branch((head_of(network, 1).encode(),)).encode())
     assert [ending.code for _, ending in network.ended] == ["bad_branch"]
@@ -344,7 +342,7 @@ def test_a_branch_of_another_block_than_the_one_that_was_asked_for_ends_the_sess
 
 
 @pytest.mark.slow
-def test_a_liar_about_its_height_is_believed_until_it_has_to_show_it() -> None:
+def test_a_false_height_claim_lasts_only_until_blocks_are_requested() -> None:
     network = founded("pow")
     network.receive(0, 1, Status(10**6, bytes(32), 10**6).encode())
     assert network.peers[0].catching_up
@@ -377,7 +375,7 @@ def test_a_peer_that_sends_one_block_at_a_time_does_not_keep_a_node_behind() -> 
     assert len(set(asked)) > 1
 
 
-def test_votes_and_certificates_have_no_place_here() -> None:
+def test_chain_engines_refuse_votes_and_certificates() -> None:
     network = founded("poa")
     network.receive(0, 1, VoteMessage(b"").encode())
     assert [ending.code for _, ending in network.ended] == ["wrong_role"]
@@ -396,7 +394,7 @@ def public_genesis(**changes: int) -> Genesis:
     return genesis_of(4, Parameters(**{**settings, **changes}), engine="pow", profile="public", money=money)
 
 
-def test_in_a_public_network_anybody_may_come_until_it_has_offended_too_often() -> None:
+def test_a_public_network_admits_any_peer_until_it_offends_too_often() -> None:
     network = SmallNetwork(public_genesis())
     peer = network.peers[0]
     for role in (VALIDATOR, OBSERVER, CLIENT):
@@ -411,7 +409,7 @@ def test_in_a_public_network_anybody_may_come_until_it_has_offended_too_often() 
 
 
 @pytest.mark.parametrize("profile", ["private", "consortium"])
-def test_elsewhere_only_known_keys_are_let_in(profile: str) -> None:
+def test_a_permissioned_network_admits_only_known_keys(profile: str) -> None:
     network = SmallNetwork(genesis_of(4, Parameters(slot_ms=100), engine="poa", profile=profile))
     peer = network.peers[0]
     for role, code in ((VALIDATOR, "not_a_validator"), (OBSERVER, "stranger"), (CLIENT, "stranger")):
@@ -437,7 +435,7 @@ def test_in_a_public_network_a_transaction_pays_its_fee_and_producers_are_reward
     assert codes == {body.id: Reason.OK, free.id: Reason.FEE_TOO_LOW}
 
 
-def test_all_strangers_together_have_bounded_lanes() -> None:
+def test_batches_of_unknown_makers_share_one_memory_bound() -> None:
     network = SmallNetwork(public_genesis(lane_bytes=300_000))
     trade = network.transfer()
     sizes = []
@@ -451,7 +449,7 @@ def test_all_strangers_together_have_bounded_lanes() -> None:
     assert network.peers[0].status().batches_dropped > 0
 
 
-def test_what_a_producer_promises_is_handed_to_the_disk_before_its_block_leaves(
+def test_a_producers_promise_is_persisted_before_its_block_is_sent(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     seen: list[str] = []
@@ -479,7 +477,7 @@ def test_what_a_producer_promises_is_handed_to_the_disk_before_its_block_leaves(
     assert all(before == "promise" for before, after in pairwise(seen) if after == "block")
 
 
-def test_an_authority_that_seals_two_blocks_for_one_slot_is_reported_and_has_no_turn_any_more() -> None:
+def test_an_equivocating_authority_is_reported_and_loses_its_turns() -> None:
     network = founded("poa")
     entry = network.peers[0].node.head.entry
     assert entry.outcome is not None

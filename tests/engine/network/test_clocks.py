@@ -55,7 +55,7 @@ def test_clocks_that_are_wrong_one_after_another_do_not_move_a_busy_ledger(netwo
     assert settle(network, 1_000) >= -1_000
 
 
-def test_a_ledger_that_is_ahead_goes_on_and_is_caught_up_by_the_clocks(network: SmallNetwork):
+def test_a_ledger_that_is_ahead_continues_and_is_caught_up_by_the_clocks(network: SmallNetwork):
     set_clocks(network, 60_000)
     assert settle(network) > 59_000
     set_clocks(network, 0)
@@ -71,7 +71,7 @@ def test_a_ledger_that_is_ahead_goes_on_and_is_caught_up_by_the_clocks(network: 
     assert times_ms == sorted(set(times_ms))
 
 
-def test_a_leader_cannot_add_to_the_lead_of_the_ledger(network: SmallNetwork):
+def test_a_leader_cannot_push_ledger_time_further_ahead(network: SmallNetwork):
     node = network.peers[0].node
     set_clocks(network, 60_000)
     settle(network)
@@ -155,7 +155,7 @@ def test_only_the_wrong_clock_has_a_skew_however_slow_the_links_are(network: Sma
     assert network.peers[2].reports.skew_ms() == 0, "its own correction shows at once"
 
 
-def test_releases_are_told_or_recognised_by_the_wire_version(network: SmallNetwork):
+def test_peer_releases_are_announced_or_inferred_from_the_wire_version(network: SmallNetwork):
     peer = network.peers[0]
     peer.reports.asks = True
     network.is_dropped = lambda sender, receiver, payload: sender in (2, 3)

@@ -57,7 +57,7 @@ def knowing(count: int, *, degree: int = 3, bans: bool = True) -> Discovery:
 # --- whom it calls --------------------------------------------------------------------------------------------------
 
 
-def test_with_nobody_in_the_book_the_seed_is_called_and_ever_more_rarely() -> None:
+def test_with_an_empty_address_book_the_seed_is_dialled_with_backoff() -> None:
     found, now_ms, calls_ms = discovery(seeds=(SEED,)), NOW_MS, []
     for _ in range(2_000):
         for place in dialled(found, now_ms):
@@ -71,7 +71,7 @@ def test_with_nobody_in_the_book_the_seed_is_called_and_ever_more_rarely() -> No
     assert 5 * MINUTE_MS <= gaps[-1] < 6 * MINUTE_MS
 
 
-def test_it_calls_until_it_has_as_many_as_it_wants() -> None:
+def test_dialling_continues_until_the_outbound_target_is_met() -> None:
     found = knowing(20, degree=6)
     calls = dialled(found, NOW_MS)
     assert len(set(calls)) == 6
@@ -80,14 +80,14 @@ def test_it_calls_until_it_has_as_many_as_it_wants() -> None:
     assert dialled(found, NOW_MS + 10_000) == []
 
 
-def test_whoever_calls_in_masses_does_not_keep_it_from_calling_others() -> None:
+def test_inbound_floods_do_not_prevent_outbound_dialling() -> None:
     found = knowing(20, degree=6)
     for number in range(100):
         found.opened(key(1_000 + number), ("11.0.0.1", 50_000 + number), None, NOW_MS)
     assert len(dialled(found, NOW_MS)) == 4, "two thirds of six"
 
 
-def test_on_the_internet_no_two_calls_go_to_one_group() -> None:
+def test_outbound_internet_peers_are_in_distinct_groups() -> None:
     found = discovery(degree=6)
     for number in range(1, 60):
         near = Endpoint.of(f"60.7.0.{number}", 4_000)
@@ -102,7 +102,7 @@ def test_on_the_internet_no_two_calls_go_to_one_group() -> None:
     assert len(dialled(local, NOW_MS)) == 6, "on one machine all are in one group"
 
 
-def test_who_is_connected_or_of_another_network_or_oneself_is_not_called_again() -> None:
+def test_connected_foreign_and_own_addresses_are_not_redialled() -> None:
     found = knowing(3)
     calls = dialled(found, NOW_MS)
     assert len(calls) == 3
@@ -128,7 +128,7 @@ def test_anchors_come_first_after_a_restart() -> None:
     assert dialled(again, NOW_MS + 10_000)[:2] == calls[:2]
 
 
-def test_somebody_new_is_tested_now_and_then_and_left_again() -> None:
+def test_new_addresses_are_probed_periodically() -> None:
     found = knowing(10)
     for number, place in enumerate(dialled(found, NOW_MS)):
         found.opened(key(100 + number), place, place, NOW_MS)
@@ -139,7 +139,7 @@ def test_somebody_new_is_tested_now_and_then_and_left_again() -> None:
     assert found.book.tried_count == tried + 1
 
 
-def test_a_seed_is_left_in_peace_when_there_are_others_enough() -> None:
+def test_the_seed_is_not_dialled_when_enough_peers_are_known() -> None:
     found = discovery(seeds=(SEED,))
     assert dialled(found, NOW_MS) == [SEED]
     found.opened(key(99), ("61.0.0.1", 4_000), SEED, NOW_MS)
@@ -152,7 +152,7 @@ def test_a_seed_is_left_in_peace_when_there_are_others_enough() -> None:
     assert found.look(NOW_MS + 3_000)[2] == [key(99)]
 
 
-def test_who_behaves_badly_is_forgotten_for_an_hour_where_anybody_may_come() -> None:
+def test_a_public_network_bans_a_misbehaving_peer_for_an_hour() -> None:
     for bans in (True, False):
         found = knowing(1, bans=bans)
         [place] = dialled(found, NOW_MS)
@@ -168,7 +168,7 @@ def test_who_behaves_badly_is_forgotten_for_an_hour_where_anybody_may_come() -> 
 # --- asking and answering -------------------------------------------------------------------------------------------
 
 
-def test_addresses_are_asked_of_whom_it_has_called_and_of_nobody_else() -> None:
+def test_addresses_are_requested_only_from_outbound_peers() -> None:
     found = knowing(1)
     [place] = dialled(found, NOW_MS)
     found.opened(key(1), place, place, NOW_MS)
@@ -190,7 +190,7 @@ def test_addresses_are_asked_of_whom_it_has_called_and_of_nobody_else() -> None:
     assert bad.value.code == "malformed"
 
 
-def test_a_question_is_answered_once_a_second_and_says_where_the_asker_listens() -> None:
+def test_address_requests_are_rate_limited_and_carry_the_listening_address() -> None:
     found = knowing(400)
     found.opened(key(5), ("62.1.0.1", 50_000), None, NOW_MS)
     answer = found.asked(key(5), 4_001, NOW_MS)
@@ -204,7 +204,7 @@ def test_a_question_is_answered_once_a_second_and_says_where_the_asker_listens()
     assert found.asked(key(6), 4_001, NOW_MS) is None
 
 
-def test_what_is_of_a_private_network_is_told_to_nobody_outside() -> None:
+def test_private_addresses_are_not_advertised_outside_their_network() -> None:
     found = discovery()
     for host in ("10.0.0.1", "100.64.0.1", "127.0.0.1", "60.1.0.1"):
         there = Endpoint.of(host, 4_000)
@@ -290,7 +290,7 @@ class Network:
         return reached == self.alive
 
 
-def test_everybody_finds_enough_others_and_the_seed_is_not_the_hub() -> None:
+def test_every_node_finds_enough_peers_and_the_seed_is_not_a_hub() -> None:
     network = Network(60, degree=4)
     network.run(NOW_MS + 2 * MINUTE_MS)
     degrees = network.degrees()
@@ -313,7 +313,7 @@ def test_the_network_holds_together_without_its_seed() -> None:
     assert min(network.degrees().values()) >= 4
 
 
-def test_the_same_network_twice_is_the_same() -> None:
+def test_discovery_is_deterministic() -> None:
     pairs = []
     for _ in range(2):
         network = Network(20, degree=3)

@@ -394,7 +394,7 @@ HEAD, PIECES = invented(b"x" * 3 * PART_BYTES, relay=2)
         (9, [WantPieces(bytes(32), (0,))], "wrong_role"),
     ],
 )
-def test_what_no_honest_node_sends_ends_the_session(sender, messages, code):
+def test_protocol_violations_end_the_session(sender, messages, code):
     network = network_of(old=(9,), found=False)
     for message in messages:
         network.receive(1, sender, message.encode())

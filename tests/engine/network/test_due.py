@@ -77,7 +77,7 @@ def test_a_network_at_rest_wakes_for_the_sweep_and_certifies_its_result(engine: 
 
 
 @pytest.mark.parametrize("engine", RESTING)
-def test_a_network_at_rest_wakes_for_what_is_due_and_rests_again(engine: str) -> None:
+def test_an_idle_network_wakes_for_scheduled_tasks_and_idles_again(engine: str) -> None:
     network = network_of(engine)
     network.found()
     expires_ms = network.now_ms + 60_000
@@ -106,7 +106,7 @@ def test_a_network_at_rest_wakes_for_what_is_due_and_rests_again(engine: str) ->
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["pow", "pos", "dpos"])
-def test_where_blocks_come_anyway_what_is_due_is_done_in_the_next(engine: str) -> None:
+def test_a_busy_network_runs_due_tasks_in_the_next_block(engine: str) -> None:
     network = network_of(engine)
     network.found()
     expires_ms = network.now_ms + 3_000
@@ -118,7 +118,7 @@ def test_where_blocks_come_anyway_what_is_due_is_done_in_the_next(engine: str) -
 
 
 @pytest.mark.parametrize("engine", RESTING)
-def test_what_exceeds_the_budget_is_done_in_the_blocks_after(engine: str) -> None:
+def test_tasks_over_the_budget_run_in_later_blocks(engine: str) -> None:
     network = network_of(engine, due_per_block=2)
     network.found()
     expires_ms = network.now_ms + 30_000
@@ -132,7 +132,7 @@ def test_what_exceeds_the_budget_is_done_in_the_blocks_after(engine: str) -> Non
 
 
 @pytest.mark.parametrize("engine", RESTING)
-def test_nodes_that_stood_still_while_the_time_came_do_it_when_they_are_back(engine: str) -> None:
+def test_tasks_that_fell_due_during_an_outage_run_after_it(engine: str) -> None:
     network = network_of(engine)
     network.found()
     expires_ms = network.now_ms + 10_000
@@ -150,7 +150,7 @@ def test_nodes_that_stood_still_while_the_time_came_do_it_when_they_are_back(eng
 
 
 @pytest.mark.parametrize("engine", RESTING)
-def test_a_node_that_was_away_catches_up_over_what_was_due(engine: str) -> None:
+def test_a_returning_node_catches_up_over_scheduled_tasks(engine: str) -> None:
     network = network_of(engine)
     network.found()
     expires_ms = network.now_ms + 10_000
@@ -168,7 +168,7 @@ def test_a_node_that_was_away_catches_up_over_what_was_due(engine: str) -> None:
     assert network.is_quiet
 
 
-def test_a_dead_leader_does_not_stop_what_is_due() -> None:
+def test_a_dead_leader_does_not_stop_scheduled_tasks() -> None:
     network = network_of("simplex")
     network.found()
     expires_ms = network.now_ms + 10_000
@@ -182,7 +182,7 @@ def test_a_dead_leader_does_not_stop_what_is_due() -> None:
     assert network.is_quiet
 
 
-def test_what_is_due_at_the_end_of_an_epoch_waits_for_nobody() -> None:
+def test_tasks_due_at_an_epoch_boundary_are_not_delayed() -> None:
     """Epochs of six blocks: offers expire before, at and after their ends, and each network is at rest in between."""
     network = network_of("simplex", epoch_blocks=6)
     network.found()
@@ -202,7 +202,7 @@ def test_what_is_due_at_the_end_of_an_epoch_waits_for_nobody() -> None:
 
 
 @pytest.mark.parametrize("engine", RESTING)
-def test_a_lone_node_does_what_is_due(engine: str) -> None:
+def test_a_single_node_runs_scheduled_tasks(engine: str) -> None:
     genesis = genesis_of(1) if engine == "simplex" else chain_genesis(engine, 1)
     network = SmallNetwork(genesis)
     network.found()
@@ -216,7 +216,7 @@ def test_a_lone_node_does_what_is_due(engine: str) -> None:
     assert network.is_quiet
 
 
-def test_a_network_without_a_quorum_tries_at_a_bounded_rate_and_goes_on_with_one() -> None:
+def test_a_network_without_a_quorum_tries_at_a_bounded_rate_and_continues_with_one() -> None:
     network = network_of("simplex")
     network.found()
     expires_ms = network.now_ms + 5_000
@@ -235,7 +235,7 @@ def test_a_network_without_a_quorum_tries_at_a_bounded_rate_and_goes_on_with_one
     assert network.is_quiet
 
 
-def test_offers_that_are_taken_wake_nobody() -> None:
+def test_taken_offers_cause_no_wake_up() -> None:
     network = network_of("simplex")
     network.found()
     expires_ms = network.now_ms + 20_000
@@ -248,7 +248,7 @@ def test_offers_that_are_taken_wake_nobody() -> None:
     assert network.heights() == [height] * 4
 
 
-def test_due_work_that_refuses_is_said_in_the_log_of_every_node(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_refused_scheduled_task_is_logged_by_every_node(monkeypatch: pytest.MonkeyPatch) -> None:
     """No handler does: this one is planted. The queue goes on, and the nodes agree."""
 
     def refuse(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -270,7 +270,7 @@ def test_due_work_that_refuses_is_said_in_the_log_of_every_node(monkeypatch: pyt
 
 
 @pytest.mark.parametrize("from_snapshot", [False, True])
-def test_the_block_after_due_work_comes_although_all_stopped_before_it(from_snapshot: bool) -> None:
+def test_the_block_after_a_scheduled_task_is_made_after_a_full_restart(from_snapshot: bool) -> None:
     """Its header carries the roots of what was done. A snapshot does not say what the block of its height did."""
     network = network_of("simplex")
     network.found()
@@ -325,7 +325,7 @@ def test_an_idle_network_stays_silent_after_a_start_from_a_snapshot_of_an_empty_
 
 @pytest.mark.parametrize("down", range(4))
 @pytest.mark.parametrize("loses_votes", [False, True])
-def test_the_block_after_due_work_comes_from_snapshots_whichever_validator_stays_down(down, loses_votes) -> None:
+def test_the_block_after_a_scheduled_task_is_made_from_snapshots_with_any_validator_down(down, loses_votes) -> None:
     network = network_of("simplex")
     network.found()
     place(network, offer(network, network.now_ms + 10_000))

@@ -42,7 +42,7 @@ def trade_is_settled(network: SmallNetwork, number: int) -> None:
     assert network.settled() == {SignedTransaction.decode(trade).id: b"\0\0\0\0"}
 
 
-def test_epochs_pass_and_nothing_changes_if_nobody_wants_a_change(network: ChangingNetwork) -> None:
+def test_validators_stay_the_same_across_epochs_without_a_change(network: ChangingNetwork) -> None:
     for number in range(12):
         trade_is_settled(network, number % 4)
     assert min(epochs(network)) >= 3
@@ -146,7 +146,7 @@ def test_all_nodes_restart_in_a_later_epoch(network: ChangingNetwork) -> None:
     assert len(network.roots()) == 1
 
 
-def test_who_votes_twice_is_reported_and_has_no_seat_any_more(network: ChangingNetwork) -> None:
+def test_a_double_voter_is_reported_and_loses_its_seat(network: ChangingNetwork) -> None:
     culprit = NODE_KEYS[3]
     node = network.peers[0].node
     signer, view = node.validators.signer_of(culprit.public_key), node.view + 1
@@ -167,7 +167,7 @@ def test_who_votes_twice_is_reported_and_has_no_seat_any_more(network: ChangingN
     trade_is_settled(network, 1)
 
 
-def test_strangers_stay_strangers(network: ChangingNetwork) -> None:
+def test_unknown_keys_stay_refused_across_epochs(network: ChangingNetwork) -> None:
     peer = network.peers[0]
     stranger = Keypair.from_seed(b"x" * 32)
     assert peer.admit(Identity(stranger.public_key, VALIDATOR, "")) is not None

@@ -8,7 +8,7 @@ A, B, C = b"a" * 32, b"b" * 32, b"c" * 32
 ITEM, OTHER = b"1" * 32, b"2" * 32
 
 
-def test_the_hint_is_asked_first_and_only_once() -> None:
+def test_the_hinted_peer_is_asked_first_and_only_once() -> None:
     fetcher = Fetcher()
     fetcher.want([ITEM], (C,))
     assert fetcher.requests([A, B, C], 0) == [Request(C, (ITEM,))]
@@ -16,14 +16,14 @@ def test_the_hint_is_asked_first_and_only_once() -> None:
     assert fetcher.next_due_ms == 500
 
 
-def test_silence_moves_on_to_the_next_and_round() -> None:
+def test_a_timeout_rotates_to_the_next_peer() -> None:
     fetcher = Fetcher()
     fetcher.want([ITEM], (C,))
     asked = [fetcher.requests([A, B, C], at)[0].peer for at in (0, 500, 1_000, 1_500)]
     assert asked == [C, A, B, C]
 
 
-def test_a_peer_that_has_not_got_it_or_is_gone_is_replaced_at_once() -> None:
+def test_a_peer_that_lacks_the_item_or_disconnects_is_replaced_at_once() -> None:
     fetcher = Fetcher()
     fetcher.want([ITEM], (C,))
     fetcher.requests([A, B, C], 0)
@@ -35,7 +35,7 @@ def test_a_peer_that_has_not_got_it_or_is_gone_is_replaced_at_once() -> None:
     assert fetcher.requests([B, C], 3) != []
 
 
-def test_what_has_come_is_not_wanted_any_more() -> None:
+def test_a_received_item_is_no_longer_requested() -> None:
     fetcher = Fetcher()
     fetcher.want([ITEM, OTHER], ())
     assert fetcher.requests([A], 0) == [Request(A, (ITEM, OTHER))]
@@ -44,7 +44,7 @@ def test_what_has_come_is_not_wanted_any_more() -> None:
     assert fetcher.requests([A], 500) == [Request(A, (OTHER,))]
 
 
-def test_without_peers_it_waits_and_asks_when_one_comes() -> None:
+def test_requests_wait_until_a_peer_connects() -> None:
     fetcher = Fetcher()
     fetcher.want([ITEM], ())
     assert fetcher.requests([], 0) == []
@@ -63,7 +63,7 @@ def test_many_items_are_asked_for_in_pieces_and_the_list_is_bounded() -> None:
     assert sum(len(request.items) for request in requests) == 8_192
 
 
-def test_what_nobody_has_is_given_up_after_many_turns() -> None:
+def test_an_unavailable_item_is_abandoned_after_many_rounds() -> None:
     fetcher = Fetcher()
     fetcher.want([ITEM], ())
     for turn in range(600):
@@ -71,7 +71,7 @@ def test_what_nobody_has_is_given_up_after_many_turns() -> None:
     assert ITEM not in fetcher
 
 
-def test_what_nobody_has_is_asked_for_less_and_less() -> None:
+def test_an_unavailable_item_is_requested_with_backoff() -> None:
     fetcher = Fetcher()
     fetcher.want([ITEM], ())
     asked = []

@@ -32,7 +32,7 @@ def test_payloads_do_not_depend_on_how_the_stream_was_cut(payloads: list[bytes],
 
 
 @given(st.lists(st.binary(min_size=1, max_size=300), max_size=12), st.lists(st.integers(1, 500), max_size=40))
-def test_many_payloads_at_once_are_the_same(payloads: list[bytes], cuts: list[int]) -> None:
+def test_batch_framing_matches_single_framing(payloads: list[bytes], cuts: list[int]) -> None:
     stream = b"".join(map(frame, payloads))
     reader, one_by_one = FrameReader(MESSAGE_LIMIT_BYTES), FrameReader(MESSAGE_LIMIT_BYTES)
     for cut in [*cuts, len(stream)]:
@@ -47,7 +47,7 @@ def test_many_payloads_at_once_are_the_same(payloads: list[bytes], cuts: list[in
 @pytest.mark.parametrize(
     ("bad", "code"), [((MESSAGE_LIMIT_BYTES + 1).to_bytes(4, "big"), "frame_too_large"), (bytes(4), "empty_frame")]
 )
-def test_many_at_once_are_refused_as_one_is(cut: int, bad: bytes, code: str) -> None:
+def test_batch_framing_refuses_the_same_payloads_as_single_framing(cut: int, bad: bytes, code: str) -> None:
     reader, stream = FrameReader(MESSAGE_LIMIT_BYTES), frame(b"good") + bad + b"more"
     assert reader.payloads(stream[:cut]) == ([b"good"] if cut >= 8 else [])
     with pytest.raises(PeerFault) as caught:
@@ -93,7 +93,7 @@ def test_the_limit_can_rise_between_two_frames_of_one_read() -> None:
 
 
 @pytest.mark.parametrize("size_bytes", [0, MESSAGE_LIMIT_BYTES + 1])
-def test_what_no_peer_would_accept_is_not_sent(size_bytes: int) -> None:
+def test_invalid_frames_are_not_sent(size_bytes: int) -> None:
     with pytest.raises(ValueError, match="a frame's payload must have 1 to"):
         frame(bytes(size_bytes))
 

@@ -114,7 +114,7 @@ def test_juno_964_an_old_validator_halts_at_the_voted_height_however_often_it_is
     assert len(network.roots()) == len(set(network.heights())) == 1
 
 
-def test_a_vote_for_another_network_is_named():
+def test_a_vote_for_another_network_is_reported():
     network = network_of()
     made = vote_on(network, NOTE, votes=2)
     ballot = SignedTransaction.decode(network.transaction(CastVote(account_named("v2"), made.id, (1,)))).transaction
@@ -123,7 +123,7 @@ def test_a_vote_for_another_network_is_named():
     assert (network.admitted()[-1], line_of(network, made).status) == (Reason.WRONG_NETWORK, "open")
 
 
-def test_a_reader_comes_and_goes_by_vote():
+def test_readers_are_added_and_removed_by_vote():
     network = network_of()
     assert refusal(network, NEW_KEY, OBSERVER) == "stranger"
     vote_on(network, to.AdmitReader("watcher", NEW_KEY))

@@ -47,7 +47,7 @@ def hello_of(local: LocalEnd, **changes: object) -> bytes:
     return replace(hello, **{"signature": local.keypair.sign(message), **changes}).encode()
 
 
-def test_two_nodes_get_to_know_each_other() -> None:
+def test_two_nodes_authenticate_each_other() -> None:
     alice, bob = at_alice(expected_key=BOB.keypair.public_key), at_bob()
     to_bob, to_alice = alice.hello(), bob.hello()
     accepted_by_bob, accepted_by_alice = bob.receive(to_bob), alice.receive(to_alice)
@@ -61,7 +61,7 @@ def test_two_nodes_get_to_know_each_other() -> None:
 
 
 @pytest.mark.parametrize("role", [VALIDATOR, OBSERVER, CLIENT])
-def test_the_role_is_told(role: int) -> None:
+def test_the_handshake_carries_the_role(role: int) -> None:
     bob = at_bob()
     bob.receive(hello_of(ALICE, role=role))
     bob.receive(Accept(1).encode())
@@ -80,11 +80,11 @@ def test_the_role_is_told(role: int) -> None:
         ({"signature": bytes(64)}, "bad_signature"),
     ],
 )
-def test_strangers_are_refused_by_name(changes: dict[str, object], code: str) -> None:
+def test_strangers_are_refused_with_a_reason(changes: dict[str, object], code: str) -> None:
     assert refusal_of(hello_of(ALICE, **changes)) == code
 
 
-def test_a_newer_node_that_still_speaks_our_version_is_welcome() -> None:
+def test_a_newer_node_with_a_compatible_version_is_accepted() -> None:
     assert at_bob().receive(hello_of(ALICE, wire_versions=(4, 3))) == Accept(3).encode()
 
 
@@ -104,11 +104,11 @@ def test_a_changed_field_breaks_the_signature() -> None:
     assert at_bob().receive(replace(hello, name="nobody").encode()) is not None
 
 
-def test_somebody_else_s_key_needs_somebody_else_s_signature() -> None:
+def test_claiming_another_key_requires_its_signature() -> None:
     assert refusal_of(hello_of(ALICE, node_key=Keypair.from_seed(b"c" * 32).public_key)) == "bad_signature"
 
 
-def test_a_hello_is_worth_nothing_in_another_tls_session() -> None:
+def test_a_hello_is_invalid_in_another_tls_session() -> None:
     """Replayed by Mallory, who shows her own certificate; and relayed to Bob, whom Alice never called."""
     hello = hello_of(ALICE)
     assert at_bob().receive(hello) is not None
@@ -117,13 +117,13 @@ def test_a_hello_is_worth_nothing_in_another_tls_session() -> None:
     assert refusal_of(meant_for_mallory) == "bad_signature"
 
 
-def test_one_s_own_hello_is_refused() -> None:
+def test_a_reflected_hello_is_refused() -> None:
     assert refusal_of(hello_of(BOB)) == "own_key"
     bob = at_bob()
     assert refusal_of(bob.hello(), bob) == "own_key"
 
 
-def test_the_one_who_was_called_must_answer() -> None:
+def test_the_responder_must_have_the_dialled_key() -> None:
     handshake = at_bob(expected_key=Keypair.from_seed(b"c" * 32).public_key)
     assert refusal_of(hello_of(ALICE), handshake) == "wrong_peer"
 
@@ -155,7 +155,7 @@ def test_a_refusal_may_come_instead_of_hello() -> None:
         at_alice().receive(Refuse("too_busy", "later").encode())
 
 
-def test_a_long_sentence_is_cut_to_what_the_other_end_reads() -> None:
+def test_a_long_refusal_message_is_truncated_to_the_limit() -> None:
     message = decode_handshake(Refuse("malformed", "é" * 1_000).encode())
     assert isinstance(message, Refuse)
     assert len(message.sentence.encode()) == 512
@@ -175,11 +175,11 @@ def test_a_long_sentence_is_cut_to_what_the_other_end_reads() -> None:
         encode((1, (1, "1"), bytes(8), bytes(32), bytes(32), 0, "name", bytes(64))),
     ],
 )
-def test_nothing_but_a_handshake_is_read_first(payload: bytes) -> None:
+def test_the_first_message_must_be_a_handshake(payload: bytes) -> None:
     assert refusal_of(payload) == "malformed"
 
 
-def test_hello_comes_once() -> None:
+def test_a_second_hello_is_refused() -> None:
     bob = at_bob()
     bob.receive(hello_of(ALICE))
     assert refusal_of(hello_of(ALICE), bob) == "malformed"
@@ -215,7 +215,7 @@ def test_noise_is_refused(noise: bytes) -> None:
         decode_handshake(noise)
 
 
-def test_a_name_that_no_hello_can_carry_is_refused_here() -> None:
+def test_a_name_that_does_not_fit_a_hello_is_refused_locally() -> None:
     with pytest.raises(InvalidInput, match="too long"):
         replace(ALICE, name="é" * 33)
 

@@ -42,7 +42,7 @@ def network() -> SmallNetwork:
     return network
 
 
-def test_proposals_that_nobody_can_vote_for_take_no_place_in_the_chain(network: SmallNetwork) -> None:
+def test_unvotable_proposals_are_not_kept_in_the_chain(network: SmallNetwork) -> None:
     """Blocks of past and of far views, each another one: no offence by itself, but nothing to remember either."""
     node = network.peers[0].node
     network.submit(0, network.transfer())
@@ -111,9 +111,7 @@ def test_the_disk_is_asked_once_for_batches_that_do_not_exist(
     assert len(network.settled()) == 1
 
 
-def test_what_is_not_on_the_disk_is_remembered_no_longer_than_somebody_asks_for_it(
-    network: SmallNetwork, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_disk_misses_are_cached_only_while_requested(network: SmallNetwork, monkeypatch: pytest.MonkeyPatch) -> None:
     node = network.peers[0].node
     asked: list[bytes] = []
     monkeypatch.setattr(node.archive, "batch", asked.append)
@@ -193,7 +191,7 @@ def test_a_stale_batch_that_a_block_above_orders_is_not_dropped(monkeypatch: pyt
 # --- clients --------------------------------------------------------------------------------------------------------
 
 
-def test_nobody_is_kept_out_by_the_same_transaction_with_too_few_signatures(network: SmallNetwork) -> None:
+def test_an_undersigned_copy_does_not_block_the_valid_transaction(network: SmallNetwork) -> None:
     """Its id does not cover the signatures: whoever knows a trade could come first, without those that it needs."""
     good = network.transfer()
     bad = SignedTransaction.decode(good).transaction.sign([Keypair.from_seed(b"m" * 32)])
@@ -233,9 +231,7 @@ def test_an_answer_that_fits_no_frame_is_refused_and_not_sent(
     assert (answer.code, len(answer.result)) == ("too_large", 1)
 
 
-def test_a_piece_of_the_chain_is_bounded_whatever_is_asked_for(
-    network: SmallNetwork, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_a_chain_response_is_bounded_for_any_request(network: SmallNetwork, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(voting, "SYNC_BLOCKS", 2)
     effects = network.peers[0].step(Received(1, WantChain(1, 2**64 - 1).encode()), network.now_ms)
     [piece] = [

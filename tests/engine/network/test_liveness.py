@@ -20,7 +20,7 @@ Seen = tuple[int, int, int, int, int]
         pytest.param((0, 2, 6, 208, 25_604), id="it had no room, and then was gone"),
     ],
 )
-def test_who_answers_nothing_is_gone(seen: Seen) -> None:
+def test_an_unreachable_peer_is_disconnected(seen: Seen) -> None:
     assert is_gone(*seen)
 
 
@@ -34,7 +34,7 @@ def test_who_answers_nothing_is_gone(seen: Seen) -> None:
         pytest.param((0, 1, 12, 208, 120_100), id="it has not read for an hour"),
     ],
 )
-def test_who_only_does_not_read_is_left_alone(seen: Seen) -> None:
+def test_a_live_peer_that_does_not_read_stays_connected(seen: Seen) -> None:
     assert not is_gone(*seen)
 
 

@@ -11,7 +11,7 @@ KEYS = [bytes([number]) * 32 for number in range(32)]
 
 @pytest.mark.parametrize("count", [1, 2, 3, 7, 32])
 @pytest.mark.parametrize("degree", [2, 4, 6])
-def test_everybody_is_reached_and_whoever_knows_is_known(count: int, degree: int) -> None:
+def test_the_neighbour_graph_is_connected_symmetric_and_bounded(count: int, degree: int) -> None:
     known = neighbours_of(KEYS[:count], degree, b"salt")
     assert all(key in known[other] for key in known for other in known[key])
     assert all(key not in known[key] and len(known[key]) <= degree for key in known)
@@ -22,6 +22,6 @@ def test_everybody_is_reached_and_whoever_knows_is_known(count: int, degree: int
     assert len(reached) == count
 
 
-def test_they_follow_from_keys_degree_and_salt_whatever_the_order() -> None:
+def test_neighbours_depend_only_on_keys_degree_and_salt() -> None:
     assert neighbours_of(KEYS, 4, b"a") == neighbours_of(KEYS[::-1], 4, b"a")
     assert neighbours_of(KEYS, 4, b"a") != neighbours_of(KEYS, 4, b"b")

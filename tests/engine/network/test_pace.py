@@ -48,7 +48,7 @@ def answers(network: SmallNetwork, number: int) -> list[int]:
     return [at_ms for at_ms, teller, message in network.heard if teller == number and isinstance(message, Submitted)]
 
 
-def test_after_a_rest_a_lone_trade_loses_no_time(network: SmallNetwork) -> None:
+def test_a_single_trade_on_an_idle_network_is_not_delayed(network: SmallNetwork) -> None:
     before, now_ms = own_batches(network, 2), network.now_ms
     network.submit(2, network.transfer())
     network.run(0)
@@ -56,7 +56,7 @@ def test_after_a_rest_a_lone_trade_loses_no_time(network: SmallNetwork) -> None:
     assert own_batches(network, 2) == before + 1
 
 
-def test_while_blocks_come_what_is_handed_in_travels_together_and_catches_the_next_block(network: SmallNetwork) -> None:
+def test_submissions_under_load_are_batched_for_the_next_block(network: SmallNetwork) -> None:
     before = own_batches(network, 2)
     block_ms = begin_block(network)
     for _ in range(5):
@@ -73,7 +73,7 @@ def test_while_blocks_come_what_is_handed_in_travels_together_and_catches_the_ne
     assert network.admitted() == [0] * 6
 
 
-def test_a_client_does_not_wait_for_the_block_with_its_answer(network: SmallNetwork) -> None:
+def test_admission_responses_do_not_wait_for_the_block(network: SmallNetwork) -> None:
     begin_block(network)
     handed_in_ms = network.now_ms
     network.submit(2, network.transfer())
@@ -83,7 +83,7 @@ def test_a_client_does_not_wait_for_the_block_with_its_answer(network: SmallNetw
     assert answers(network, 2) == [handed_in_ms + ANSWER_MS] * 2, "checked together, when the first had waited so long"
 
 
-def test_many_are_checked_at_once(network: SmallNetwork) -> None:
+def test_many_submissions_are_verified_at_once(network: SmallNetwork) -> None:
     begin_block(network)
     network.submit(2, *(network.transfer() for _ in range(31)))
     assert not answers(network, 2)
@@ -92,7 +92,7 @@ def test_many_are_checked_at_once(network: SmallNetwork) -> None:
     assert answers(network, 2) == [network.now_ms] * 2
 
 
-def test_what_comes_when_the_next_block_may_be_built_leaves_at_once(network: SmallNetwork) -> None:
+def test_a_submission_is_batched_at_once_when_the_next_block_is_due(network: SmallNetwork) -> None:
     block_ms = begin_block(network)
     network.run(block_ms + INTERVAL_MS - network.now_ms)
     before = own_batches(network, 2)
@@ -101,7 +101,7 @@ def test_what_comes_when_the_next_block_may_be_built_leaves_at_once(network: Sma
     assert own_batches(network, 2) == before + 1
 
 
-def test_a_check_that_takes_long_holds_a_batch_back_but_not_beyond_the_delay_and_what_it_brings_follows(
+def test_slow_verification_delays_a_batch_only_up_to_the_limit(
     network: SmallNetwork,
 ) -> None:
     begin_block(network)
@@ -164,7 +164,7 @@ def test_the_pause_outlasts_no_view_and_survives_epoch_ends_and_restarts(changes
 # --- what must not be missed, and what must not be done for nothing --------------------------------------------------
 
 
-def test_a_wish_that_cannot_go_on_does_not_keep_the_node_busy(network: SmallNetwork) -> None:
+def test_a_stalled_fetch_does_not_cause_a_busy_loop(network: SmallNetwork) -> None:
     """One peer was asked for the chain and is silent, another sent the blocks, and nobody sends their batches."""
     everybody_else = (0, 2, 3)
     network.cut = {frozenset((1, other)) for other in everybody_else}
@@ -197,7 +197,7 @@ def test_a_wish_that_cannot_go_on_does_not_keep_the_node_busy(network: SmallNetw
     assert fired == 0, "a timer that is due again at once"
 
 
-def test_what_was_asked_of_a_peer_that_is_sent_away_is_asked_of_the_next_at_once(network: SmallNetwork) -> None:
+def test_requests_to_a_disconnected_peer_move_to_the_next_at_once(network: SmallNetwork) -> None:
     asking, digest = network.peers[1], b"d" * 32
     asking.obey([node_effects.WantBatches((digest,), (NODE_KEYS[0].public_key,))])
     network.step(1, TimerFired())

@@ -49,7 +49,7 @@ def test_trades_are_final_at_all_of_seven_nodes_in_a_ring(reach: int) -> None:
     assert network.peers[3].status().transactions_final >= 21
 
 
-def test_a_network_that_relays_comes_to_rest() -> None:
+def test_a_relaying_network_becomes_idle() -> None:
     network = SmallNetwork(genesis_of(7), degree=2, edges=ring(7))
     network.found()
     network.run(30_000)
@@ -89,7 +89,7 @@ def test_batches_of_the_chain_family_are_relayed_as_well() -> None:
     assert min(peer.status().transactions_final for peer in network.peers) >= 3
 
 
-def test_who_relays_what_is_not_in_order_is_not_disconnected_and_nobody_gets_it() -> None:
+def test_an_invalid_relayed_payload_is_dropped_without_disconnecting_the_relay() -> None:
     network = SmallNetwork(genesis_of(4), degree=2, edges=ring(4))
     network.run(1_000)
     sent_before = network.sent
@@ -102,7 +102,7 @@ def test_who_relays_what_is_not_in_order_is_not_disconnected_and_nobody_gets_it(
     assert network.sent == sent_before
 
 
-def test_a_batch_that_nobody_has_signed_is_passed_on_to_nobody() -> None:
+def test_an_unsigned_batch_is_not_relayed() -> None:
     """Else whoever has one session could have every node carry as much as it likes."""
     network = SmallNetwork(genesis_of(4), degree=2, edges=ring(4))
     network.found()
@@ -123,7 +123,7 @@ def test_a_batch_that_nobody_has_signed_is_passed_on_to_nobody() -> None:
     assert network.peers[2].status().transactions_final == network.peers[0].status().transactions_final
 
 
-def test_where_nothing_is_relayed_a_payload_is_an_offence() -> None:
+def test_a_relay_payload_is_an_offence_when_relaying_is_off() -> None:
     network = SmallNetwork()
     message: Message = Payload(0, b"x")
     assert decode_message(message.encode()) == message
@@ -151,7 +151,7 @@ def heal(network: SmallNetwork) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("seconds", [2, 20, 120])
 @pytest.mark.parametrize("part", [{4, 5, 6}, {0, 3}, {1, 3, 5}])
-def test_after_a_partition_without_a_quorum_it_goes_on(seconds: int, part: set[int]) -> None:
+def test_the_network_resumes_after_a_partition_without_a_quorum(seconds: int, part: set[int]) -> None:
     """What was voted on one side meanwhile was heard there long ago, and has to cross all the same."""
     network = SmallNetwork(genesis_of(7), degree=4, edges=ring(7, 2))
     network.found()
@@ -168,7 +168,7 @@ def test_after_a_partition_without_a_quorum_it_goes_on(seconds: int, part: set[i
     assert network.is_quiet
 
 
-def test_seven_nodes_of_which_two_are_killed_go_on() -> None:
+def test_seven_nodes_of_which_two_are_killed_continue() -> None:
     network = SmallNetwork(genesis_of(7), degree=4, edges=ring(7, 2))
     network.found()
     network.run(10_000)

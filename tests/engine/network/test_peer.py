@@ -115,7 +115,7 @@ def test_one_validator_alone_is_a_network() -> None:
 # --- what clients are told ------------------------------------------------------------------------------------------
 
 
-def test_each_bad_transaction_is_refused_at_the_edge_with_its_own_reason(network: SmallNetwork) -> None:
+def test_each_bad_transaction_is_refused_at_submission_with_its_own_reason(network: SmallNetwork) -> None:
     good = network.transfer()
     tampered = bytearray(good)
     tampered[-1] ^= 1
@@ -141,14 +141,14 @@ def test_each_bad_transaction_is_refused_at_the_edge_with_its_own_reason(network
     ]
 
 
-def test_expired_and_far_ahead_are_refused_at_the_edge(network: SmallNetwork) -> None:
+def test_submissions_outside_the_validity_window_are_refused(network: SmallNetwork) -> None:
     operation = Transfer(ACCOUNTS["A"], ACCOUNTS["B"], SHARE, 1)
     network.submit(0, network.transaction(operation, valid_for=0), network.transaction(operation, valid_for=20_000))
     network.run(100)
     assert network.admitted() == [Reason.EXPIRED, Reason.TOO_FAR_AHEAD]
 
 
-def test_the_same_transaction_again_is_told_its_first_outcome(network: SmallNetwork) -> None:
+def test_a_resubmitted_transaction_returns_its_first_outcome(network: SmallNetwork) -> None:
     trade = network.transfer()
     network.submit(0, trade)
     network.run(500)
@@ -178,7 +178,7 @@ def test_a_refused_trade_has_a_receipt_with_its_reason(network: SmallNetwork) ->
     assert network.settled() == {identifier(trade): code.to_bytes(2, "big") + operation.to_bytes(2, "big")}
 
 
-def test_a_full_mempool_says_busy_and_when_to_come_back_and_keeps_its_promises(
+def test_a_full_mempool_answers_busy_with_a_retry_time_and_keeps_admitted_transactions(
     network: SmallNetwork, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(mempool, "CAPACITY_BYTES", 100_000)
@@ -197,7 +197,7 @@ def test_a_full_mempool_says_busy_and_when_to_come_back_and_keeps_its_promises(
 
 
 @pytest.mark.slow
-def test_three_of_four_go_on_and_the_fourth_catches_up(network: SmallNetwork) -> None:
+def test_three_of_four_continue_and_the_fourth_catches_up(network: SmallNetwork) -> None:
     network.crash(3)
     trades = []
     for at in range(40):
@@ -261,7 +261,7 @@ def test_a_block_that_is_slow_to_execute_makes_nobody_stream_its_batches_again(n
     assert [(sender, receiver) for sender, receiver, payload in sent if trade in payload] == [(0, 1), (0, 2), (0, 3)]
 
 
-def test_one_liar_about_its_height_makes_nobody_wait(network: SmallNetwork) -> None:
+def test_a_false_height_claim_delays_no_node(network: SmallNetwork) -> None:
     """More than f of the weight has to claim a height before it is believed."""
     network.receive(0, 1, Status(10**6, bytes(32), 10**6).encode())
     assert not network.peers[0].catching_up
@@ -288,7 +288,7 @@ def test_a_node_that_was_away_for_long_catches_up_from_below_and_keeps_no_old_bl
     assert len(node.chain) == 1
 
 
-def test_a_client_that_leaves_is_not_told_and_nothing_breaks(network: SmallNetwork) -> None:
+def test_a_disconnected_client_is_not_notified(network: SmallNetwork) -> None:
     network.submit(0, network.transfer())
     network.step(0, SessionClosed(CLIENT_SESSION))
     network.run(500)
@@ -330,7 +330,7 @@ def test_only_members_are_admitted(network: SmallNetwork) -> None:
         (b"\x92\x0d\xc4\x00\x00", "malformed"),
     ],
 )
-def test_a_validator_that_sends_malformed_bytes_is_let_go_with_the_reason(
+def test_a_validator_that_sends_malformed_bytes_is_disconnected_with_a_reason(
     network: SmallNetwork, payload: bytes, code: str
 ) -> None:
     network.receive(0, 1, payload)
@@ -339,7 +339,7 @@ def test_a_validator_that_sends_malformed_bytes_is_let_go_with_the_reason(
     assert ended.sentence
 
 
-def test_a_client_may_not_speak_as_a_validator(network: SmallNetwork) -> None:
+def test_a_client_may_not_send_validator_messages(network: SmallNetwork) -> None:
     network.receive(0, CLIENT_SESSION, WantChain(1, 10).encode())
     assert [ended.code for _, ended in network.ended] == ["wrong_role"]
 
@@ -395,7 +395,7 @@ def test_a_block_that_names_a_batch_nobody_holds_gets_no_votes_and_time_passes(n
 # --- questions ------------------------------------------------------------------------------------------------------
 
 
-def test_questions_about_the_books(network: SmallNetwork) -> None:
+def test_ledger_state_queries(network: SmallNetwork) -> None:
     assert network.query(0, "holdings", ACCOUNTS["A"]).result[1] == ((CASH, 1_000_000, 0), (SHARE, 1_000, 0))
     height, lines = network.query(1, "holders", SHARE, b"", 10).result
     assert (height, lines) == (network.heights()[1], ((ACCOUNTS["A"], 1_000, 0),))
@@ -419,7 +419,7 @@ def test_a_block_its_batches_and_its_outcome_can_be_read(network: SmallNetwork) 
     assert core.batch_digest(batch[1:-66]) == block.digests[0]
 
 
-def test_simulate_says_what_execution_will(network: SmallNetwork) -> None:
+def test_simulation_predicts_execution(network: SmallNetwork) -> None:
     for amount, reason in ((1_000, Reason.OK), (1_001, Reason.INSUFFICIENT_FREE)):
         answer = network.query(0, "simulate", network.transfer(amount))
         code, operation, height, _, state_height, root, rule = answer.result
@@ -454,7 +454,7 @@ def test_a_row_comes_with_a_proof_that_an_outsider_can_check(network: SmallNetwo
         ("lookup", (((1,),),), "bad_arguments"),
     ],
 )
-def test_bad_questions_get_a_code_and_a_sentence(
+def test_invalid_queries_get_a_code_and_a_message(
     network: SmallNetwork, kind: str, arguments: tuple[object, ...], code: str
 ) -> None:
     answer = network.query(0, kind, *arguments)
@@ -470,7 +470,7 @@ def test_a_submission_is_answered_in_order_even_when_empty(network: SmallNetwork
     assert not network.ended
 
 
-def test_the_rule_that_refuses_is_told_with_the_outcome_wherever_one_asks(network: SmallNetwork) -> None:
+def test_every_node_reports_the_refusing_rule_with_the_outcome(network: SmallNetwork) -> None:
     network.follow(0)
     late = PlaceOffer(ACCOUNTS["A"], bytes(16), SHARE, 10, CASH, 50, 1, START_MS, b"")
     fine, refused = network.transfer(1), network.transaction(late)

@@ -75,7 +75,7 @@ def test_a_plain_simulation_runs_at_once_unless_a_wake_up_is_due(network):
 
 
 @pytest.mark.skipif(not core.compiled, reason="Python code shares the GIL anyway")
-def test_a_trial_leaves_the_gil_to_other_threads():
+def test_a_program_simulation_releases_the_gil():
     """The program polls its storage until this thread has run. Nothing but the core gives up the GIL."""
     code = asm.assemble("0 poll: 999 spin: 1 SWAP1 SUB DUP1 @spin JUMPI POP 1 ADD DUP1 SLOAD ISZERO @poll JUMPI")
 

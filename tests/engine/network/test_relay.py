@@ -115,7 +115,7 @@ SMALL, LARGE = b"s" * 1_000, random.Random(1).randbytes(300_000)
 
 
 @pytest.mark.parametrize("data", [SMALL, LARGE], ids=["small", "large"])
-def test_where_all_are_connected_it_comes_to_each_exactly_once(data: bytes) -> None:
+def test_a_full_mesh_delivers_to_each_node_exactly_once(data: bytes) -> None:
     network = Network(everybody(8), relays=False)
     network.publish(0, data)
     network.run(2_000)
@@ -125,7 +125,7 @@ def test_where_all_are_connected_it_comes_to_each_exactly_once(data: bytes) -> N
 
 
 @pytest.mark.parametrize("data", [SMALL, LARGE], ids=["small", "large"])
-def test_over_a_mesh_of_degree_four_it_is_relayed_to_all(data: bytes) -> None:
+def test_a_mesh_of_degree_four_delivers_to_all_nodes(data: bytes) -> None:
     network = Network(ring(32, 2), relays=True, degree=4)
     network.publish(5, data)
     network.run(3_000)
@@ -139,7 +139,7 @@ def test_a_large_payload_comes_in_once_although_all_neighbours_have_it() -> None
     assert max(network.bytes_in) < 1.2 * len(LARGE)
 
 
-def test_pieces_are_passed_on_before_the_whole_is_there() -> None:
+def test_pieces_are_forwarded_before_the_payload_is_complete() -> None:
     data = random.Random(2).randbytes(40 * PIECE_BYTES)
     line = {(i, i + 1) for i in range(5)}
     network = Network(line, relays=True)
@@ -151,7 +151,7 @@ def test_pieces_are_passed_on_before_the_whole_is_there() -> None:
 
 @pytest.mark.parametrize("relays", [False, True])
 @pytest.mark.parametrize("data", [SMALL, LARGE], ids=["small", "large"])
-def test_what_queues_drop_is_fetched_all_the_same(data: bytes, relays: bool) -> None:
+def test_payloads_dropped_by_queues_are_fetched(data: bytes, relays: bool) -> None:
     chance = random.Random(3)
     network = Network(everybody(6), relays=relays, drops=lambda outgoing: chance.random() < 0.3)
     payloads = [bytes([i]) + data for i in range(10)]
@@ -162,7 +162,7 @@ def test_what_queues_drop_is_fetched_all_the_same(data: bytes, relays: bool) -> 
         assert_spread(network, number % 6, payload)
 
 
-def test_the_next_who_has_it_is_asked_and_the_first_loses_score() -> None:
+def test_a_failed_fetch_tries_the_next_holder_and_penalises_the_first() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
         relay.opened(key, is_dialled=True)
@@ -178,7 +178,7 @@ def test_the_next_who_has_it_is_asked_and_the_first_loses_score() -> None:
     assert relay.counters.broken_promises == 1
 
 
-def test_a_piece_that_is_not_the_one_of_its_head_is_an_offence() -> None:
+def test_a_piece_that_does_not_match_its_head_is_an_offence() -> None:
     network = Network(everybody(2), relays=False)
     network.relays[0].publish(0, LARGE, 0)
     head = next(outgoing.message for outgoing in network.relays[0].out if isinstance(outgoing.message, PayloadHead))
@@ -192,7 +192,7 @@ def test_a_piece_that_is_not_the_one_of_its_head_is_an_offence() -> None:
         victim.receive(network.keys[0], VoteMessage(b""), 0)
 
 
-def test_what_is_not_in_order_is_not_passed_on() -> None:
+def test_invalid_payloads_are_not_forwarded() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
         relay.opened(key, is_dialled=True)
@@ -206,7 +206,7 @@ def test_what_is_not_in_order_is_not_passed_on() -> None:
     assert relay.neighbours[b"a" * 32].score < 0
 
 
-def test_who_begins_too_many_is_refused_and_counted() -> None:
+def test_too_many_incomplete_payloads_are_refused_and_counted() -> None:
     relay = Relay(b"k" * 32, relays=False)
     relay.opened(b"a" * 32, is_dialled=False)
     for number in range(20):
@@ -214,7 +214,7 @@ def test_who_begins_too_many_is_refused_and_counted() -> None:
     assert relay.counters.refused == 4
 
 
-def test_the_mesh_keeps_its_degree_and_a_share_of_own_calls() -> None:
+def test_the_mesh_keeps_its_degree_and_a_share_of_outbound_peers() -> None:
     relay = Relay(b"k" * 32, relays=True, degree=6)
     mine = [b"m" + bytes([i]) * 31 for i in range(4)]
     crowd = [b"c" + bytes([i]) * 31 for i in range(40)]
@@ -270,7 +270,7 @@ def head_of(data: bytes) -> tuple[PayloadHead, list[Piece]]:
     return head, [message for message in messages if isinstance(message, Piece)]
 
 
-def test_who_begins_payloads_and_sends_nothing_does_not_keep_out_those_of_others() -> None:
+def test_one_peers_stalled_payloads_do_not_block_others() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
         relay.opened(key, is_dialled=False)
@@ -287,7 +287,7 @@ def test_who_begins_payloads_and_sends_nothing_does_not_keep_out_those_of_others
     assert [delivery.data for delivery in delivered] == [LARGE]
 
 
-def test_who_announces_what_it_does_not_have_does_not_fill_the_list_of_what_is_wanted() -> None:
+def test_false_announcements_do_not_fill_the_want_list() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
         relay.opened(key, is_dialled=False)
@@ -303,7 +303,7 @@ def test_who_announces_what_it_does_not_have_does_not_fill_the_list_of_what_is_w
     assert relay.neighbours[b"b" * 32].owes == 0
 
 
-def test_what_a_node_publishes_itself_while_it_comes_is_not_waited_for() -> None:
+def test_publishing_a_payload_cancels_its_download() -> None:
     relay = Relay(b"k" * 32, relays=True)
     relay.opened(b"a" * 32, is_dialled=False)
     head, pieces = head_of(LARGE)
@@ -328,7 +328,7 @@ def test_pieces_of_other_lengths_than_the_head_says_are_an_offence() -> None:
         relay.receive(b"a" * 32, Piece(head_id(short), 2**63, b""), 0)
 
 
-def test_a_crowd_of_callers_leaves_places_for_those_whom_the_node_calls() -> None:
+def test_inbound_peers_leave_mesh_slots_for_outbound_peers() -> None:
     relay = Relay(b"k" * 32, relays=True, degree=6)
     for i in range(40):
         relay.opened(b"c" + bytes([i]) * 31, is_dialled=False)
@@ -346,7 +346,7 @@ def test_a_crowd_of_callers_leaves_places_for_those_whom_the_node_calls() -> Non
     assert sum(key in mine for key in linked) >= 2
 
 
-def test_an_id_is_forgotten_in_time_and_what_is_kept_counts_once() -> None:
+def test_seen_ids_expire_and_cached_payloads_count_once() -> None:
     relay = Relay(b"k" * 32, relays=True)
     relay.opened(b"a" * 32, is_dialled=False)
     assert len(relay.receive(b"a" * 32, Payload(0, SMALL), 0)) == 1

@@ -119,7 +119,7 @@ def test_few_validators_that_are_far_apart_vote_all_to_all():
     assert not kinds(overheard)["BatchForLeader"]
 
 
-def test_a_pong_that_nobody_asked_for_changes_nothing():
+def test_an_unsolicited_pong_is_ignored():
     network = resting(delay_ms=NEAR_MS)
     for other in (1, 2, 3):
         network.receive(0, other, Pong(network.now_ms).encode())

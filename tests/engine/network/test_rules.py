@@ -59,7 +59,7 @@ def trade(network: SmallNetwork, duration_ms: int) -> None:
 
 
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
-def test_a_version_comes_with_its_epoch_and_its_operation_succeeds_everywhere(engine: str) -> None:
+def test_a_version_activates_at_its_epoch_and_its_operation_succeeds_everywhere(engine: str) -> None:
     network = network_of(engine)
     order = network.transaction(activation(network, 9))
     network.submit(0, order)
@@ -85,7 +85,7 @@ def test_a_version_comes_with_its_epoch_and_its_operation_succeeds_everywhere(en
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa", "pos"])
-def test_who_has_no_file_follows_also_when_it_joins_later(engine: str) -> None:
+def test_a_node_without_the_rules_file_follows_even_if_it_joins_later(engine: str) -> None:
     network = network_of(engine)
     signed = activation(network, 3)
     for number in range(3):
@@ -105,7 +105,7 @@ def test_who_has_no_file_follows_also_when_it_joins_later(engine: str) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["poa", "pos"])
 @pytest.mark.parametrize("early", [(0,), (0, 1)], ids=["one", "half"])
-def test_a_file_that_comes_late_divides_no_chain_on_which_nobody_votes(engine: str, early: tuple[int, ...]) -> None:
+def test_a_late_rules_file_does_not_split_a_chain_engine(engine: str, early: tuple[int, ...]) -> None:
     network = network_of(engine)
     signed = activation(network, 3)
     for number in early:
@@ -164,7 +164,7 @@ def test_a_file_that_too_few_have_signed_changes_nothing() -> None:
     assert versions(network) == {1}
 
 
-def test_a_version_that_comes_much_later_keeps_nobody_busy() -> None:
+def test_a_distant_activation_leaves_the_network_idle() -> None:
     network = network_of("simplex")
     signed = ActivateRules.approved(network.genesis.network_id, 3, 1_000, NODE_KEYS[:3])
     for number in range(4):
@@ -175,7 +175,7 @@ def test_a_version_that_comes_much_later_keeps_nobody_busy() -> None:
 
 
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
-def test_a_held_batch_of_later_rules_keeps_nobody_awake(engine: str) -> None:
+def test_a_held_batch_of_later_rules_leaves_the_network_idle(engine: str) -> None:
     """A refused proposal may have brought it, or a chain that was left."""
     network = network_of(engine)
     maker = NODE_KEYS[1]
@@ -193,7 +193,7 @@ def test_a_held_batch_of_later_rules_keeps_nobody_awake(engine: str) -> None:
 
 
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
-def test_nodes_that_cannot_execute_what_comes_say_so_and_stop_before_it(engine: str) -> None:
+def test_nodes_report_an_unsupported_version_and_stop_before_it(engine: str) -> None:
     network = network_of(engine)
     for number in range(4):
         network.step(number, RulesRead(activation(network, 3)))
@@ -230,7 +230,7 @@ class MixedNetwork(SmallNetwork):
 
 @pytest.mark.slow
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
-def test_an_old_program_that_joins_parts_with_nobody_and_stops_where_it_cannot_go_on(engine: str) -> None:
+def test_an_old_release_joins_without_disconnects_and_stops_at_unsupported_rules(engine: str) -> None:
     network = MixedNetwork(network_of(engine).genesis)
     network.found()
     for number in range(4):
@@ -255,7 +255,7 @@ def test_an_old_program_that_joins_parts_with_nobody_and_stops_where_it_cannot_g
 
 
 @pytest.mark.slow
-def test_an_old_program_on_the_disk_of_a_newer_one_says_why_it_does_not_start() -> None:
+def test_an_old_release_refuses_a_newer_store_with_a_reason() -> None:
     network = MixedNetwork(network_of("simplex").genesis)
     network.found()
     for number in range(4):

@@ -29,7 +29,7 @@ def test_an_unshaped_link_takes_no_time() -> None:
     assert Link(UNSHAPED, Uplink(), Random(1)).send(7, 1_000_000) == Passage(7, 7)
 
 
-def test_latency_comes_after_the_time_that_the_bytes_take() -> None:
+def test_latency_is_added_to_transmission_time() -> None:
     slow = link(Uplink(8 * MBIT), latency_us=20_000)
     assert slow.send(0, 1_000) == Passage(1_000, 21_000)
     # The next bytes wait for the line, not for the first ones to arrive.
@@ -58,7 +58,7 @@ def test_a_link_of_its_own_bandwidth_does_not_hold_the_uplink() -> None:
     assert wide.send(0, 10_000).departure_us == 2_000
 
 
-def test_another_rate_holds_from_now_on() -> None:
+def test_a_rate_change_applies_from_then_on() -> None:
     uplink = Uplink(8 * MBIT)
     slow = link(uplink)
     slow.send(0, 1_000_000)
@@ -76,7 +76,7 @@ def test_jitter_is_added_and_never_lets_bytes_overtake() -> None:
     assert dense == sorted(dense)
 
 
-def test_the_same_seed_draws_the_same() -> None:
+def test_shaping_is_deterministic_for_a_seed() -> None:
     one, other = (link(seed=5, latency_us=100, jitter_us=1_000, loss=0.1) for _ in range(2))
     assert [one.send(at, 9_000) for at in range(50)] == [other.send(at, 9_000) for at in range(50)]
 
@@ -84,7 +84,7 @@ def test_the_same_seed_draws_the_same() -> None:
 # --- loss -----------------------------------------------------------------------------------------------------------
 
 
-def test_what_is_lost_comes_late_as_often_as_it_should() -> None:
+def test_lost_packets_are_delayed_at_the_configured_rate() -> None:
     lossy = link(latency_us=20_000, loss=0.01)
     packets, count = 20, 5_000
     delays_us = [lossy.send(at * 10**8, packets * SEGMENT_BYTES).arrival_us - at * 10**8 for at in range(count)]
@@ -103,7 +103,7 @@ def test_a_lone_packet_that_is_lost_waits_for_the_timer_which_doubles() -> None:
     assert delays_us >= {10_000, 10_000 + timeout_us, 10_000 + 2 * timeout_us, 10_000 + 4 * timeout_us}
 
 
-def test_what_follows_a_loss_waits_behind_it() -> None:
+def test_a_loss_causes_head_of_line_blocking() -> None:
     lossy = link(latency_us=10_000, loss=0.2)
     arrivals_us = [lossy.send(at, 1_000).arrival_us for at in range(0, 1_000_000, 10_000)]
     assert arrivals_us == sorted(arrivals_us)
@@ -120,7 +120,7 @@ def test_a_fresh_connection_doubles_what_it_sends_in_a_round_trip() -> None:
     assert link(latency_us=50_000, window=True).send(0, INITIAL_WINDOW_BYTES) == Passage(0, 50_000)
 
 
-def test_a_connection_in_use_is_open_and_an_idle_one_begins_again() -> None:
+def test_slow_start_restarts_only_after_idling() -> None:
     used = link(latency_us=50_000, window=True)
     size_bytes = 8 * INITIAL_WINDOW_BYTES
     first_us = used.send(0, size_bytes).departure_us
@@ -138,7 +138,7 @@ def test_a_window_that_was_not_needed_does_not_grow() -> None:
     assert quiet.send(at_us + 200_000, 2 * INITIAL_WINDOW_BYTES).departure_us > at_us + 200_000
 
 
-def test_a_line_that_is_slower_than_the_window_decides() -> None:
+def test_bandwidth_limits_a_link_that_is_slower_than_its_window() -> None:
     narrow = link(Uplink(8 * MBIT), latency_us=1_000, window=True)
     assert narrow.send(0, 2_000_000).departure_us == pytest.approx(2_000_000, rel=0.02)
 
@@ -152,7 +152,7 @@ def test_a_loss_halves_the_window() -> None:
     assert lossy.send(at_us, 2_000_000).departure_us - at_us > 2 * (whole.send(at_us, 2_000_000).departure_us - at_us)
 
 
-def test_what_waits_for_a_window_does_not_keep_the_line_from_others() -> None:
+def test_a_window_limited_link_does_not_block_the_uplink() -> None:
     uplink = Uplink(80 * MBIT)
     waiting, other = link(uplink, latency_us=50_000, window=True), link(uplink)
     assert waiting.send(0, 8 * INITIAL_WINDOW_BYTES).departure_us > 300_000

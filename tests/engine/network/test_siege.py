@@ -75,7 +75,7 @@ def mining() -> SmallNetwork:
     return network
 
 
-def test_what_the_engine_let_go_comes_back_when_its_chain_wins(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_evicted_blocks_are_refetched_when_their_chain_wins(monkeypatch: pytest.MonkeyPatch) -> None:
     network = mining()
     first, second, third = fork_of(network, 3)
     monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 0)
@@ -88,7 +88,7 @@ def test_what_the_engine_let_go_comes_back_when_its_chain_wins(monkeypatch: pyte
     assert network.peers[0].node.head.entry.block.id == third.id
 
 
-def test_the_node_lets_go_of_what_its_engine_lets_go(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_node_drops_blocks_that_its_engine_evicts(monkeypatch: pytest.MonkeyPatch) -> None:
     network = mining()
     node = network.peers[0].node
     monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 3)
@@ -106,7 +106,7 @@ def test_the_node_lets_go_of_what_its_engine_lets_go(monkeypatch: pytest.MonkeyP
     assert not network.ended
 
 
-def test_a_full_house_is_no_reason_to_blame_whoever_shows_a_block() -> None:
+def test_a_full_block_tree_is_not_blamed_on_the_sender() -> None:
     network = mining()
     node = network.peers[0].node
     questions = questions_of(network)
@@ -121,7 +121,7 @@ def test_a_full_house_is_no_reason_to_blame_whoever_shows_a_block() -> None:
     assert "too_many_open" not in reasons, "that a node has much to do says nothing about a block"
 
 
-def test_who_asks_for_batches_without_end_is_not_answered_without_end() -> None:
+def test_batch_requests_are_rate_limited() -> None:
     network = SmallNetwork(chain_genesis("poa"))
     network.run(3_000)
     answers = 0
@@ -133,7 +133,7 @@ def test_who_asks_for_batches_without_end_is_not_answered_without_end() -> None:
     assert network.peers[0].status().questions_refused >= 136
 
 
-def test_batches_that_nobody_has_are_not_looked_for_in_each_step() -> None:
+def test_unavailable_batches_are_not_looked_up_in_each_step() -> None:
     """A producer names thousands of batches that it never made; others of its kind do the same."""
     network = mining()
     node = network.peers[0].node
@@ -178,7 +178,7 @@ def test_batches_that_nobody_has_are_not_looked_for_in_each_step() -> None:
     assert lookups <= 200
 
 
-def test_what_an_eligible_block_names_is_held_whatever_its_makers_lane(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_batches_of_an_eligible_block_are_kept_despite_a_full_lane(monkeypatch: pytest.MonkeyPatch) -> None:
     """A maker that gives each node other batches fills its lane everywhere; blocks that order them must still get on.
 
     Nothing gets final before the blocks above are taken, and no lane gets free before something is final.

@@ -76,7 +76,7 @@ async def exactly(stream: TlsStream | trio.SSLStream[trio.SocketStream], size_by
 
 
 @pytest.mark.parametrize("is_server", [False, True])
-async def test_it_understands_the_tls_of_others(is_server: bool) -> None:
+async def test_interoperates_with_another_tls_implementation(is_server: bool) -> None:
     mine, other = await connection()
     ours = TlsStream(mine, HERE.server_context if is_server else HERE.client_context, server_side=is_server)
     theirs = trio.SSLStream(
@@ -131,7 +131,7 @@ async def test_both_directions_are_busy_at_once() -> None:
     two.close()
 
 
-async def test_what_comes_with_the_end_of_the_handshake_is_read_without_waiting_for_more() -> None:
+async def test_data_that_arrives_with_the_handshake_is_read_at_once() -> None:
     raw, called = await connection()
     ours = TlsStream(called, HERE.server_context, server_side=True)
     incoming, outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
@@ -180,7 +180,7 @@ async def test_a_large_write_waits_for_a_reader_that_has_stopped() -> None:
     await theirs.aclose()
 
 
-async def test_a_write_that_was_given_up_still_goes_first_and_whole() -> None:
+async def test_a_cancelled_write_is_still_sent_first_and_whole() -> None:
     ours, theirs = await pair_with_trio()
     parts = [Random(number).randbytes(4 * MIB) for number in range(3)]
 
@@ -210,7 +210,7 @@ async def test_a_write_that_was_given_up_still_goes_first_and_whole() -> None:
     await theirs.aclose()
 
 
-async def test_a_read_that_was_given_up_has_taken_nothing() -> None:
+async def test_a_cancelled_read_consumes_nothing() -> None:
     ours, theirs = await pair()
     with trio.CancelScope() as scope:
         async with trio.open_nursery() as nursery:
@@ -260,7 +260,7 @@ async def test_records_are_read_wherever_the_network_cuts_them() -> None:
     theirs.close()
 
 
-async def test_who_sends_without_end_starves_nobody() -> None:
+async def test_a_continuous_sender_starves_no_other_task() -> None:
     ours, theirs = await pair()
     rounds = 0
     data = bytes(4 * MIB)
@@ -340,7 +340,7 @@ class Chatterbox:
         raise ssl.SSLWantReadError
 
 
-async def test_who_asks_without_end_and_takes_no_answer_is_left() -> None:
+async def test_a_peer_that_never_reads_tls_replies_is_disconnected() -> None:
     ours, theirs = await pair()
     ours._object = Chatterbox(ours._incoming, ours._outgoing)  # type: ignore[assignment]
 
@@ -358,7 +358,7 @@ async def test_who_asks_without_end_and_takes_no_answer_is_left() -> None:
     theirs.close()
 
 
-async def test_answers_that_were_taken_are_held_against_nobody() -> None:
+async def test_delivered_tls_replies_do_not_count_towards_the_limit() -> None:
     ours, theirs = await pair()
     ours._object = Chatterbox(ours._incoming, ours._outgoing)  # type: ignore[assignment]
 
@@ -388,7 +388,7 @@ async def test_answers_that_were_taken_are_held_against_nobody() -> None:
     theirs.close()
 
 
-async def test_what_came_is_handed_out_although_the_answer_to_it_cannot_leave() -> None:
+async def test_received_data_is_delivered_even_if_the_reply_cannot_be_sent() -> None:
     ours, theirs = await pair()
     theirs._object.write(b"good")
     theirs.socket.send(theirs._outgoing.read() + b"\x17\x03\x03\x00\x20" + bytes(32))  # That asks for an alert.
@@ -401,7 +401,7 @@ async def test_what_came_is_handed_out_although_the_answer_to_it_cannot_leave() 
     theirs.close()
 
 
-async def test_a_bad_record_is_told_after_those_before_it_were_handed_out_and_the_other_end_hears_of_it() -> None:
+async def test_a_bad_record_fails_after_earlier_data_and_alerts_the_peer() -> None:
     calling, called = await connection()
     ours = TlsStream(called, HERE.server_context, server_side=True)
     theirs = TlsStream(calling, THERE.client_context, server_side=False)
@@ -420,7 +420,7 @@ async def test_a_bad_record_is_told_after_those_before_it_were_handed_out_and_th
     theirs.close()
 
 
-async def test_who_shows_no_certificate_is_told_so() -> None:
+async def test_a_peer_without_a_certificate_gets_an_alert() -> None:
     bare = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     bare.check_hostname = False
     bare.verify_mode = ssl.CERT_NONE
@@ -447,7 +447,7 @@ async def test_who_shows_no_certificate_is_told_so() -> None:
 # --- ends -----------------------------------------------------------------------------------------------------------
 
 
-async def test_hanging_up_without_a_goodbye_is_an_end() -> None:
+async def test_closing_without_close_notify_is_end_of_stream() -> None:
     ours, theirs = await pair()
     await theirs.send_all(b"last words")
     theirs.close()
@@ -456,7 +456,7 @@ async def test_hanging_up_without_a_goodbye_is_an_end() -> None:
     ours.close()
 
 
-async def test_a_polite_end_says_goodbye_to_those_who_insist_on_it() -> None:
+async def test_a_graceful_close_sends_close_notify() -> None:
     """Without a goodbye they take what they got for cut off."""
     mine, other = await connection()
     ours = TlsStream(mine, HERE.server_context, server_side=True)
@@ -472,7 +472,7 @@ async def test_a_polite_end_says_goodbye_to_those_who_insist_on_it() -> None:
     await together(partial(ours.close_politely, 10), listen)
 
 
-async def test_hanging_up_in_the_middle_of_the_handshake_breaks_it() -> None:
+async def test_disconnecting_during_the_handshake_fails_it() -> None:
     calling, called = await connection()
     ours = TlsStream(called, HERE.server_context, server_side=True)
     await calling.aclose()
@@ -509,7 +509,7 @@ async def test_a_reset_wakes_a_writer_that_waits() -> None:
     ours.close()
 
 
-async def test_closing_wakes_those_who_wait_and_refuses_those_who_come() -> None:
+async def test_closing_wakes_waiters_and_refuses_new_calls() -> None:
     ours, theirs = await pair()
 
     async def speak() -> None:
@@ -532,7 +532,7 @@ async def test_closing_wakes_those_who_wait_and_refuses_those_who_come() -> None
     theirs.close()
 
 
-async def test_a_polite_end_lets_what_was_sent_arrive() -> None:
+async def test_a_graceful_close_delivers_pending_data() -> None:
     """Although bytes of the other end are on their way here, which a plain close would answer with a reset."""
     ours, theirs = await pair()
     await theirs.send_all(b"never read")

@@ -50,7 +50,7 @@ def test_regions_of_the_table_need_no_latency() -> None:
     assert topology.shape("CCDC", "CSDC").latency_us == 2_000, "within one region"
 
 
-def test_links_are_told_by_region_and_by_node_which_wins() -> None:
+def test_node_links_override_region_links() -> None:
     topology = Topology.parse(MANIFEST)
     assert topology.shape("VENUE-B", "CSDC").latency_us == 1_280_000
     assert topology.shape("VENUE-B", "VENUE-A") == LinkShape(1_281_000, 500, 0, 0.001, window=True)
@@ -65,13 +65,13 @@ def test_the_uplink_is_that_of_the_region_or_the_default() -> None:
     assert [topology.uplink(name) for name in ("CCDC", "VENUE-A", "anybody")] == [12_500_000, 1_000_000, 12_500_000]
 
 
-def test_who_is_not_named_gets_the_default() -> None:
+def test_unlisted_nodes_get_the_default() -> None:
     topology = Topology.parse("[network]\nlatency_ms = 3\n")
     assert topology.shape("a", "b") == LinkShape(3_000)
     assert Topology.parse("").shape("a", "b") == UNSHAPED
 
 
-def test_nodes_are_told_in_the_order_of_the_file() -> None:
+def test_nodes_are_listed_in_file_order() -> None:
     assert Topology.parse(MANIFEST).nodes == ("CCDC", "CSDC", "VENUE-A", "VENUE-B")
     assert Topology.parse('[[links]]\nbetween = ["b", "a"]\nlatency_ms = 1').nodes == ("b", "a")
 
@@ -104,7 +104,7 @@ def test_nodes_are_told_in_the_order_of_the_file() -> None:
         ("= 3", "is not TOML", ""),
     ],
 )
-def test_what_makes_no_sense_is_refused_with_what_may_be_meant(text: str, what: str, hint: str) -> None:
+def test_an_invalid_manifest_is_refused_with_a_suggestion(text: str, what: str, hint: str) -> None:
     with pytest.raises(BadConfiguration) as caught:
         Topology.parse(text, where="network.toml")
     assert what in caught.value.what
@@ -112,7 +112,7 @@ def test_what_makes_no_sense_is_refused_with_what_may_be_meant(text: str, what: 
     assert caught.value.where == "network.toml"
 
 
-def test_a_node_that_the_network_does_not_have_is_named() -> None:
+def test_an_unknown_node_is_reported() -> None:
     topology = Topology.parse(MANIFEST)
     assert topology.check_names(["CCDC", "CSDC", "VENUE-A", "VENUE-B", "VENUE-C"]) is topology
     with pytest.raises(BadConfiguration, match=r"'VENUE-B'.*Did you mean VENUE-A"):
@@ -130,7 +130,7 @@ def test_the_table_of_regions_is_whole_and_symmetric() -> None:
     assert one_way_ms("frankfurt", "atlantis") is None
 
 
-def test_no_way_is_much_longer_than_over_a_third_region() -> None:
+def test_region_latencies_roughly_obey_the_triangle_inequality() -> None:
     """A slip of the pen in the table would show."""
     for one in REGIONS:
         for other in REGIONS:
@@ -143,7 +143,7 @@ def test_no_way_is_much_longer_than_over_a_third_region() -> None:
 # --- the links of one node ------------------------------------------------------------------------------------------
 
 
-def test_the_links_of_a_node_share_its_uplink_and_end_where_nothing_is_shaped() -> None:
+def test_a_nodes_links_share_its_uplink_and_unshaped_links_are_none() -> None:
     links = NodeLinks(Topology.parse(MANIFEST), "VENUE-A", Random(1))
     one, other = links.link("CCDC"), links.link("VENUE-B")
     assert one is not None
@@ -153,7 +153,7 @@ def test_the_links_of_a_node_share_its_uplink_and_end_where_nothing_is_shaped() 
     assert NodeLinks(Topology(), "a", Random(1)).link("b") is None
 
 
-def test_faults_come_on_top_and_go_again() -> None:
+def test_faults_are_added_to_shaping_and_removed_again() -> None:
     links = NodeLinks(Topology.parse(MANIFEST), "CCDC", Random(1))
     links.trouble(Trouble({"VENUE-A": 20_000}, 5_000))
     troubled = links.link("VENUE-A")
@@ -166,7 +166,7 @@ def test_faults_come_on_top_and_go_again() -> None:
     assert troubled.uplink.bytes_per_s == 12_500_000
 
 
-def test_a_fault_shapes_what_was_not_shaped() -> None:
+def test_a_fault_shapes_an_unshaped_link() -> None:
     links = NodeLinks(Topology(), "a", Random(1))
     links.trouble(Trouble({"b": 1_000}))
     assert links.link("c") is None
@@ -175,7 +175,7 @@ def test_a_fault_shapes_what_was_not_shaped() -> None:
     assert link.send(0, 100).arrival_us == 1_000
 
 
-def test_the_manifest_of_the_documentation_is_one() -> None:
+def test_the_documented_manifest_is_valid() -> None:
     """docs/operating/benchmarks.md shows one in full."""
     text = (Path(__file__).parents[3] / "docs/operating/benchmarks.md").read_text(encoding="utf-8")
     shown = text.split("```toml\n", 1)[1].split("```", 1)[0]
@@ -185,12 +185,12 @@ def test_the_manifest_of_the_documentation_is_one() -> None:
 @pytest.mark.parametrize(
     "text", [MANIFEST, "", "[regions.'the moon']\nnodes = ['\u00e9', 'a b']\n", "[network]\nlatency_ms = 3"]
 )
-def test_a_manifest_that_is_written_says_the_same(text: str) -> None:
+def test_a_manifest_round_trips(text: str) -> None:
     topology = Topology.parse(text)
     assert Topology.parse(topology.manifest()) == topology
 
 
-def test_distance_and_bandwidth_are_taken_away_one_by_one() -> None:
+def test_latency_and_bandwidth_limits_can_be_removed_separately() -> None:
     topology = Topology.parse(MANIFEST)
     near = Topology.parse(topology.without_distance().manifest())
     wide = Topology.parse(topology.without_bandwidth().manifest())

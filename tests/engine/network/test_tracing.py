@@ -12,7 +12,7 @@ KEY = bytes(range(32))
 BATCH, OTHER_BATCH, BLOCK, OTHER_BLOCK = (bytes([number]) * 32 for number in (1, 2, 8, 9))
 
 
-def test_what_is_written_is_read() -> None:
+def test_a_trace_round_trips() -> None:
     text = header_line("VENUE A, the first", KEY)
     text += line_of(5, Mark(Stage.ARRIVED, BATCH, 900), "first_byte")
     text += line_of(7, Mark(Stage.CHECKED, BLOCK, 200, is_block=True))
@@ -45,7 +45,7 @@ def test_a_trace_may_end_in_the_middle_of_a_line_and_say_that_it_is_full() -> No
         (header_line("a", KEY) + "full of nonsense\n", "damaged"),
     ],
 )
-def test_what_is_no_trace_is_refused(text: str, what: str) -> None:
+def test_an_invalid_trace_is_refused(text: str, what: str) -> None:
     with pytest.raises(BadConfiguration, match=what):
         parse_trace(text, where="trace.csv")
 

@@ -137,7 +137,7 @@ async def test_a_restarted_peer_is_found_at_its_new_port(mock_clock: MockClock) 
             await second.wait_for(1, SessionOpened)
 
 
-async def test_a_shunned_peer_is_cut_off_refused_and_called_again_when_it_is_no_more(mock_clock: MockClock) -> None:
+async def test_a_banned_peer_is_disconnected_refused_and_redialled_after_the_ban(mock_clock: MockClock) -> None:
     one, two = Node(SMALL), Node(LARGE)
     async with running(one, two):
         one.sessions.set_peers({two.key: two.address})
@@ -153,7 +153,7 @@ async def test_a_shunned_peer_is_cut_off_refused_and_called_again_when_it_is_no_
         await one.wait_for(2, SessionOpened)
 
 
-async def test_a_peer_that_is_down_is_called_again_with_growing_pauses(mock_clock: MockClock) -> None:
+async def test_a_peer_that_is_down_is_redialled_with_backoff(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
     async with running(small):
         [listener] = await trio.open_tcp_listeners(0, host="127.0.0.1")
@@ -206,7 +206,7 @@ async def test_a_client_may_have_many_sessions(mock_clock: MockClock) -> None:
         nursery.cancel_scope.cancel()
 
 
-async def test_an_address_is_called_once_whoever_listens_there(mock_clock: MockClock) -> None:
+async def test_an_address_is_dialled_once_whichever_key_answers(mock_clock: MockClock) -> None:
     """As it was found: no key is known before, and only a session or one failure comes of it."""
     small, large = Node(SMALL), Node(LARGE)
     async with running(small, large):
@@ -247,7 +247,7 @@ async def test_a_node_that_dials_itself_is_refused_but_not_its_operator(mock_clo
 # --- strangers ------------------------------------------------------------------------------------------------------
 
 
-async def test_strangers_are_refused_and_both_ends_write_it_down(mock_clock: MockClock) -> None:
+async def test_unknown_keys_are_refused_and_both_ends_log_it(mock_clock: MockClock) -> None:
     def admit(identity: Identity) -> tuple[str, str] | None:
         return None if identity.node_key == LARGE.public_key else ("unknown_node", "no validator has this key")
 
@@ -293,7 +293,7 @@ async def test_a_hello_that_is_replayed_over_another_tls_session_is_refused(mock
         assert refused["key"] == SMALL.public_key.hex()
 
 
-async def test_no_certificate_no_session(mock_clock: MockClock) -> None:
+async def test_a_session_requires_a_certificate(mock_clock: MockClock) -> None:
     bare = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
     bare.check_hostname = False
     bare.verify_mode = ssl.CERT_NONE
@@ -336,7 +336,7 @@ async def test_a_large_frame_before_the_end_of_the_handshake_is_refused(mock_clo
 
 
 @pytest.mark.parametrize("noise", [b"GET / HTTP/1.1\r\n\r\n", bytes(64), b"\xff" * 64])
-async def test_what_is_not_tls_is_let_go(mock_clock: MockClock, noise: bytes) -> None:
+async def test_non_tls_connection_is_closed(mock_clock: MockClock, noise: bytes) -> None:
     large = Node(LARGE)
     async with running(large):
         raw = await connect(large.address)
@@ -370,7 +370,7 @@ async def test_a_bad_frame_ends_the_session_and_the_log_says_why(
         assert closed["name"] == "visitor"
 
 
-async def test_the_node_ends_a_session_for_its_own_reason_and_the_last_words_arrive(mock_clock: MockClock) -> None:
+async def test_final_frames_arrive_when_the_node_ends_a_session(mock_clock: MockClock) -> None:
     large, heard = Node(LARGE), []
 
     async def listen(payloads: list[bytes]) -> None:
@@ -418,7 +418,7 @@ async def test_a_slow_reader_loses_bulk_frames_which_are_counted_and_then_its_se
         session.close()
 
 
-async def test_a_receiver_that_takes_nothing_stops_the_reading(mock_clock: MockClock) -> None:
+async def test_a_stalled_receiver_applies_backpressure(mock_clock: MockClock) -> None:
     large = Node(LARGE)
     async with running(large):
         session = await visit(large)
@@ -467,7 +467,7 @@ async def test_a_session_is_renewed_before_its_key_has_carried_too_much(
         assert [line["code"] for line in one.logged("session_closed")] == ["renewed"]
 
 
-async def test_a_port_in_use_is_named(mock_clock: MockClock) -> None:
+async def test_a_port_in_use_is_reported(mock_clock: MockClock) -> None:
     large, other = Node(LARGE), Node(SMALL)
     async with running(large):
         with pytest.raises(InvalidInput, match=r"cannot listen on 127\.0\.0\.1") as caught:
@@ -475,7 +475,7 @@ async def test_a_port_in_use_is_named(mock_clock: MockClock) -> None:
         assert caught.value.code == "cannot_listen"
 
 
-async def test_nobody_there_is_named(mock_clock: MockClock) -> None:
+async def test_a_refused_connection_is_reported(mock_clock: MockClock) -> None:
     large = Node(LARGE)
     async with running(large):
         address = large.address
@@ -483,7 +483,7 @@ async def test_nobody_there_is_named(mock_clock: MockClock) -> None:
         await connect(address)
 
 
-async def test_hello_shows_what_the_log_needs(mock_clock: MockClock) -> None:
+async def test_hello_exposes_the_fields_for_logging(mock_clock: MockClock) -> None:
     """The name that a stranger claims is written down even where his hello is not believed."""
     large = Node(LARGE)
     async with running(large):
@@ -505,7 +505,7 @@ async def test_hello_shows_what_the_log_needs(mock_clock: MockClock) -> None:
 # --- who writes, and when -------------------------------------------------------------------------------------------
 
 
-async def test_frames_of_one_turn_to_one_peer_travel_in_one_write(
+async def test_frames_of_one_loop_iteration_to_one_peer_share_a_write(
     mock_clock: MockClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     one, two, three = Node(SMALL), Node(LARGE), Node(VISITOR)
@@ -570,7 +570,7 @@ async def test_a_full_socket_is_waited_for_and_nothing_is_lost(mock_clock: MockC
         assert small.sessions.counters.frames_out == len(sent)
 
 
-async def test_what_a_full_socket_has_not_taken_still_goes_when_the_session_ends(mock_clock: MockClock) -> None:
+async def test_unsent_data_is_flushed_when_the_session_ends(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
         sent = await _stopped_in_the_middle_of_a_write(small, large)
@@ -582,7 +582,7 @@ async def test_what_a_full_socket_has_not_taken_still_goes_when_the_session_ends
         assert _payloads(large) == sent
 
 
-async def test_a_peer_that_takes_nothing_does_not_keep_a_session_from_ending(mock_clock: MockClock) -> None:
+async def test_a_peer_that_does_not_read_cannot_delay_closing_a_session(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
         await _stopped_in_the_middle_of_a_write(small, large)
@@ -649,7 +649,7 @@ async def rest_of_tls(stream: TlsStream) -> bytes:
     return data
 
 
-async def test_who_waits_for_a_shorter_queue_goes_on_when_it_is_or_the_session_ends(mock_clock: MockClock) -> None:
+async def test_waiting_for_queue_space_ends_on_drain_or_close(mock_clock: MockClock) -> None:
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
         sent = await _stopped_in_the_middle_of_a_write(small, large)
@@ -663,7 +663,7 @@ async def test_who_waits_for_a_shorter_queue_goes_on_when_it_is_or_the_session_e
         await large.wait_for(len(sent), Received)
 
 
-async def test_a_session_that_cannot_be_written_to_keeps_the_others_from_nothing(mock_clock: MockClock) -> None:
+async def test_a_blocked_session_does_not_block_others(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
     async with running(small, large):
         await _meet(small, large)
@@ -802,7 +802,7 @@ async def test_a_late_wake_up_costs_no_bandwidth(mock_clock: MockClock) -> None:
         assert [len(payload) for payload in _payloads(large)] == [1_000_000]
 
 
-async def test_a_session_may_be_shaped_and_set_free_while_it_runs(mock_clock: MockClock) -> None:
+async def test_shaping_can_be_added_to_and_removed_from_a_running_session(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
     async with running(small, large):
         await _meet(small, large)
@@ -822,7 +822,7 @@ async def test_a_session_may_be_shaped_and_set_free_while_it_runs(mock_clock: Mo
         await large.wait_for(4, Received)
 
 
-async def test_last_words_go_over_a_shaped_link_too(mock_clock: MockClock) -> None:
+async def test_final_frames_arrive_over_a_shaped_link(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
     small.sessions.shape(over(LinkShape(latency_us=200_000)))
     async with running(small, large):
@@ -836,7 +836,7 @@ async def test_last_words_go_over_a_shaped_link_too(mock_clock: MockClock) -> No
         assert _payloads(large) == [b"farewell"]
 
 
-async def test_arrivals_are_timed_for_whoever_traces(mock_clock: MockClock) -> None:
+async def test_arrivals_are_timestamped_when_tracing(mock_clock: MockClock) -> None:
     """The first byte of a frame may come long before its last one."""
     small = Node(SMALL)
     large = Node(LARGE, clock_us=lambda: int(trio.current_time() * 1e6))

@@ -50,7 +50,7 @@ def test_a_good_batch_yields_its_columns_and_its_digest_is_seen_without_a_scan()
     assert likely_digest(data) == columns.digest
 
 
-def test_a_batch_is_made_as_others_read_it() -> None:
+def test_a_built_batch_matches_its_scanned_form() -> None:
     made = make_batch(TRANSACTIONS, NETWORK.genesis.network_id, NETWORK.genesis.parameters, NODE_KEYS[0], 0, 1)
     read = check(signed())
     assert not isinstance(read, BadBatch)

@@ -47,7 +47,7 @@ def test_a_block_is_executed_when_it_is_accepted_and_its_parent_is_executed() ->
     assert chain.ready() == [a2]
 
 
-def test_the_ancestry_ends_at_the_root_and_knows_what_is_ordered() -> None:
+def test_the_ancestry_ends_at_the_root_and_tracks_ordered_batches() -> None:
     chain = chain_of(A1, A2, B1)
     a1, a2, b1 = chain.get(A1.id), chain.get(A2.id), chain.get(B1.id)
     assert a1 is not None

@@ -7,14 +7,14 @@ from p2pledger.engine.node.flow_control import Backlog, BlockRoom
 MIB = 1_048_576
 
 
-def test_a_burst_is_kept_whatever_its_size_and_so_is_a_little_for_any_time() -> None:
+def test_a_fresh_burst_or_a_small_old_backlog_is_accepted() -> None:
     backlog = Backlog()
     assert not backlog.is_too_long(15 * MIB, oldest_ms=1_000, now_ms=1_400)
     assert not backlog.is_too_long(MIB, oldest_ms=1_000, now_ms=90_000)
     assert backlog.is_too_long(MIB + 1, oldest_ms=1_000, now_ms=90_000)
 
 
-def test_no_more_waits_than_gets_final_in_a_second() -> None:
+def test_the_backlog_is_limited_to_one_second_of_throughput() -> None:
     backlog = Backlog()
     for second in range(10):  # 3 MiB a second
         backlog.final(3 * MIB, 1_000 * second)
@@ -24,7 +24,7 @@ def test_no_more_waits_than_gets_final_in_a_second() -> None:
     assert backlog.is_too_long(2 * MIB, oldest_ms=5_000, now_ms=30_000)
 
 
-def test_blocks_shrink_to_what_is_executed_in_time_and_grow_again_when_they_are_full() -> None:
+def test_blocks_shrink_to_the_execution_budget_and_grow_when_full() -> None:
     room = BlockRoom(most_bytes=4 * MIB, least_bytes=MIB // 4, patience_ms=250)
     room.executed(4 * MIB, took_ms=1_000)
     assert room.size_bytes == MIB

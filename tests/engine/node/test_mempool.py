@@ -47,7 +47,7 @@ def test_a_batch_ends_before_its_bytes_or_signatures_are_exceeded() -> None:
     assert len(transactions) == 2
 
 
-def test_it_is_bounded_for_all_and_for_each_client(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_mempool_is_bounded_in_total_and_per_client(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(module, "CAPACITY_BYTES", 1_200)
     mempool = Mempool(PARAMETERS)
     assert mempool.has_room(1, 600)
@@ -61,7 +61,7 @@ def test_it_is_bounded_for_all_and_for_each_client(monkeypatch: pytest.MonkeyPat
     assert mempool.has_room(1, 600)
 
 
-def test_transactions_are_judged_one_by_one() -> None:
+def test_transactions_are_validated_individually() -> None:
     network = SmallNetwork()
     good, other = network.transfer(), network.transfer()
     broken = bytearray(good)
@@ -82,7 +82,7 @@ def test_transactions_are_judged_one_by_one() -> None:
 
 
 @given(st.lists(st.tuples(st.integers(1, 3), st.lists(st.tuples(st.integers(1, 900), st.integers(1, 4)), max_size=6))))
-def test_transactions_that_came_together_leave_as_if_each_had_come_alone(
+def test_adding_transactions_in_bulk_equals_adding_them_singly(
     groups: list[tuple[int, list[tuple[int, int]]]],
 ) -> None:
     """Same batches, and the same clients for the same transactions, wherever a batch is full."""

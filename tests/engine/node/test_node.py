@@ -45,7 +45,7 @@ def test_a_transaction_is_admitted_batched_ordered_and_its_outcome_told_once() -
     assert room.node.next_timer_ms is None, "then it rests"
 
 
-def test_what_is_refused_is_answered_and_goes_no_further() -> None:
+def test_a_refused_transaction_is_answered_and_not_batched() -> None:
     room = Room()
     room.do(room.node.submit(CLIENT, 7, (b"no transaction",), room.now_ms))
     room.wait()
@@ -69,7 +69,7 @@ def test_a_node_that_is_behind_is_busy_before_it_checks_anything(monkeypatch: py
     assert room.of(Compute) == []
 
 
-def test_who_has_no_seat_promises_nothing() -> None:
+def test_a_node_without_a_seat_admits_no_transaction() -> None:
     room = Room(NODE_KEYS[4], FOUR)
     room.submit()
     room.wait()
@@ -77,7 +77,7 @@ def test_who_has_no_seat_promises_nothing() -> None:
     assert room.of(StreamBatch) == []
 
 
-def test_a_vote_waits_for_the_batches_and_leaves_after_all_that_it_promises() -> None:
+def test_a_vote_is_sent_only_after_its_batches_are_stored() -> None:
     voter = Room(SEATS[2], FOUR)
     batch, proposal = proposed()
     voter.do(voter.node.engine_input(ProposalArrived(LEADER, proposal), voter.now_ms))
@@ -115,7 +115,7 @@ def test_a_bad_batch_is_its_senders_offence_and_a_good_one_is_checked_and_stored
     assert room.node.batch(batch.digest) == batch.data
 
 
-def test_a_certified_root_that_is_not_its_own_stops_the_node() -> None:
+def test_a_mismatched_certified_root_stops_the_node() -> None:
     """Three of four say that the state is another: this node has computed something wrong, or was damaged."""
     room = Room(SEATS[0], FOUR)
     _, proposal = proposed()
@@ -130,7 +130,7 @@ def test_a_certified_root_that_is_not_its_own_stops_the_node() -> None:
     assert room.node.final_height == 0
 
 
-def test_a_node_goes_on_from_its_disk() -> None:
+def test_a_node_resumes_from_its_disk() -> None:
     first = Room()
     first.submit()
     first.wait()

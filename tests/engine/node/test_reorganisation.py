@@ -29,7 +29,7 @@ def branch_of(forked: ForkedNode, base: bytes, length: int, *, most_batches: int
     return blocks
 
 
-def test_a_trade_that_fell_out_is_ordered_again_and_settled_once(forked: ForkedNode) -> None:
+def test_a_reverted_trade_is_ordered_again_and_settled_once(forked: ForkedNode) -> None:
     base = forked.root
     empty = branch_of(forked, base, 2)
     trade = forked.trade(5)
@@ -78,7 +78,7 @@ def test_a_deep_reorganisation_keeps_every_trade_and_every_share(forked: ForkedN
         assert [word for word, _ in forked.story(trade)] == ["pending", "reverted", "pending", "settled"]
 
 
-def test_a_trade_that_is_in_both_chains_stays_and_its_place_is_told_anew(forked: ForkedNode) -> None:
+def test_a_trade_in_both_chains_stays_and_its_new_position_is_reported(forked: ForkedNode) -> None:
     base = forked.root
     trade = forked.trade(3)
     one = forked.extend(base)
@@ -112,7 +112,7 @@ def test_a_fork_at_every_height(forked: ForkedNode) -> None:
         assert words == ["pending", "reverted"] * (20 - number) + ["pending", "settled"]
 
 
-def test_forks_that_alternate_tell_each_change_once(forked: ForkedNode) -> None:
+def test_alternating_forks_report_each_change_once(forked: ForkedNode) -> None:
     base = forked.root
     plain = branch_of(forked, base, 1, most_batches=0)[0]
     trade = forked.trade()
@@ -128,7 +128,7 @@ def test_forks_that_alternate_tell_each_change_once(forked: ForkedNode) -> None:
     assert forked.held("B") == 1
 
 
-def test_a_trade_whose_time_has_passed_before_it_came_back_is_expired(forked: ForkedNode) -> None:
+def test_a_reverted_trade_expires_if_its_validity_has_passed(forked: ForkedNode) -> None:
     base = forked.root
     trade = forked.trade(valid_for=3)
     first = forked.extend(base)
@@ -155,7 +155,7 @@ def test_an_operation_that_leaves_out_its_asset_is_never_confirmed(forked: Forke
     assert [word for word, _ in forked.story(order)] == ["pending", "settled"]
 
 
-def test_confirmed_is_told_when_the_assets_policy_is_met_and_taken_back_with_its_block(forked: ForkedNode) -> None:
+def test_confirmation_follows_the_assets_policy_and_is_reverted_with_its_block(forked: ForkedNode) -> None:
     base = forked.policy(confirmations=2)
     trade = forked.trade()
     blocks = branch_of(forked, base, 4)
@@ -181,7 +181,7 @@ def test_without_a_policy_nothing_is_confirmed_before_it_is_final(forked: Forked
     assert [word for word, _ in forked.story(trade)] == ["pending"]
 
 
-def test_who_does_not_follow_is_told_once_at_the_end(forked: ForkedNode) -> None:
+def test_a_client_that_does_not_follow_gets_only_the_final_outcome(forked: ForkedNode) -> None:
     forked.node.follow(CLIENT, wanted=False)
     trade = forked.trade()
     one, other = forked.extend(forked.root), forked.extend(forked.root)
@@ -236,7 +236,7 @@ def test_a_long_walk_over_forks_delivers_everything_once(seed: int) -> None:
     assert forked.held("A") == 1_000 - moved
 
 
-def test_what_is_not_final_is_executed_again_after_a_restart(forked: ForkedNode) -> None:
+def test_unfinalised_blocks_are_executed_again_after_a_restart(forked: ForkedNode) -> None:
     """The node restarts from its disk; the engine judges the blocks above the final one again."""
     trade = forked.trade()
     final = forked.root

@@ -37,7 +37,7 @@ def test_a_small_table_is_read_whole() -> None:
     assert len(finder.stakes_of(state, OTHERS)) == 0, "nothing is counted behind this key"
 
 
-def test_a_large_table_is_read_in_stretches_and_what_is_known_stays_known(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_large_table_is_scanned_in_pages_and_found_stakes_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stakes_module, "_PAGE", 10)
     finder, state = StakeFinder(), state_of(dict.fromkeys(range(8), 5), 400)
     counts = [len(finder.stakes_of(state, MINE)) for _ in range(12)]
@@ -49,7 +49,7 @@ def test_a_large_table_is_read_in_stretches_and_what_is_known_stays_known(monkey
     assert len(finder.stakes_of(state, MINE)) == 8
 
 
-def test_dust_behind_a_key_does_not_push_its_great_stakes_out(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dust_stakes_do_not_displace_large_stakes_of_the_same_key(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(stakes_module, "_MOST_ROWS", 5)
     finder, state = StakeFinder(), state_of({**dict.fromkeys(range(200), 1), 500: 1_000, 501: 900}, 0)
     for _ in range(3):

@@ -105,7 +105,7 @@ def test_a_record_that_was_handed_over_again_stays_until_its_own_commit(store: S
     assert archive.receipts(1) is None
 
 
-def test_what_is_to_be_forgotten_is_gone_at_once(store: Store) -> None:
+def test_deleted_records_are_hidden_at_once(store: Store) -> None:
     """A node that has dropped a batch must not take it for one that was ordered long ago when a block names it."""
     archive, digest = StoreArchive(store), bytes(32)
     held, forgotten = BatchRecord(digest, KEY, 1, b"a batch"), ForgetRecord((digest,), 0)
@@ -123,7 +123,7 @@ def test_what_is_to_be_forgotten_is_gone_at_once(store: Store) -> None:
     assert archive.batch(digest) == b"a batch"
 
 
-def test_the_recovery_is_what_the_store_remembers(store: Store) -> None:
+def test_recovery_comes_from_the_store(store: Store) -> None:
     store.commit(RECORDS)
     recovery = recovery_of(store)
     assert (recovery.final_height, recovery.final_block) == (1, FIRST.id)

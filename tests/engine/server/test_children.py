@@ -13,7 +13,7 @@ def test_a_child_does_not_import_from_the_working_folder(tmp_path, monkeypatch, 
     assert (done.returncode, done.stderr) == (0, "")
 
 
-def test_every_child_is_started_that_way():
+def test_every_child_process_is_started_with_a_safe_import_path():
     package = Path(p2pledger.__file__).parent
     direct = [path for path in package.rglob("*.py") if re.search(r'sys\.executable, (?!"-[IP]")', path.read_text())]
     # The runner's released default is replaced when it is used.

@@ -26,7 +26,7 @@ class Machine:
         return 1_000 * self.time_s()
 
 
-async def test_it_jumps_ahead(mock_clock: MockClock) -> None:
+async def test_the_clock_jumps_forward(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
     clock.skew(400)
@@ -37,7 +37,7 @@ async def test_it_jumps_ahead(mock_clock: MockClock) -> None:
     assert round(clock.exact_ms() - machine.time_ms) == 5_000
 
 
-async def test_it_goes_back_by_running_at_half_speed(mock_clock: MockClock) -> None:
+async def test_the_clock_slews_back_at_half_speed(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
     seen = [clock.exact_ms()]
@@ -53,7 +53,7 @@ async def test_it_goes_back_by_running_at_half_speed(mock_clock: MockClock) -> N
     assert behind_ms[60:] == [3_000] * 20
 
 
-async def test_a_skew_that_is_taken_back_leaves_nothing_behind(mock_clock: MockClock) -> None:
+async def test_a_reverted_skew_leaves_no_offset(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
     for skew_ms in (700, -700, 20_000, -1_500, 0):
@@ -66,7 +66,7 @@ async def test_a_skew_that_is_taken_back_leaves_nothing_behind(mock_clock: MockC
     assert round(clock.exact_ms() - machine.time_ms) == 0
 
 
-async def test_it_still_follows_a_machine_that_slept(mock_clock: MockClock) -> None:
+async def test_the_clock_follows_a_machine_that_slept(mock_clock: MockClock) -> None:
     slept_s = 0.0
     machine = Machine(mock_clock)
     clock = Clock(lambda: machine.time_s() + slept_s)
@@ -78,7 +78,7 @@ async def test_it_still_follows_a_machine_that_slept(mock_clock: MockClock) -> N
 
 
 @pytest.mark.parametrize("wrong_ms", [3_600_000, 1_000, 200])
-async def test_it_loses_slowly_what_the_machine_is_set_back_by(mock_clock: MockClock, wrong_ms: int) -> None:
+async def test_the_clock_slews_after_a_backward_step_of_system_time(mock_clock: MockClock, wrong_ms: int) -> None:
     """A machine that was wrong at the start, or that puts in a leap second."""
     machine = Machine(mock_clock)
     wrong_s = wrong_ms / 1_000
@@ -96,7 +96,7 @@ async def test_it_loses_slowly_what_the_machine_is_set_back_by(mock_clock: MockC
     assert clock.exact_ms() == pytest.approx(seen[-1] + 60_000), "and then as fast as everybody"
 
 
-async def test_it_follows_a_step_ahead_that_is_no_longer_than_a_leap_second(mock_clock: MockClock) -> None:
+async def test_the_clock_follows_a_forward_step_of_up_to_a_leap_second(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     behind_s = 0.9
     clock = Clock(lambda: machine.time_s() - behind_s)
@@ -106,7 +106,7 @@ async def test_it_follows_a_step_ahead_that_is_no_longer_than_a_leap_second(mock
     assert clock.exact_ms() == pytest.approx(machine.time_ms)
 
 
-async def test_it_goes_on_from_a_time_that_is_known_already(mock_clock: MockClock) -> None:
+async def test_the_clock_resumes_from_a_known_time(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
     assert clock.reach(machine.time_ms - 1) == 0

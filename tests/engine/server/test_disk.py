@@ -39,7 +39,7 @@ def watch() -> Watch:
     return Watch()
 
 
-async def test_small_commits_are_made_at_once_when_the_disk_has_answered_often(watch: Watch) -> None:
+async def test_small_commits_run_inline_once_the_disk_has_proved_fast(watch: Watch) -> None:
     with Disk(lambda: watch.now_s) as disk:
         for _ in range(100):
             await disk.run(watch.commit, SMALL)
@@ -49,7 +49,7 @@ async def test_small_commits_are_made_at_once_when_the_disk_has_answered_often(w
     assert disk.at_once == 93
 
 
-async def test_a_slow_answer_brings_the_thread_back_for_longer_each_time(watch: Watch) -> None:
+async def test_a_slow_commit_returns_to_the_thread_with_backoff(watch: Watch) -> None:
     with Disk(lambda: watch.now_s) as disk:
         for _ in range(600):
             await disk.run(partial(watch.commit, 0.1), SMALL)
@@ -71,7 +71,7 @@ async def test_a_disk_that_is_always_a_little_slow_gets_the_thread(watch: Watch)
     assert [count for _, count in watch.came()] == [8, 11, 128, 11, 42]
 
 
-async def test_a_disk_that_got_well_is_trusted_as_before(watch: Watch) -> None:
+async def test_a_recovered_disk_gets_inline_commits_again(watch: Watch) -> None:
     took_s = [0.001] * 8 + [0.1] + [0.001] * 128 + [0.001] * 200 + [0.1] + [0.001] * 129
     with Disk(lambda: watch.now_s) as disk:
         for one_s in took_s:
@@ -87,7 +87,7 @@ async def test_a_disk_that_got_well_is_trusted_as_before(watch: Watch) -> None:
 
 
 @pytest.mark.parametrize("before", [0, 8])
-async def test_an_error_is_raised_whoever_commits(watch: Watch, before: int) -> None:
+async def test_commit_errors_are_raised_inline_and_from_the_thread(watch: Watch, before: int) -> None:
     def fails() -> None:
         watch.commit()
         raise OSError("no space left")
@@ -102,7 +102,7 @@ async def test_an_error_is_raised_whoever_commits(watch: Watch, before: int) -> 
 
 @pytest.mark.skipif(not Path("/proc/thread-self/schedstat").exists(), reason="no scheduler statistics")
 @pytest.mark.parametrize(("queued_s", "inline"), [(0.099, 12), (0.0, 1)])
-async def test_waiting_for_a_processor_is_not_held_against_the_disk(watch, monkeypatch, queued_s, inline) -> None:
+async def test_cpu_wait_does_not_count_as_disk_latency(watch, monkeypatch, queued_s, inline) -> None:
     def real_clock():
         return watch.now_s
 

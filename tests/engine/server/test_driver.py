@@ -58,7 +58,7 @@ async def test_a_vote_is_timed_when_it_leaves_and_everything_else_when_it_happen
         await bench.did_become(["checked", "executed", [A], b"vote", "voted"])
 
 
-async def test_records_without_a_vote_are_in_no_hurry_and_nothing_waits_for_them(mock_clock: MockClock) -> None:
+async def test_records_without_a_vote_are_committed_lazily_and_block_nothing(mock_clock: MockClock) -> None:
     async with driving({b"final": [Persist((LAZY,)), Send(1, b"settled")]}, Disk(is_open=True)) as bench:
         await bench.tell(b"final")
         assert bench.did == [b"settled"]
@@ -77,7 +77,7 @@ async def test_a_vote_takes_everything_before_it_to_the_disk_at_once(mock_clock:
         await bench.did_become([b"settled", [LAZY, A], b"vote a"])
 
 
-async def test_what_gathers_during_a_commit_becomes_one_group(mock_clock: MockClock) -> None:
+async def test_records_queued_during_a_commit_form_one_group(mock_clock: MockClock) -> None:
     effects: dict[bytes, list[Effect]] = {
         b"a": [Persist((A,)), Send(1, b"vote a")],
         b"b": [Persist((B,)), Send(1, b"vote b")],
@@ -104,7 +104,7 @@ async def test_a_send_during_a_commit_waits_for_that_one_only(mock_clock: MockCl
         await bench.did_become([[A], b"x"])
 
 
-async def test_a_disk_that_fails_stops_the_node_and_nothing_behind_it_leaves(mock_clock: MockClock) -> None:
+async def test_a_disk_failure_stops_the_node_and_later_sends(mock_clock: MockClock) -> None:
     disk = Disk(is_open=True)
     disk.error = NodeStopped("the disk is full", code="storage_failed")
     bench = Bench({b"started": [Persist((A,)), Send(1, b"vote a")]}, disk)
@@ -114,7 +114,7 @@ async def test_a_disk_that_fails_stops_the_node_and_nothing_behind_it_leaves(moc
     assert bench.did == []
 
 
-async def test_after_a_halt_nothing_is_done_but_what_came_before_is_stored(mock_clock: MockClock) -> None:
+async def test_a_halt_drops_later_effects_and_stores_earlier_records(mock_clock: MockClock) -> None:
     sentence = "the state root is not the certified one"
     effects: dict[bytes, list[Effect]] = {
         b"started": [Persist((A,)), Halt("foreign_state_root", sentence), Send(1, b"never"), Persist((B,))]
@@ -128,7 +128,7 @@ async def test_after_a_halt_nothing_is_done_but_what_came_before_is_stored(mock_
     assert len(bench.peer.events) == 1
 
 
-async def test_to_stop_stores_what_was_asked_for(mock_clock: MockClock) -> None:
+async def test_stopping_stores_pending_records(mock_clock: MockClock) -> None:
     async with driving({b"a": [Persist((A,)), Send(1, b"vote a")]}, Disk()) as bench:
         await bench.tell(b"a")
         bench.driver.stop()
@@ -155,7 +155,7 @@ async def test_small_jobs_are_done_at_once_and_large_ones_in_a_thread(
         assert bench.peer.events[-1][0] == Computed(7, "root")
 
 
-async def test_stepping_goes_on_while_a_thread_computes(mock_clock: MockClock) -> None:
+async def test_stepping_continues_while_a_thread_computes(mock_clock: MockClock) -> None:
     gate = threading.Event()
     effects: dict[bytes, list[Effect]] = {
         b"block": [Compute(7, lambda: gate.wait(30), 50_000)],
@@ -210,7 +210,7 @@ async def test_the_timer_fires_once_at_its_time_and_the_newest_counts(mock_clock
         assert fired(bench) == [2_000, 16_000]
 
 
-async def test_the_peer_looks_around_once_for_all_that_came_together_and_after_what_that_led_to(
+async def test_the_peer_is_polled_once_per_event_batch_and_after_resulting_jobs(
     mock_clock: MockClock,
 ) -> None:
     effects: dict[bytes, list[Effect]] = {b"a": [Send(1, b"a")], b"c": [Send(1, b"c")]}
@@ -222,7 +222,7 @@ async def test_the_peer_looks_around_once_for_all_that_came_together_and_after_w
         assert bench.did == [b"a", b"c", b"around", ("computed", ("result", "root"))]
 
 
-async def test_a_halt_among_events_that_came_together_ends_the_turn(mock_clock: MockClock) -> None:
+async def test_a_halt_discards_the_rest_of_an_event_batch(mock_clock: MockClock) -> None:
     effects: dict[bytes, list[Effect]] = {b"a": [Persist((A,)), Send(1, b"vote a")], b"b": [Halt("stop", "enough")]}
     bench = Bench(effects, Disk(is_open=True))
     await bench.driver.deliver([Received(1, payload) for payload in (b"a", b"b", b"c")])
@@ -304,7 +304,7 @@ async def test_time_never_goes_back_but_follows_a_clock_that_jumps_ahead(mock_cl
     assert clock.now_ms() == 8_000_500
 
 
-async def test_an_effect_that_nobody_knows_is_a_bug(mock_clock: MockClock) -> None:
+async def test_an_unknown_effect_is_a_bug(mock_clock: MockClock) -> None:
     bench = Bench({b"started": [Effect()]}, Disk())
     with pytest.raises(BaseExceptionGroup) as caught:
         await bench.driver.run()

@@ -53,7 +53,7 @@ async def same_books(servers: list[RunningServer], genesis: Genesis, expected: i
 
 
 @pytest.mark.parametrize("engine", ["poa", "pow", "pos", "dpos"])
-async def test_three_nodes_agree_and_go_on_after_a_restart(tmp_path: Path, engine: str) -> None:
+async def test_three_nodes_agree_and_continue_after_a_restart(tmp_path: Path, engine: str) -> None:
     genesis = genesis_for(engine, 3)
     configs = [make_directory(tmp_path, genesis, index) for index in range(3)]
     async with running(*configs) as servers:
@@ -87,7 +87,7 @@ async def settle(client: Client, genesis: Genesis, amount: int) -> None:
     assert settled[identifier].code == 0
 
 
-async def test_two_halves_that_mined_apart_become_one(tmp_path: Path) -> None:
+async def test_two_mining_partitions_converge(tmp_path: Path) -> None:
     """Work: two nodes that do not know each other make a chain each; told of each other, they follow the heavier."""
     genesis = genesis_of(2, engine="pow", parameters=Parameters(**{**QUICK, "finality_depth": 1_000}))
     configs = [make_directory(tmp_path, genesis, index) for index in range(2)]

@@ -21,7 +21,7 @@ def test_a_line_has_its_time_level_event_and_fields(tmp_path: Path) -> None:
     assert line == {"level": "warning", "event": "session_refused", "code": "unknown_node", "session": 7}
 
 
-def test_what_strangers_say_cannot_break_a_line(tmp_path: Path) -> None:
+def test_untrusted_text_cannot_break_a_log_line(tmp_path: Path) -> None:
     journal = Journal(tmp_path / "node.log", level="info")
     journal.write("info", "session_refused", (("name", 'x"\n{"level": "critical"}\x1b[31m %s'),))
     journal.close()

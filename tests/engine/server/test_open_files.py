@@ -35,7 +35,7 @@ def test_a_node_raises_its_limit_as_far_as_it_may(tmp_path: Path, hard: int, exp
 
 
 @pytest.mark.parametrize(("hard", "fits"), [(NEEDED_FILES, True), (NEEDED_FILES - 1, False)])
-def test_doctor_judges_what_as_many_sessions_need_as_a_node_takes(tmp_path: Path, hard: int, fits: bool) -> None:
+def test_doctor_checks_the_file_limit_against_the_maximum_sessions(tmp_path: Path, hard: int, fits: bool) -> None:
     done = subprocess.run(
         [sys.executable, "-m", "p2pledger", "doctor", "--json", "--directory", tmp_path],
         stdout=subprocess.PIPE,

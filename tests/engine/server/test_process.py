@@ -158,7 +158,7 @@ def test_a_validator_that_is_killed_comes_back_at_another_port_and_loses_nothing
     assert [node.wait() for node in nodes] == [0] * 4
 
 
-def test_a_network_at_rest_does_by_itself_what_is_due(nodes: list[Process], genesis: Genesis) -> None:
+def test_an_idle_network_runs_scheduled_tasks(nodes: list[Process], genesis: Genesis) -> None:
     """A standing offer expires while nobody says anything: one block, and one more that certifies its state."""
     for node in nodes:
         node.report()
@@ -202,7 +202,7 @@ def test_a_network_at_rest_does_by_itself_what_is_due(nodes: list[Process], gene
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
-def test_a_signal_ends_a_node_in_good_order(tmp_path: Path, number: signal.Signals) -> None:
+def test_a_signal_stops_a_node_gracefully(tmp_path: Path, number: signal.Signals) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     node = Process(config.directory)
     try:
@@ -243,7 +243,7 @@ def test_the_end_of_the_starting_thread_is_not_the_end_of_the_parent(tmp_path: P
         node.close()
 
 
-def test_a_bad_order_is_answered_and_does_no_harm(tmp_path: Path) -> None:
+def test_a_bad_control_command_is_answered_and_does_no_harm(tmp_path: Path) -> None:
     node = Process(make_directory(tmp_path, genesis_of(1), 0).directory)
     try:
         node.report()

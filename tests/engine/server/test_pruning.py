@@ -85,7 +85,7 @@ def change(config: ServerConfig, sql: str) -> None:
         assert file.execute(sql).rowcount
 
 
-def test_pruning_frees_disk_and_what_is_left_verifies_and_proves(tmp_path: Path) -> None:
+def test_pruning_frees_disk_and_the_remainder_verifies_and_proves(tmp_path: Path) -> None:
     config = grown(tmp_path)
     whole, before = audit(config), usage_of(config.directory)
     assert prune_directory(config.directory, 15) == whole.height - 15
@@ -276,7 +276,7 @@ async def test_a_batch_from_before_the_oldest_block_is_not_proposed_and_stops_no
 
 
 @pytest.mark.slow
-async def test_a_chain_without_certificates_is_pruned_and_goes_on(tmp_path: Path) -> None:
+async def test_a_chain_without_certificates_is_pruned_and_continues(tmp_path: Path) -> None:
     genesis = genesis_of(1, engine="pow", parameters=Parameters(slot_ms=10, initial_difficulty=16, finality_depth=2))
     config = make_directory(tmp_path, genesis, 0, snapshot_every=50, keep_blocks=1, from_snapshot=True)
     async with started(config):
@@ -291,7 +291,7 @@ async def test_a_chain_without_certificates_is_pruned_and_goes_on(tmp_path: Path
 
 
 @pytest.mark.slow
-def test_a_released_program_reads_an_archive_and_refuses_a_pruned_store(tmp_path: Path) -> None:
+def test_a_released_version_reads_an_archive_and_refuses_a_pruned_store(tmp_path: Path) -> None:
     config = grown(tmp_path)
     script = (
         "import sys, pathlib, p2pledger.storage.store as s; print(*s.verify_directory(pathlib.Path('.'), name='x'))"
@@ -310,7 +310,7 @@ def test_a_released_program_reads_an_archive_and_refuses_a_pruned_store(tmp_path
     assert "has format version 2; 1 is known here" in said()
 
 
-async def test_a_copied_vote_log_is_noticed_before_state_sync_lets_it_vote(tmp_path: Path) -> None:
+async def test_a_copied_vote_log_is_detected_before_state_sync_lets_it_vote(tmp_path: Path) -> None:
     config = grown(tmp_path)
     prune_directory(config.directory, 40)
     mark_original(config.directory)
@@ -319,7 +319,7 @@ async def test_a_copied_vote_log_is_noticed_before_state_sync_lets_it_vote(tmp_p
         await serve(replace(config, directory=tmp_path / "copy", from_snapshot=True))
 
 
-def test_a_copy_of_the_vote_log_and_its_side_files_is_noticed(tmp_path: Path) -> None:
+def test_a_copy_of_the_vote_log_and_its_side_files_is_detected(tmp_path: Path) -> None:
     folder = make_directory(tmp_path, GENESIS, NEWCOMER).directory
     mark_original(folder)
     require_newest_votes(folder, 5)
@@ -331,7 +331,7 @@ def test_a_copy_of_the_vote_log_and_its_side_files_is_noticed(tmp_path: Path) ->
         require_newest_votes(folder, 5)
 
 
-def test_pruning_waits_for_the_lowest_hold_and_says_so(tmp_path: Path) -> None:
+def test_pruning_waits_for_the_lowest_hold_and_reports_it(tmp_path: Path) -> None:
     config = grown(tmp_path)
     ahead, behind = (config.directory / HOLDS_FOLDER / name for name in ("a", "b"))
     for folder, height in ((ahead, 40), (behind, 20)):

@@ -234,7 +234,7 @@ async def test_a_false_copy_is_never_stored(tmp_path: Path, scrubs_at_once: None
     assert (heights(config, "store_damaged"), findings(config)) == ([block.height], before)
 
 
-async def test_a_block_without_a_good_copy_is_named_until_one_turns_up(tmp_path: Path, scrubs_at_once: None) -> None:
+async def test_a_block_without_a_good_copy_is_reported_until_one_turns_up(tmp_path: Path, scrubs_at_once: None) -> None:
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     block = loaded_blocks(config)[3]
     for each in (founder, config):
@@ -301,7 +301,7 @@ async def test_the_block_of_the_snapshot_is_not_needed(tmp_path: Path) -> None:
         await trade(server, 2)
 
 
-async def test_a_peers_snapshot_stands_for_a_block_without_a_good_copy(tmp_path: Path, scrubs_at_once: None) -> None:
+async def test_a_peers_snapshot_replaces_a_block_without_a_good_copy(tmp_path: Path, scrubs_at_once: None) -> None:
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     block = loaded_blocks(config)[3]
     for each in (founder, config):
@@ -449,7 +449,7 @@ async def test_a_key_that_differs_from_its_index_has_the_file_rebuilt(
     assert (findings(config), Progress.load(config.directory).findings) == ((), ())
 
 
-async def test_a_node_with_damaged_votes_observes_for_good(tmp_path: Path) -> None:
+async def test_a_node_with_damaged_votes_becomes_a_permanent_observer(tmp_path: Path) -> None:
     config = grown(tmp_path)
     rot(config, "votes", "data", "1 ORDER BY view DESC LIMIT 1", file="votes.db")
     for _ in range(2):

@@ -12,7 +12,7 @@ from p2pledger.primitives.keys import Keypair
 KEYS = [Keypair.from_seed(bytes([number]) * 32) for number in (1, 2)]
 
 
-def test_what_is_written_is_read(tmp_path: Path) -> None:
+def test_a_rules_file_round_trips(tmp_path: Path) -> None:
     proposal = RulesProposal(bytes(8), 3, 2).approved_by(KEYS[1]).approved_by(KEYS[0]).approved_by(KEYS[1])
     proposal.save(tmp_path / "rules.json")
     assert RulesProposal.load(tmp_path / "rules.json") == proposal
@@ -22,9 +22,7 @@ def test_what_is_written_is_read(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("field", "value"), [("version", 3.5), ("version", "3"), ("epoch", 1e999), ("epoch", -1), ("approvals", "twice")]
 )
-def test_a_file_that_makes_no_sense_is_refused_before_a_node_judges_it(
-    tmp_path: Path, field: str, value: object
-) -> None:
+def test_a_malformed_rules_file_is_refused_before_validation(tmp_path: Path, field: str, value: object) -> None:
     path = tmp_path / "rules.json"
     RulesProposal(bytes(8), 3, 2).approved_by(KEYS[0]).save(path)
     values = json.loads(path.read_text())

@@ -99,7 +99,7 @@ def test_a_pass_resumes_after_a_restart_and_lets_pruning_overtake_it(tmp_path: P
 
 
 @pytest.mark.parametrize("text", ["", "[]", '{"next_height": -1, "passed_s": 0, "findings": []}', '{"findings": [3]}'])
-def test_a_bad_progress_file_starts_the_check_anew(tmp_path: Path, text: str) -> None:
+def test_a_bad_progress_file_starts_the_check_again(tmp_path: Path, text: str) -> None:
     (tmp_path / SCRUB_FILE).write_text(text)
     assert Progress.load(tmp_path) == Progress()
 
@@ -113,7 +113,7 @@ def test_the_check_takes_a_fiftieth_of_the_time() -> None:
     assert times[-1] == pytest.approx(50 * 0.3, rel=0.01)
 
 
-async def test_a_running_node_reports_damage_and_goes_on(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_running_node_reports_damage_and_continues(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(scrubbing, "FIRST_PASS_S", 0)
     config = grown(tmp_path)
     block = loaded_blocks(config)[1]

@@ -19,7 +19,7 @@ class Processor:
         return self.used_s
 
 
-def test_a_small_state_is_written_every_so_many_heights() -> None:
+def test_a_small_state_is_snapshotted_at_a_fixed_height_interval() -> None:
     schedule = Schedule(Processor())
     schedule.written(100_000, 0.0)
     assert [schedule.is_due(heights, 9) for heights in (0, 8, 9)] == [False, False, True]

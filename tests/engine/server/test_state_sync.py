@@ -76,7 +76,7 @@ LIES: dict[str, tuple[str, Callable[..., tuple[Any, ...]]]] = {
 
 @pytest.mark.slow
 @pytest.mark.parametrize("code", LIES)
-async def test_a_lying_peer_is_named_and_another_is_asked(tmp_path: Path, code: str) -> None:
+async def test_a_lying_peer_is_reported_and_another_is_asked(tmp_path: Path, code: str) -> None:
     honest, dishonest = grown(tmp_path, snapshot_every=999), grown(tmp_path, FOUNDER, snapshot_every=999)
     shutil.copytree(honest.directory / "snapshots", dishonest.directory / "snapshots", dirs_exist_ok=True)
     async with started(honest) as validator, started(dishonest, make_peer=lying(*LIES[code])) as liar:
@@ -132,7 +132,7 @@ async def test_the_machine_limits_the_size_of_a_snapshot_unless_a_limit_is_set(
 
 
 @pytest.mark.slow
-async def test_cometbft_3878_without_a_snapshot_the_cause_is_named_and_blocks_are_fetched(tmp_path: Path) -> None:
+async def test_cometbft_3878_without_a_snapshot_the_cause_is_reported_and_blocks_are_fetched(tmp_path: Path) -> None:
     peer = grown(tmp_path, snapshot_every=999)
     shutil.rmtree(peer.directory / "snapshots")
     async with started(peer) as validator:
@@ -145,7 +145,7 @@ async def test_cometbft_3878_without_a_snapshot_the_cause_is_named_and_blocks_ar
     assert f"node-1 at 127.0.0.1:{validator.port}: it has no snapshot" in fallback["sentence"]
 
 
-async def test_a_missing_turn_is_fetched_from_a_peer(tmp_path: Path) -> None:
+async def test_a_missing_validator_set_proof_is_fetched_from_a_peer(tmp_path: Path) -> None:
     async with started(grown(tmp_path)) as validator:
         config = newcomer(tmp_path, address_of(validator))
         async with started(config):
@@ -164,7 +164,7 @@ async def has_turn(client: Any, epoch: int) -> bool:
         return False
 
 
-async def test_cometbft_3878_without_snapshot_and_blocks_the_node_stops_by_name(tmp_path: Path) -> None:
+async def test_cometbft_3878_without_snapshot_and_blocks_the_node_stops_with_a_reason(tmp_path: Path) -> None:
     peer = grown(tmp_path, keep_blocks=5, snapshot_every=999)
     async with started(peer) as validator:
         shutil.rmtree(peer.directory / "snapshots")
@@ -188,7 +188,7 @@ def test_cometbft_3878_a_silent_peer_is_given_up_within_30_seconds(tmp_path: Pat
 
 
 @pytest.mark.slow
-async def test_a_node_that_wants_blocks_from_pruned_peers_stops_by_name(tmp_path: Path) -> None:
+async def test_a_node_that_wants_blocks_from_pruned_peers_stops_with_a_reason(tmp_path: Path) -> None:
     peer = grown(tmp_path, keep_blocks=5, snapshot_every=999)
     async with started(peer) as validator:
         first = events(peer, "pruned")[0]["first_height"]
@@ -200,7 +200,7 @@ async def test_a_node_that_wants_blocks_from_pruned_peers_stops_by_name(tmp_path
             await caught_up(node, validator)
 
 
-async def test_a_node_that_is_not_admitted_says_so_and_waits(tmp_path: Path) -> None:
+async def test_a_node_that_is_not_admitted_reports_it_and_waits(tmp_path: Path) -> None:
     async with started(grown(tmp_path)) as validator, trio.open_nursery() as nursery:
         config = newcomer(tmp_path, address_of(validator), index=STRANGER)
         nursery.start_soon(serve, config)
@@ -210,7 +210,7 @@ async def test_a_node_that_is_not_admitted_says_so_and_waits(tmp_path: Path) -> 
         assert store.final_height == 0
 
 
-async def test_an_archive_of_an_older_program_rebuilds_its_turns_when_asked(tmp_path: Path) -> None:
+async def test_an_older_archive_rebuilds_its_validator_set_proofs_on_request(tmp_path: Path) -> None:
     peer = grown(tmp_path)
     with closing(sqlite3.connect(peer.directory / "chain.db")) as file, file:
         assert file.execute("DELETE FROM meta WHERE name LIKE 'turn %'").rowcount > 8
@@ -221,7 +221,7 @@ async def test_an_archive_of_an_older_program_rebuilds_its_turns_when_asked(tmp_
 
 
 @pytest.mark.slow
-async def test_a_released_peer_is_named_as_too_old_and_gives_blocks(tmp_path: Path) -> None:
+async def test_a_released_peer_is_reported_as_too_old_and_gives_blocks(tmp_path: Path) -> None:
     peer = make_directory(tmp_path, GENESIS, FOUNDER)
     old = {**os.environ, **environment_of(source_of(RELEASED[0], tmp_path / "old")), "P2PLEDGER_CORE": "reference"}
     with trio.fail_after(120):

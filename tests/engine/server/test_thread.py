@@ -21,7 +21,7 @@ async def test_jobs_are_done_in_one_other_thread() -> None:
     assert not threads[0].is_alive(), "it ends with the block"
 
 
-async def test_an_error_comes_back_and_the_thread_goes_on() -> None:
+async def test_an_error_propagates_and_the_thread_continues() -> None:
     done: list[int] = []
 
     def fail() -> None:
@@ -34,7 +34,7 @@ async def test_an_error_comes_back_and_the_thread_goes_on() -> None:
     assert done == [1]
 
 
-async def test_others_go_on_meanwhile_and_whoever_is_cancelled_waits_for_the_end() -> None:
+async def test_other_tasks_run_during_a_job_and_cancellation_waits_for_it() -> None:
     gate, done = threading.Event(), threading.Event()
 
     def job() -> None:

@@ -19,7 +19,7 @@ from tests.engine.server.small_node import BANK_KEY, connect, genesis_of, make_d
 KEY, BATCH, BLOCK = (bytes([number]) * 32 for number in (1, 2, 3))
 
 
-def test_an_arrival_has_two_ends_and_everything_else_is_now(tmp_path: Path) -> None:
+def test_an_arrival_records_first_and_last_byte_and_other_marks_the_current_time(tmp_path: Path) -> None:
     tracer = Tracer(tmp_path / TRACE_FILE, "a", KEY)
     before_us = clock_us()
     tracer.note(Mark(Stage.ARRIVED, BATCH, 900), TimedReceived(1, b"", 17, 23))
@@ -31,7 +31,7 @@ def test_an_arrival_has_two_ends_and_everything_else_is_now(tmp_path: Path) -> N
     assert before_us <= vote.time_us <= clock_us()
 
 
-def test_a_trace_goes_on_after_its_last_whole_line(tmp_path: Path) -> None:
+def test_a_trace_continues_after_its_last_whole_line(tmp_path: Path) -> None:
     path = tmp_path / TRACE_FILE
     for tail in ("", "12,voted,blo"):
         tracer = Tracer(path, "a", KEY)
@@ -43,7 +43,7 @@ def test_a_trace_goes_on_after_its_last_whole_line(tmp_path: Path) -> None:
     assert [moment.stage for moment in read_trace(path).moments] == ["final", "final"]
 
 
-def test_a_trace_is_bounded_and_says_so(tmp_path: Path) -> None:
+def test_a_trace_is_bounded_and_reports_it(tmp_path: Path) -> None:
     tracer = Tracer(tmp_path / TRACE_FILE, "a", KEY, limit_bytes=2_000)
     for _ in range(1_000):
         tracer.note(Mark(Stage.FINAL, BLOCK, is_block=True), Event())
@@ -53,7 +53,7 @@ def test_a_trace_is_bounded_and_says_so(tmp_path: Path) -> None:
     assert 5 < len(trace.moments) < 40
 
 
-def test_what_is_no_trace_is_named(tmp_path: Path) -> None:
+def test_an_invalid_trace_is_reported(tmp_path: Path) -> None:
     with pytest.raises(BadConfiguration, match="cannot be read"):
         read_trace(tmp_path / TRACE_FILE)
     (tmp_path / TRACE_FILE).write_bytes(b"\xff\xfe")
@@ -72,7 +72,7 @@ def test_a_manifest_that_is_missing_or_wrong_stops_the_node_before_it_starts(tmp
     assert load_network(replace(config, network="")) is None
 
 
-async def test_two_nodes_write_what_happens_to_batches_and_blocks_over_a_shaped_link(tmp_path: Path) -> None:
+async def test_two_nodes_trace_batches_and_blocks_over_a_shaped_link(tmp_path: Path) -> None:
     genesis = genesis_of(2)
     configs = [make_directory(tmp_path, genesis, index, network=NETWORK_FILE, trace=True) for index in range(2)]
     for config in configs:

@@ -128,7 +128,7 @@ async def test_two_votes_with_a_job_between_them_share_one_commit_and_one_write(
         assert node.heard[1] == [[b"batch", b"finalise", b"notarise"]]
 
 
-async def test_a_turn_takes_in_everything_that_has_arrived():
+async def test_one_loop_iteration_reads_all_pending_input():
     async with serving({}, Disk()) as node:
         clients = [await node.client() for _ in range(3)]
         node.peer.turns[:] = [len(node.peer.events)]
@@ -235,7 +235,7 @@ async def test_a_check_does_not_overtake_the_opening_of_its_session():
         assert [event for event, _ in bench.peer.events[1:]] == [opened, Received(1, CHECK)]
 
 
-async def test_a_check_that_arrives_during_a_turn_is_answered_between_its_steps(monkeypatch):
+async def test_a_check_that_arrives_during_an_iteration_is_answered_between_steps(monkeypatch):
     def take_a_millisecond():
         monkeypatch.setattr("p2pledger.engine.server.driver.perf_counter", lambda: 0.001)
         client.send(CHECK)
@@ -252,7 +252,7 @@ async def test_a_check_that_arrives_during_a_turn_is_answered_between_its_steps(
 # --- large jobs -----------------------------------------------------------------------------------------------------
 
 
-async def test_a_job_of_a_millisecond_leaves_the_task_while_checks_are_asked():
+async def test_a_millisecond_job_moves_to_a_thread_while_checks_arrive():
     threads = []
     job = Compute(1, lambda: threads.append(threading.current_thread().name), 1_000)
     async with driving({b"block": [job]}, Disk()) as bench:

@@ -55,7 +55,7 @@ def test_the_example_signs_like_the_key_and_sees_what_it_signs(tmp_path: Path) -
         (f"""echo '{{"signature": "{KEY.sign(b"other").hex()}"}}'""", "signer_wrong_signature", "wrong signature"),
     ],
 )
-def test_a_fault_is_named_and_leaves_no_process(tmp_path: Path, script: str, code: str, words: str) -> None:
+def test_a_fault_is_reported_and_leaves_no_process(tmp_path: Path, script: str, code: str, words: str) -> None:
     signer = ExternalSigner(["sh", "-c", f"{GREETS}head -c 1 >/dev/null; {script}"], directory=tmp_path)
     signer.timeout_s = 0.5 if code == "signer_timeout" else 30
     with pytest.raises(SignerFailed, match=words) as caught:
@@ -65,7 +65,7 @@ def test_a_fault_is_named_and_leaves_no_process(tmp_path: Path, script: str, cod
         os.kill(int((tmp_path / "pid").read_text()), 0)
 
 
-def test_it_is_started_again_after_a_fault(tmp_path: Path) -> None:
+def test_the_signer_is_restarted_after_a_fault(tmp_path: Path) -> None:
     script = f"""{GREETS}read line; mkdir once 2>/dev/null || echo '{{"signature": "{KEY.sign(b"m").hex()}"}}'"""
     signer = ExternalSigner(["sh", "-c", script], directory=tmp_path)
     with pytest.raises(SignerFailed):

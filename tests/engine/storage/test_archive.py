@@ -13,6 +13,6 @@ from tests.engine.storage.stores import StoreKeeper
 pytestmark = pytest.mark.slow
 
 
-def test_the_store_keeps_what_a_node_relies_on(tmp_path: Path) -> None:
+def test_the_store_satisfies_the_archive_contract(tmp_path: Path) -> None:
     directories = (tmp_path / str(number) for number in count())
     check_archive(lambda: StoreKeeper(next(directories)))

@@ -136,7 +136,7 @@ def test_a_torn_first_page_of_a_new_file_is_no_damage(trace: list[Event], tmp_pa
         go_on(store)
 
 
-def test_a_disk_that_forgets_syncs_is_noticed(trace: list[Event], tmp_path: Path) -> None:
+def test_a_disk_that_forgets_syncs_is_detected(trace: list[Event], tmp_path: Path) -> None:
     """The checks above can fail."""
     disk = Disk(lies=True)
     for event in trace:
@@ -202,7 +202,7 @@ def test_a_full_disk_stops_the_store_and_keeps_what_was_acknowledged(tmp_path: P
         store.commit(groups[-1])
 
 
-def test_no_room_from_the_start_is_said(tmp_path: Path) -> None:
+def test_a_full_disk_at_startup_is_reported(tmp_path: Path) -> None:
     child = start_child("until_full", tmp_path / "node", 4096)
     _, _ = child.communicate()
     assert child.returncode != 0
@@ -218,7 +218,7 @@ def killed(tmp_path: Path) -> Path:
     return tmp_path / "node"
 
 
-def test_what_nobody_can_write_to_is_read_with_its_logs(killed: Path, tmp_path: Path) -> None:
+def test_a_read_only_store_is_read_with_its_logs(killed: Path, tmp_path: Path) -> None:
     with read_only_copy(killed, tmp_path / "auditor") as copy:
         assert list(verify_directory(copy, name="verify")) == []
         with Store.read(copy, network_id=NETWORK, node_key=NODE, name="verify") as store:
@@ -239,7 +239,7 @@ def test_reading_changes_nothing(killed: Path) -> None:
 
 
 @pytest.mark.slow
-def test_a_log_that_another_program_reads_is_not_taken_for_emptied(killed: Path) -> None:
+def test_a_log_with_an_external_reader_is_not_treated_as_emptied(killed: Path) -> None:
     """SQLite answers "busy" instead of failing. What an interrupted write has left would stay in the log."""
     with closing(sqlite3.connect(killed / "chain.db", isolation_level=None)) as other:
         other.execute("BEGIN")

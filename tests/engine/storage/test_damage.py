@@ -72,7 +72,7 @@ def test_a_forged_checksum_does_not_hide_a_changed_block(tmp_path: Path) -> None
     ]
 
 
-def test_damage_to_a_new_block_is_refused_at_start_with_the_way_out(tmp_path: Path) -> None:
+def test_damage_to_a_new_block_is_refused_at_start_with_a_remedy(tmp_path: Path) -> None:
     chain = filled(tmp_path)
     flip_block(tmp_path, chain, 38, 60)
     with pytest.raises(DamagedStore) as caught:
@@ -109,7 +109,7 @@ def test_a_broken_chain_of_final_blocks_is_refused_at_start(tmp_path: Path, sql:
     assert list(verify_directory(tmp_path, name="verify")) != []
 
 
-def test_a_changed_or_missing_batch_is_named(tmp_path: Path) -> None:
+def test_a_changed_or_missing_batch_is_reported(tmp_path: Path) -> None:
     chain = filled(tmp_path)
     orderer = next(block for block in chain.blocks[:20] if block.digests)
     old = orderer.digests[0]
@@ -126,7 +126,7 @@ def test_a_changed_or_missing_batch_is_named(tmp_path: Path) -> None:
     assert f"batch {new.hex()}" in [finding.row for finding in verify_directory(tmp_path, name="verify")]
 
 
-def test_rows_that_changed_places_are_found(tmp_path: Path) -> None:
+def test_swapped_rows_are_detected(tmp_path: Path) -> None:
     """The checksum covers the key: two whole rows with exchanged data are both damaged."""
     filled(tmp_path, 5)
     database = sqlite3.connect(tmp_path / "chain.db")
@@ -150,7 +150,7 @@ def test_a_damaged_vote_is_refused_at_start_and_the_node_is_told_to_observe(tmp_
     assert "observer" in caught.value.hint
 
 
-def test_strays_in_the_lists_of_open_things_are_found(tmp_path: Path) -> None:
+def test_orphan_entries_are_detected(tmp_path: Path) -> None:
     filled(tmp_path, 4)
     change(tmp_path, "chain.db", "DELETE FROM open_blocks WHERE rowid = (SELECT min(rowid) FROM open_blocks)")
     [finding] = verify_directory(tmp_path, name="verify")
@@ -226,7 +226,7 @@ def test_a_block_named_by_verify_lies_on_the_damaged_page(tmp_path: Path) -> Non
     ]
 
 
-def test_a_file_of_something_else_is_refused(tmp_path: Path) -> None:
+def test_a_foreign_file_is_refused(tmp_path: Path) -> None:
     filled(tmp_path, 2)
     (tmp_path / "chain.db").write_bytes(b"no database at all " * 500)
     with pytest.raises(DamagedStore, match=r"chain\.db is damaged"):
@@ -245,7 +245,7 @@ def test_verify_of_a_whole_directory_finds_nothing_and_of_a_running_one_is_refus
         list(verify_directory(tmp_path / "nowhere", name="verify"))
 
 
-def test_a_schema_that_is_no_text_any_more_is_damage(tmp_path: Path) -> None:
+def test_a_schema_with_invalid_text_is_damage(tmp_path: Path) -> None:
     """SQLite quotes it in its message, and Python fails to decode that message."""
     filled(tmp_path, 2)
     path = tmp_path / "votes.db"

@@ -57,7 +57,7 @@ def test_two_final_blocks_of_one_group_may_order_the_same_batch(tmp_path: Path) 
     assert written(tmp_path / "whole", [records]) == written(tmp_path / "singly", [[record] for record in records])
 
 
-def test_a_block_of_other_bytes_is_not_called_final(tmp_path: Path) -> None:
+def test_a_block_with_different_bytes_is_not_marked_final(tmp_path: Path) -> None:
     block, other = make_block(1, 1, GENESIS, ()), make_block(1, 2, GENESIS, ())
     wrong = BlockRecord(block.id, 1, 1, GENESIS, other.encode())
     with open_store(tmp_path) as store, pytest.raises(DamagedStore, match="its bytes are those of another block"):

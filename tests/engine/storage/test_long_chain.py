@@ -28,7 +28,7 @@ def test_a_filter_denies_nothing_until_it_has_loaded_every_digest(tmp_path: Path
     assert all(map(known.may_contain, digests))
 
 
-def test_the_search_for_missing_turns_resumes_and_skips_no_gap(tmp_path: Path) -> None:
+def test_the_search_for_missing_validator_set_proofs_resumes_and_skips_no_gap(tmp_path: Path) -> None:
     with open_store(tmp_path) as store:
         store.commit([TurnRecord(epoch, b"turn") for epoch in range(2, 200) if epoch != 100])
     with closing(Connection(tmp_path, CHAIN)) as chain:

@@ -97,7 +97,7 @@ def flip(path: Path, offset: int) -> None:
 
 
 @pytest.mark.parametrize("seed", range(3))
-def test_appending_gives_the_rows_of_committing(tmp_path: Path, store: Store, seed: int) -> None:
+def test_appending_and_committing_give_the_same_rows(tmp_path: Path, store: Store, seed: int) -> None:
     chance = random.Random(seed)
     records = history(chance)
     cuts = sorted(chance.sample(range(1, len(records)), 40))
@@ -205,7 +205,7 @@ def test_every_stored_or_pruned_batch_is_found_after_a_restart_of_the_log(store:
     assert (store.batch(NODE), store.is_pruned(NODE)) == (None, False)
 
 
-def test_only_a_directory_with_a_log_has_the_format_that_older_programs_refuse(crashed: Path, store: Store) -> None:
+def test_only_a_directory_with_a_log_has_the_format_that_older_versions_refuse(crashed: Path, store: Store) -> None:
     assert format_of(store.directory) == 3
     store.close()
     open_store(crashed).close()
@@ -214,7 +214,7 @@ def test_only_a_directory_with_a_log_has_the_format_that_older_programs_refuse(c
         assert not (directory / LOG_FILE).exists()
 
 
-def test_pruning_does_not_hide_the_log_from_older_programs(crashed: Path, store: Store) -> None:
+def test_pruning_does_not_hide_the_log_from_older_versions(crashed: Path, store: Store) -> None:
     store.prune(2, 2)
     assert format_of(store.directory) == 3
     store.close()
@@ -223,7 +223,7 @@ def test_pruning_does_not_hide_the_log_from_older_programs(crashed: Path, store:
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASED[:2])  # Later ones have the record log.
-def test_a_released_program_refuses_a_crashed_directory_and_opens_a_stopped_one(
+def test_a_released_version_refuses_a_crashed_directory_and_opens_a_stopped_one(
     crashed: Path, store: Store, tmp_path: Path, release: str
 ) -> None:
     store.close()
@@ -440,7 +440,7 @@ def test_no_power_cut_during_a_recovery_loses_anything(crashed: Path, tmp_path: 
 
 
 @pytest.mark.slow
-def test_a_log_that_is_not_synced_is_noticed(trace: list[Event], tmp_path: Path) -> None:
+def test_a_log_that_is_not_synced_is_detected(trace: list[Event], tmp_path: Path) -> None:
     """The checks above can fail."""
     disk = Disk()
     for event in trace:

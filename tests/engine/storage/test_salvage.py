@@ -85,7 +85,7 @@ def test_a_final_entry_that_a_damaged_page_hides_is_damage_and_no_broken_invaria
     assert wanted_rebuild(tmp_path)
 
 
-def test_delete_blocks_returns_the_pair_that_it_was_released_with(tmp_path):
+def test_delete_blocks_keeps_its_released_return_value(tmp_path):
     oldest = filled(tmp_path).blocks[2].header
     with closing(Connection(tmp_path, CHAIN)) as chain:
         assert delete_blocks(chain, oldest.height, oldest.height) == (oldest.height, oldest.view)

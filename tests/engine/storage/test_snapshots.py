@@ -22,7 +22,7 @@ def written(snapshots: Snapshots, *heights: int) -> None:
         snapshots.write(height, NODE, GENESIS, snapshot_rows(height))
 
 
-def test_what_was_written_is_read(snapshots: Snapshots) -> None:
+def test_a_snapshot_round_trips(snapshots: Snapshots) -> None:
     path = snapshots.write(12, NODE, GENESIS, iter(snapshot_rows(12)))
     snapshot, notes = snapshots.newest()
     assert snapshot == Snapshot(path, 12, NODE, GENESIS, 4)
@@ -51,7 +51,7 @@ def test_an_empty_state_and_an_empty_directory(snapshots: Snapshots) -> None:
     assert list(snapshot.rows()) == []
 
 
-def test_the_newest_two_stay(snapshots: Snapshots) -> None:
+def test_the_newest_two_snapshots_are_kept(snapshots: Snapshots) -> None:
     written(snapshots, 9, 10, 100)
     assert [path.name for path in snapshots.paths()] == [
         "00000000000000000100.snapshot",
@@ -59,7 +59,7 @@ def test_the_newest_two_stay(snapshots: Snapshots) -> None:
     ]
 
 
-def test_one_that_is_ahead_of_the_block_log_can_be_left_out(snapshots: Snapshots) -> None:
+def test_a_snapshot_ahead_of_the_block_log_can_be_skipped(snapshots: Snapshots) -> None:
     written(snapshots, 10, 20)
     snapshot, notes = snapshots.newest(at_most_height=19)
     assert snapshot is not None
@@ -97,7 +97,7 @@ def test_a_changed_byte_anywhere_falls_back_to_the_older_one(snapshots: Snapshot
     assert "does not end with its checksum" in snapshots.newest()[1][0]
 
 
-def test_when_all_are_damaged_there_is_none(snapshots: Snapshots) -> None:
+def test_no_snapshot_is_returned_when_all_are_damaged(snapshots: Snapshots) -> None:
     written(snapshots, 1, 2)
     for path in snapshots.paths():
         path.write_bytes(path.read_bytes()[:-5])
@@ -106,7 +106,7 @@ def test_when_all_are_damaged_there_is_none(snapshots: Snapshots) -> None:
     assert len(notes) == 2
 
 
-def test_whole_chunks_that_were_taken_out_or_exchanged_are_found(snapshots: Snapshots) -> None:
+def test_removed_or_swapped_chunks_are_detected(snapshots: Snapshots) -> None:
     first, second = snapshot_rows(1)[:2]
     path = snapshots.write(1, NODE, GENESIS, [first, second])
     data = path.read_bytes()
@@ -127,7 +127,7 @@ def test_a_chunk_that_claims_too_much_is_not_allocated(snapshots: Snapshots) -> 
     assert "invalid length of 4294967295 bytes" in snapshots.newest()[1][0]
 
 
-def test_an_unknown_version_and_another_network_are_refused_by_name(snapshots: Snapshots) -> None:
+def test_an_unknown_version_and_another_network_are_refused_with_a_reason(snapshots: Snapshots) -> None:
     written(snapshots, 1, 2)
     with pytest.raises(WrongStore, match="belongs to network 6e6574776f726b31"):
         Snapshots(snapshots.directory, network_id=b"network2").newest()
@@ -171,7 +171,7 @@ def test_an_export_that_fails_leaves_no_trace(snapshots: Snapshots) -> None:
     assert [path.name for path in snapshots.directory.iterdir()] == ["00000000000000000001.snapshot"]
 
 
-def test_what_a_crash_left_unfinished_is_no_snapshot_and_is_cleared_away(snapshots: Snapshots) -> None:
+def test_an_unfinished_snapshot_is_ignored_and_deleted(snapshots: Snapshots) -> None:
     written(snapshots, 1)
     (snapshots.directory / "00000000000000000002.unfinished").write_bytes(b"half")
     snapshot, notes = snapshots.newest()
@@ -191,7 +191,7 @@ def test_a_full_disk_leaves_the_older_ones(snapshots: Snapshots) -> None:
     assert (snapshot.height, notes) == (2, ())
 
 
-def test_a_directory_that_cannot_be_made_is_said(tmp_path: Path) -> None:
+def test_failure_to_create_the_directory_is_reported(tmp_path: Path) -> None:
     (tmp_path / "file").touch()
     with pytest.raises(SnapshotFailed, match="height 1 cannot be written"):
         Snapshots(tmp_path / "file", network_id=NETWORK).write(1, NODE, GENESIS, [b"x"])

@@ -49,7 +49,7 @@ def test_a_new_directory_is_the_genesis_case(tmp_path: Path) -> None:
     assert loaded.votes == loaded.certificates == loaded.blocks == loaded.batches == ()
 
 
-def test_what_was_committed_comes_back_after_a_restart(tmp_path: Path) -> None:
+def test_committed_records_survive_a_restart(tmp_path: Path) -> None:
     chain, groups = filled(tmp_path, 12)
     with open_store(tmp_path, fresh=False) as store:
         assert store.notes == ()
@@ -98,7 +98,7 @@ def test_a_chain_may_begin_above_height_one(tmp_path: Path) -> None:
         assert [stored.height for stored in store.blocks(500, 1000)] == [500]
 
 
-def test_what_is_not_there_is_none(tmp_path: Path) -> None:
+def test_missing_records_read_as_none(tmp_path: Path) -> None:
     with open_store(tmp_path) as store:
         assert store.block(bytes(32)) is store.block_at(1) is store.batch(bytes(32)) is store.receipts(1) is None
         assert store.certificate(FINALISE, block=bytes(32)) is store.certificate(NULLIFY, view=3) is None
@@ -218,7 +218,7 @@ def test_a_directory_is_held_once_inside_a_process_too(tmp_path: Path) -> None:
         store.commit([vote(NULLIFY, 1, bytes(32))])
 
 
-def test_another_network_and_another_node_are_refused_by_name(tmp_path: Path) -> None:
+def test_another_network_and_another_node_are_refused_with_a_reason(tmp_path: Path) -> None:
     open_store(tmp_path).close()
     with pytest.raises(WrongStore, match="network 6e6574776f726b31: this is network 7878787878787878"):
         open_store(tmp_path, network_id=b"x" * 8)
@@ -228,7 +228,7 @@ def test_another_network_and_another_node_are_refused_by_name(tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("file", ["chain.db", "votes.db"])
-def test_unknown_formats_are_refused_by_name(tmp_path: Path, file: str) -> None:
+def test_unknown_formats_are_refused_with_a_reason(tmp_path: Path, file: str) -> None:
     open_store(tmp_path).close()
     with sqlite3.connect(tmp_path / file) as database:
         database.execute("PRAGMA user_version = 7")

@@ -36,7 +36,7 @@ def test_the_operations_have_the_codes_from_50_on_without_a_gap() -> None:
     assert sorted(codes) == list(range(50, 62))
 
 
-def test_the_digest_of_terms_and_one_leg_is_written_down() -> None:
+def test_the_digest_of_terms_and_one_leg_is_pinned() -> None:
     terms = hashlib.sha256(b"p2pl.lg1" + encode((1, 2, "X"))).digest()
     assert terms_digest(1, 2, "X") == terms
     entered = Instruct(ALICE, bytes(16), Origin.PARTY, b"", "", 1, 2, "X", 0, 1, (Leg(ALICE, BOB, BOND, 7),))
@@ -57,7 +57,7 @@ def test_the_digest_depends_on_every_leg_and_their_order(all_legs: list[Leg]) ->
     assert (legs_digest(turned, TERMS) == legs_digest(all_legs, TERMS)) is (turned == all_legs)
 
 
-def test_identifiers_are_of_the_maker_the_salt_and_the_kind() -> None:
+def test_identifiers_depend_on_maker_salt_and_kind() -> None:
     def entered(by: bytes, salt: bytes) -> Instruct:
         return Instruct(by, salt, Origin.PARTY, b"", "", 0, 0, "", 0, 1, ())
 
@@ -72,7 +72,7 @@ def test_identifiers_are_of_the_maker_the_salt_and_the_kind() -> None:
     assert entered(ALICE, salt).id == hashlib.sha256(b"p2pl.ob1" + b"\x32" + ALICE + salt).digest()
 
 
-def test_a_thousand_legs_fit_two_transactions_and_the_most_legs_four() -> None:
+def test_a_thousand_legs_fit_two_transactions_and_the_maximum_fits_four() -> None:
     def size_bytes(count: int) -> int:
         part = tuple(Leg(ALICE, BOB, BOND, 2**64 - 1) for _ in range(count))
         body = Transaction(bytes(8), 2**63, bytes(16), ALICE, (AddLegs(bytes(32), ALICE, MOST_LEGS, part),), 2**63)

@@ -20,12 +20,12 @@ BOND = asset_id("DE0005140008@CSDC")
 
 
 @pytest.mark.parametrize("cfi", ["DBFTFB", "ESVUFR", "FFICSX", "MMXXXX"])
-def test_cfi(cfi: str) -> None:
+def test_valid_cfi_codes(cfi: str) -> None:
     assert cfi_is_valid(cfi)
 
 
 @pytest.mark.parametrize("cfi", ["", "DBFTF", "dbftfb", "XBFTFB", "DBFTFB\n", "DBF1FB"])
-def test_no_cfi(cfi: str) -> None:
+def test_invalid_cfi_codes(cfi: str) -> None:
     assert not cfi_is_valid(cfi)
 
 
@@ -37,7 +37,7 @@ def test_mic_and_currency() -> None:
     assert not any(map(currency_is_valid, ("", "CN", "cny", "CNYX", "CN1")))
 
 
-def test_the_codes_are_those_between_the_codes_of_parties() -> None:
+def test_instrument_operation_codes_lie_between_the_party_codes() -> None:
     assert [kind.code for kind in INSTRUMENT_OPERATIONS] == [37, 38, 39, 40, 41]
 
 
@@ -49,6 +49,6 @@ def test_the_codes_are_those_between_the_codes_of_parties() -> None:
     ],
     ids=lambda operation: type(operation).__name__,
 )
-def test_an_operation_comes_back_as_it_went(operation: Describe) -> None:
+def test_operations_round_trip(operation: Describe) -> None:
     body = Transaction(bytes(8), 9, bytes(16), A, (operation,))
     assert SignedTransaction.decode(body.sign([key("alice")])).transaction == body

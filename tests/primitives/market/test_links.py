@@ -14,13 +14,13 @@ def test_the_codes_follow_those_of_money() -> None:
     assert all(OPERATIONS[kind.code] is kind for kind in LINK_OPERATIONS)
 
 
-def test_a_crossing_knows_where_it_leads_and_has_an_identifier() -> None:
+def test_a_crossing_has_a_destination_and_an_identifier() -> None:
     crossing = Cross(A, BOND, CCDC, 5, SALT)
     assert crossing.target == asset_id("DE0005140008@CCDC")
     assert crossing.id == object_id(74, A, SALT)
 
 
-def test_they_come_back_from_bytes_as_they_went() -> None:
+def test_operations_round_trip() -> None:
     operations = (
         AgreeLink(CSDC, CCDC, BOND[:12], 100),
         EndLink(A, CSDC, CCDC, BOND[:12]),

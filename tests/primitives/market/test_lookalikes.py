@@ -34,7 +34,7 @@ PROTOCOL = Path(__file__).resolve().parents[3] / "docs/reference/protocol/instru
         ("hop", "\u0570\u0585\u0440"),  # Armenian, with a Cyrillic letter
     ],
 )
-def test_these_look_alike(one: str, other: str) -> None:
+def test_confusable_names_share_a_skeleton(one: str, other: str) -> None:
     assert skeleton(one) == skeleton(other)
     assert skeleton_key(0, one) == skeleton_key(0, other)
 
@@ -43,11 +43,11 @@ def test_these_look_alike(one: str, other: str) -> None:
     ("one", "other"),
     [("ICBC", "CCBC"), ("BOND 2026", "BOND 2027"), ("CCDC", "CSDC"), ("中国银行", "中国人民银行"), ("A", "B")],
 )
-def test_these_do_not(one: str, other: str) -> None:
+def test_distinct_names_have_distinct_skeletons(one: str, other: str) -> None:
     assert skeleton(one) != skeleton(other)
 
 
-def test_kinds_of_names_do_not_get_in_each_others_way() -> None:
+def test_different_kinds_of_names_do_not_collide() -> None:
     assert skeleton_key(0, "ICBC") != skeleton_key(1, "ICBC")
 
 
@@ -87,7 +87,7 @@ def test_names_of_all_scripts_are_clean(text: str) -> None:
         "after 3.2",
     ],
 )
-def test_what_cannot_be_seen_or_read_is_no_name(text: str) -> None:
+def test_invisible_or_unreadable_names_are_refused(text: str) -> None:
     assert not name_is_clean(text)
 
 
@@ -101,7 +101,7 @@ def test_the_protocol_prints_the_table() -> None:
     assert printed == dict(LATIN)
 
 
-def test_skeletons_stay_as_they_are() -> None:
+def test_skeletons_are_stable() -> None:
     """The whole of Unicode 3.2 is folded to one and the same value by every version of Python: nodes must agree."""
     table = unicodedata.ucd_3_2_0
     known = [chr(code) for code in range(sys.maxunicode + 1) if table.category(chr(code)) not in ("Cn", "Cs", "Co")]

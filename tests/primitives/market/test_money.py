@@ -19,14 +19,14 @@ def test_the_codes_follow_those_of_trades() -> None:
     assert all(OPERATIONS[kind.code] is kind for kind in MONEY_OPERATIONS)
 
 
-def test_a_payment_is_known_by_its_payer_and_salt() -> None:
+def test_a_payment_is_identified_by_payer_and_salt() -> None:
     paid = PayAcross(A, B, HERE, THERE, 5, SALT)
     assert paid.id == object_id(67, A, SALT)
     assert paid.id == PayAcross(A, A, THERE, HERE, 6, SALT, expires_ms=1).id
     assert paid.id != PayAcross(B, B, HERE, THERE, 5, SALT).id
 
 
-def test_they_come_back_from_bytes_as_they_went() -> None:
+def test_operations_round_trip() -> None:
     operations = (
         AuthoriseMoney(A, BASE, MoneyKind.BASE),
         AuthoriseMoney(A, HERE, MoneyKind.BANK, BASE, B, A, 3_600_000),

@@ -39,7 +39,7 @@ def carried(operation: Operation) -> Operation:
 
 
 @pytest.mark.parametrize("operation", EXAMPLES, ids=range(len(EXAMPLES)))
-def test_what_goes_into_a_transaction_comes_out_of_it(operation: Operation) -> None:
+def test_operations_round_trip_through_a_transaction(operation: Operation) -> None:
     assert carried(operation) == operation
 
 
@@ -59,7 +59,7 @@ def test_what_goes_into_a_transaction_comes_out_of_it(operation: Operation) -> N
     ],
     ids=range(10),
 )
-def test_other_forms_are_malformed(operation: Operation) -> None:
+def test_other_encodings_are_malformed(operation: Operation) -> None:
     with pytest.raises(PeerFault) as fault:
         carried(operation)
     assert fault.value.code == "malformed"

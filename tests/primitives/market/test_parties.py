@@ -41,7 +41,7 @@ def test_published_leis_are_valid(lei: str) -> None:
     "lei",
     ["", "5493001KJTIIGC8Y1R13", "5493001KJTIIGC8Y1R1", "5493001kjtiigc8y1r12", "5493001KJTIIGC8Y1R12 ", "٥" * 20],
 )
-def test_others_are_not(lei: str) -> None:
+def test_invalid_leis_are_refused(lei: str) -> None:
     assert not lei_is_valid(lei)
 
 
@@ -54,7 +54,7 @@ def test_check_digits_are_02_to_98(given: str, never: str) -> None:
     assert lei_is_valid(body + never, strict=False)
 
 
-def test_every_digit_and_every_letter_that_is_mistaken_for_another_is_found() -> None:
+def test_every_single_digit_or_letter_substitution_is_detected() -> None:
     lei = "7LTWFZYICNSX8D621K86"
     for at, right in enumerate(lei):
         for other in "0123456789" if right.isdigit() else "ABCDEFGHIJKLMNOPQRSTUVWXYZ":
@@ -84,7 +84,7 @@ OPERATIONS = (
 
 
 @pytest.mark.parametrize("operation", OPERATIONS, ids=lambda operation: type(operation).__name__)
-def test_an_operation_comes_back_as_it_went(operation: RegisterParty) -> None:
+def test_operations_round_trip(operation: RegisterParty) -> None:
     body = Transaction(bytes(8), 9, bytes(16), A, (operation,))
     decoded = SignedTransaction.decode(body.sign([key("alice")]))
     assert decoded.transaction == body

@@ -16,7 +16,7 @@ FILES = sorted(Path(__file__).parent.glob("*.txt"))
 
 
 @pytest.mark.parametrize("path", FILES, ids=lambda path: path.stem)
-def test_a_scenario_comes_out_as_written(path: Path, rewrite: bool) -> None:
+def test_a_scenario_matches_its_transcript(path: Path, rewrite: bool) -> None:
     check_golden(path, play(parse(path.read_text(encoding="utf-8")), DRIVERS), rewrite=rewrite)
 
 
@@ -71,7 +71,7 @@ def test_results_are_replaced_and_all_else_is_kept() -> None:
     assert play(parse(EXPECTED), {"parrot": Parrot}) == EXPECTED
 
 
-def test_a_scenario_that_came_out_otherwise_is_a_failure_with_a_diff(tmp_path: Path) -> None:
+def test_a_mismatched_scenario_fails_with_a_diff(tmp_path: Path) -> None:
     path = tmp_path / "bird.txt"
     path.write_text(WRITTEN, encoding="utf-8")
     text = play(parse(WRITTEN), {"parrot": Parrot})
@@ -96,6 +96,6 @@ def test_a_scenario_that_came_out_otherwise_is_a_failure_with_a_diff(tmp_path: P
         ("engine simplex\n\n> give A to node-0\n", "no block"),
     ],
 )
-def test_what_makes_no_sense_is_said(text: str, reason: str) -> None:
+def test_an_invalid_scenario_is_reported(text: str, reason: str) -> None:
     with pytest.raises(ScenarioError, match=reason):
         play(parse(text), {"parrot": Parrot, **DRIVERS})

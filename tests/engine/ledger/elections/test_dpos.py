@@ -67,7 +67,7 @@ def test_every_order_is_as_likely_as_any_other() -> None:
     assert sum((count - 1_000) ** 2 / 1_000 for count in first.values()) < 40
 
 
-def test_an_order_by_hand() -> None:
+def test_delegate_order_matches_a_worked_example() -> None:
     """The words of the protocol, drawn without the function that is tested."""
     words = []
     for counter in range(2):
@@ -128,7 +128,7 @@ def test_rounds_without_blocks_keep_the_seed_and_have_orders_of_their_own() -> N
 # The election.
 
 
-def test_the_most_stake_serves() -> None:
+def test_the_delegates_with_most_stake_are_elected() -> None:
     """The genesis stakes 1,000 to 4,000 behind the four; with three places the first of them has none."""
     chain = chain_of(delegates=3)
     assert schedule_of(chain).serving(1) == tuple(sorted(KEYS[name] for name in PRODUCERS[1:]))
@@ -156,7 +156,7 @@ def test_equal_stakes_are_ranked_by_key_and_those_without_any_do_not_serve() -> 
     assert KEYS["rich candidate"] not in serving
 
 
-def test_fewer_delegates_than_places_repeat_their_order() -> None:
+def test_fewer_delegates_than_seats_repeat_their_order() -> None:
     chain = chain_of(delegates=10)
     schedule = schedule_of(chain)
     order = schedule.order(3)
@@ -198,7 +198,7 @@ def test_votes_replace_no_more_seats_in_one_epoch_than_a_quorum_can_spare() -> N
         assert {delegate.key for delegate in schedule_of(chain).delegates} == serving
 
 
-def test_who_has_lost_all_votes_may_have_to_serve_on_for_an_epoch() -> None:
+def test_a_delegate_without_votes_may_serve_one_more_epoch() -> None:
     chain = chain_of(epoch_rounds=1)
     gone = [
         (owner, name)
@@ -238,7 +238,7 @@ def test_slots_without_a_block_are_missed_by_their_owner() -> None:
     assert sum(record.missed for record in found.values()) == 2
 
 
-def test_who_misses_more_than_half_of_its_slots_is_put_last() -> None:
+def test_a_delegate_that_misses_over_half_its_slots_is_ranked_last() -> None:
     chain = chain_of(delegates=4)
     stake = tx.Stake(ALICE, 10, b"s" * 16, KEYS["candidate"])  # far less than the others have
     assert chain.titles(chain.signed(stake, "alice")) == ["ok"]
@@ -256,7 +256,7 @@ def test_who_misses_more_than_half_of_its_slots_is_put_last() -> None:
     assert set(records(chain)) == set(PRODUCERS)
 
 
-def test_half_of_the_slots_is_not_more_than_half() -> None:
+def test_missing_exactly_half_the_slots_is_not_a_fault() -> None:
     assert not Delegate(LETTERS[0], made=2, missed=2).is_faulty
     assert Delegate(LETTERS[0], made=2, missed=3).is_faulty
     assert Delegate(LETTERS[0], made=9, withheld=1).is_faulty
@@ -279,7 +279,7 @@ def test_no_more_than_a_third_is_suspended_the_worst_first() -> None:
     assert len(set(schedule_of(chain).serving(chain.slot)) & {KEYS[name] for name in PRODUCERS}) == 3
 
 
-def test_the_suspended_serve_where_nobody_takes_their_place() -> None:
+def test_suspended_delegates_serve_if_there_is_no_replacement() -> None:
     chain = chain_of(delegates=4)
     without(chain, "node-2", 13)
     _, past = dpos.last_epoch(chain.version)
@@ -311,7 +311,7 @@ def test_a_commitment_that_falls_due_in_a_round_without_blocks_lapses() -> None:
     assert sum(record.withheld for record in records(chain).values()) == 0
 
 
-def test_empty_epochs_count_nothing_against_anybody_but_the_rest_of_the_last_one_does() -> None:
+def test_missed_slots_are_not_counted_for_wholly_empty_epochs() -> None:
     chain = chain_of(delegates=4, epoch_rounds=3)
     chain.run(2)
     chain.block(at=chain.header(12 * 50 + 3))
@@ -347,7 +347,7 @@ def spoiled(chain: Chain, name: str) -> tuple[bytes, dict[str, object]]:
     ["no proof", "a proof of two fields", "no commitment", "a reveal of 31 bytes", "no reveal", "another secret",
      "another delegate", "a stranger", "the slot of the parent", "an earlier slot"],
 )  # fmt: skip
-def test_a_block_that_does_not_fit_is_not_executed(name: str) -> None:
+def test_an_invalid_block_is_not_executed(name: str) -> None:
     chain = chain_of()
     chain.run(9)
     code, changes = spoiled(chain, name)
@@ -358,7 +358,7 @@ def test_a_block_that_does_not_fit_is_not_executed(name: str) -> None:
     assert chain.version.root() == root
 
 
-def test_a_secret_is_not_opened_where_none_is_due() -> None:
+def test_a_secret_cannot_be_revealed_unless_due() -> None:
     chain = chain_of()
     chain.run(2)
     header = chain.header()

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from p2pledger.engine.ledger.elections.lwma import next_difficulty
 
 
-def test_by_hand() -> None:
+def test_difficulty_matches_a_worked_example() -> None:
     """N = 3, T = 10: weights 1, 2, 3."""
     # Intervals 10, 10, 10: L = 60, difficulties 300; 300 * 10 * 4 * 99 / (200 * 60) = 99.
     assert next_difficulty([(0, 100), (10, 100), (20, 100), (30, 100)], 10, 3) == 99
@@ -22,7 +22,7 @@ def test_by_hand() -> None:
     assert next_difficulty([(0, 100)], 10, 3) == 99
 
 
-def test_one_block_changes_only_so_much() -> None:
+def test_one_block_has_a_bounded_effect_on_difficulty() -> None:
     # Intervals count at most 6 T: 60 * 6 = 360: 300 * 10 * 4 * 99 / (200 * 360) = 16.5.
     assert next_difficulty([(0, 100), (10**6, 100), (10**7, 100), (10**9, 100)], 10, 3) == 16
     # T = 21: the weighted sum, here 6, counts at least N N T / 20 = 9.45, rounded up to 10.
@@ -35,7 +35,7 @@ windows = st.lists(st.tuples(st.integers(0, 2**48), st.integers(1, 2**64 - 1)), 
 
 
 @given(windows, st.integers(1, 100_000), st.integers(1, 50))
-def test_it_is_bounded_by_the_mean_whatever_the_times_are(
+def test_difficulty_is_bounded_by_the_mean_for_any_timestamps(
     window: list[tuple[int, int]], interval: int, size: int
 ) -> None:
     found = next_difficulty(window, interval, size)
@@ -65,7 +65,7 @@ def mine(power: float, window: list[tuple[int, int]], blocks: int, dice: random.
     return intervals
 
 
-def test_the_rate_converges_and_follows_the_power() -> None:
+def test_the_block_rate_converges_and_tracks_hash_power() -> None:
     """From a first guess that is far off, and again after the power grew tenfold and shrank to a fifth."""
     dice, window = random.Random(5), [(0, 65_536)]
     mine(2_000, window, 300, dice)

@@ -6,12 +6,12 @@ from tests.engine.ledger.engines import PRODUCERS, Chain, network
 from tests.market.small_market import altered, key
 
 
-def test_they_are_the_validators_of_the_genesis() -> None:
+def test_authorities_are_the_genesis_validators() -> None:
     chain = Chain(network("poa"))
     assert poa.authorities(chain.version) == chain.genesis.validator_set
 
 
-def test_weights_stay_with_those_who_are_left() -> None:
+def test_remaining_authorities_keep_their_weights() -> None:
     version = Chain(network("poa")).version
     keys = sorted(key(name).public_key for name in PRODUCERS)
     for number, culprit in enumerate(keys[:3]):
@@ -23,7 +23,7 @@ def test_weights_stay_with_those_who_are_left() -> None:
     assert len(poa.authorities(version)) == 4, "nobody to go on with: all stay"
 
 
-def test_a_stranger_on_record_concerns_nobody() -> None:
+def test_evidence_against_an_unknown_key_changes_no_authority() -> None:
     chain = Chain(network("poa"))
     version = altered(chain.version, Table.EVIDENCE, evidence_key(b"s" * 32, 0), EvidenceRow(1, 3, 5).encode())
     assert poa.authorities(version) == chain.genesis.validator_set

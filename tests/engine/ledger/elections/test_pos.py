@@ -23,7 +23,7 @@ def test_coin_age_is_amount_times_heights_up_to_the_cap() -> None:
     assert [pos.coin_age(stake, height, 5) for height in (9, 10, 11, 15, 16, 10**9)] == [0, 0, 7, 35, 35, 35]
 
 
-def test_coin_age_has_128_bits_and_more_is_cut_where_it_is_compared() -> None:
+def test_coin_age_saturates_at_128_bits_in_comparisons() -> None:
     whale = Stake(ALICE, U64_MAX, 0, KEYS[0])
     age = pos.coin_age(whale, 2**63, 2**63 - 1)
     assert age == U64_MAX * (2**63 - 1)
@@ -93,7 +93,7 @@ def test_modifiers_are_fixed_some_blocks_before_they_are_used() -> None:
     assert used == [modifiers[max(0, height - 3)] for height in range(1, 9)]
 
 
-def test_nothing_that_a_producer_puts_into_its_block_moves_its_draws() -> None:
+def test_block_content_cannot_influence_the_producers_draws() -> None:
     """Two chains of the same producers and slots, with other transactions and times: the same modifiers and targets."""
     here, there = Chain(network("pos")), Chain(network("pos"))
     for _ in range(15):

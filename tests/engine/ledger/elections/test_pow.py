@@ -12,7 +12,7 @@ def chain_of(**parameters: int) -> Chain:
     return Chain(network("pow", **parameters))
 
 
-def test_a_target_lets_one_hash_in_so_many_win() -> None:
+def test_the_target_is_the_inverse_of_the_difficulty() -> None:
     assert pow.target_of(1) == 2**256 - 1
     assert pow.target_of(2) == 2**255 - 1
     assert pow.target_of(65_536) == 2**240 - 1
@@ -41,7 +41,7 @@ def test_the_window_holds_the_newest_blocks() -> None:
 
 
 @pytest.mark.parametrize(("step_ms", "end"), [(1, U64_MAX), (10**9, 1)])
-def test_difficulty_stays_within_64_bits_however_long_it_goes_one_way(step_ms: int, end: int) -> None:
+def test_difficulty_stays_within_64_bits_under_sustained_drift(step_ms: int, end: int) -> None:
     chain = chain_of(initial_difficulty=1_000, difficulty_window=3)
     for _ in range(120):
         chain.block(at=chain.header(time_ms=chain.last.time_ms + step_ms))

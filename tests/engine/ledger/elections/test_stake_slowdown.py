@@ -12,7 +12,7 @@ MAX_SLOWDOWN = 32
 
 
 @pytest.mark.parametrize(("count", "cap", "divisor"), [(16, 16, 10), (100, 1_000, 16), (100, 1_000, 1)])
-def test_a_new_stake_in_place_of_rested_ones_keeps_blocks_coming(count, cap, divisor):
+def test_replacing_aged_stakes_with_a_new_one_slows_blocks_by_a_bounded_factor(count, cap, divisor):
     chain = founded([64_000 // count] * count, coin_age_cap=cap)
     for _ in range(200):
         produce(chain)
@@ -56,7 +56,7 @@ def test_a_late_block_lowers_the_difficulty_to_its_floor_only_while_stake_leaves
     assert (ratio == pytest.approx(64, rel=0.001)) if is_lowered else (ratio > 96)
 
 
-def test_staking_and_withdrawing_in_one_block_leaves_the_difficulty():
+def test_staking_and_withdrawing_in_one_block_keeps_the_difficulty():
     chains = [founded([1_000] * 50, coin_age_cap=1_000) for _ in range(2)]
     large = stake(50_000)
     for chain, operations in zip(chains, ([], [large, tx.Unstake(ALICE, large.id)] * 5), strict=True):

@@ -69,7 +69,7 @@ def test_a_large_stake_that_comes_and_goes_locks_nobody():
 
 
 @pytest.mark.parametrize(("engine", "rules_version"), [("pos", 4), ("dpos", 5)])
-def test_earlier_rules_and_delegates_let_the_last_stake_go(engine, rules_version):
+def test_earlier_rules_and_dpos_allow_withdrawing_the_last_stake(engine, rules_version):
     chain, (last,) = founded(1_000, engine=engine, rules_version=rules_version)
     assert (send(chain, last), total(chain)) == (["ok"], None)
 
