@@ -64,7 +64,7 @@ def test_mutated_bytes_are_decoded_or_refused_alike(compiled: ModuleType) -> Non
     inputs = [bytes([head]) + tail for head in range(256) for tail in (b"", b"\0", b"\x80", b"\1\0", bytes(8))]
     for original in (_reference.encode_value(MIXED), b"\x91" * 16 + b"\0", samples.certificate().encode()):
         inputs += [original[:size] for size in range(len(original))]
-        inputs += samples.spoiled_bytes(original, rng, 2_000)
+        inputs += samples.mutated_bytes(original, rng, 2_000)
     outcomes = [outcome(_reference.decode_value, data) for data in inputs]
     assert [outcome(compiled.decode_value, data) for data in inputs] == outcomes
     assert 500 < sum(one.startswith("ValueError") for one in outcomes) < len(inputs) - 500

@@ -151,7 +151,7 @@ def sample_messages() -> list[messages.Message]:
 _TYPE_BYTES = (0x00, 0x7F, 0x80, 0x90, 0xA1, 0xC0, 0xC1, 0xC4, 0xC9, 0xCA, 0xCC, 0xCF, 0xD0, 0xDC, 0xDD, 0xFF)
 
 
-def spoiled_bytes(data: bytes, dice: random.Random, count: int) -> Iterator[bytes]:
+def mutated_bytes(data: bytes, dice: random.Random, count: int) -> Iterator[bytes]:
     """``count`` different strings near ``data``: flipped, cut, doubled, exchanged, with foreign type bytes in it."""
     for _ in range(count):
         mutant = bytearray(data)
@@ -182,7 +182,7 @@ _STRANGE: tuple[Value, ...] = (
 )  # fmt: skip
 
 
-def _spoil(value: Value, dice: random.Random) -> Value:
+def _mutate(value: Value, dice: random.Random) -> Value:
     if type(value) is tuple and value and dice.random() < 0.85:
         at = dice.randrange(len(value))
         match dice.randrange(12):
@@ -195,7 +195,7 @@ def _spoil(value: Value, dice: random.Random) -> Value:
             case 3:
                 return value[::-1]
             case _:
-                return (*value[:at], _spoil(value[at], dice), *value[at + 1 :])
+                return (*value[:at], _mutate(value[at], dice), *value[at + 1 :])
     if type(value) is int and dice.random() < 0.5:
         return max(0, min(2**64 - 1, value + dice.choice((-1, 1))))
     if type(value) is bytes and value and dice.random() < 0.5:
@@ -204,10 +204,10 @@ def _spoil(value: Value, dice: random.Random) -> Value:
     return dice.choice(_STRANGE)
 
 
-def spoiled_values(data: bytes, dice: random.Random, count: int) -> Iterator[bytes]:
+def mutated_values(data: bytes, dice: random.Random, count: int) -> Iterator[bytes]:
     """Canonical encodings of values near the one in ``data``: what the second line of defence must judge."""
     value = msgpack.unpackb(data, use_list=False)
     for _ in range(count):
-        mutant = encode(_spoil(value, dice))
+        mutant = encode(_mutate(value, dice))
         if mutant != data:
             yield mutant

@@ -139,7 +139,7 @@ def test_a_corrupted_batch_is_refused_or_has_another_digest() -> None:
     batch = core.encode_batch(NETWORK, maker.public_key, 0, 1, samples.signed_transactions())
     data, limits = sign_batch(batch, maker), core.Limits(100, 256, 16, 65_536, 100)
     digest = core.batch_digest(batch)
-    for mutant in samples.spoiled_bytes(data, random.Random(4), 1_500):
+    for mutant in samples.mutated_bytes(data, random.Random(4), 1_500):
         try:
             columns = core.scan_batch(mutant, NETWORK, limits)
         except core.MalformedBytes:

@@ -22,7 +22,7 @@ def read(data: bytes) -> Value:
     return decode(data, limit_bytes=100_000, what="value")
 
 
-def by_hand(value: Value) -> bytes:
+def reference_encode(value: Value) -> bytes:
     """The table of docs/reference/protocol/encoding.md, written a second time."""
     if value is None:
         return b"\xc0"
@@ -47,7 +47,7 @@ def by_hand(value: Value) -> bytes:
         if len(data) < 32:
             return bytes([0xA0 | len(data)]) + data
         return _head(len(data), ((0xFF, b"\xd9", ">B"), (0xFFFF, b"\xda", ">H"), (2**32 - 1, b"\xdb", ">I"))) + data
-    items = b"".join(by_hand(item) for item in value)
+    items = b"".join(reference_encode(item) for item in value)
     if len(value) < 16:
         return bytes([0x90 | len(value)]) + items
     return _head(len(value), ((0xFFFF, b"\xdc", ">H"), (2**32 - 1, b"\xdd", ">I"))) + items
@@ -61,7 +61,7 @@ def _head(length: int, forms: tuple[tuple[int, bytes, str], ...]) -> bytes:
 @given(values)
 def test_a_value_is_encoded_in_its_shortest_form_and_read_back(value: Value) -> None:
     data = encode(value)
-    assert data == by_hand(value)
+    assert data == reference_encode(value)
     assert read(data) == value
     assert read(memoryview(data)) == value
 
@@ -69,16 +69,16 @@ def test_a_value_is_encoded_in_its_shortest_form_and_read_back(value: Value) -> 
 @pytest.mark.parametrize("edge", [0, 127, 128, 255, 256, 65_535, 65_536, 2**32 - 1, 2**32, U64_MAX])
 def test_integer_encoding_changes_at_width_boundaries(edge: int) -> None:
     assert read(encode(edge)) == edge
-    assert encode(edge) == by_hand(edge)
+    assert encode(edge) == reference_encode(edge)
 
 
 @pytest.mark.parametrize("length", [0, 31, 32, 255, 256, 65_535, 65_536])
 def test_length_encoding_changes_at_width_boundaries(length: int) -> None:
     for value in (b"x" * length, "x" * length):
-        assert encode(value) == by_hand(value)
+        assert encode(value) == reference_encode(value)
         assert read(encode(value)) == value
     for items in (15, 16, 65_535, 65_536):
-        assert encode((0,) * items) == by_hand((0,) * items)
+        assert encode((0,) * items) == reference_encode((0,) * items)
 
 
 @given(st.binary(max_size=60))

@@ -24,7 +24,7 @@ from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from tests.primitives import samples
-from tests.primitives.samples import KEYS, NETWORK, SIGNERS, VALIDATORS, spoiled_bytes, spoiled_values
+from tests.primitives.samples import KEYS, NETWORK, SIGNERS, VALIDATORS, mutated_bytes, mutated_values
 
 NOTARISE, NULLIFY, FINALISE = VoteKind.NOTARISE, VoteKind.NULLIFY, VoteKind.FINALISE
 BLOCK, OTHER = b"B" * 32, b"O" * 32
@@ -34,7 +34,7 @@ def validators_of(epoch: int) -> Validators | None:
     return VALIDATORS if epoch == 0 else None
 
 
-def judge(first: bytes, second: bytes, network_id: bytes = NETWORK) -> Culprit | str:
+def check_both_orders(first: bytes, second: bytes, network_id: bytes = NETWORK) -> Culprit | str:
     found = check_evidence(first, second, network_id, validators_of)
     turned = check_evidence(second, first, network_id, validators_of)
     if isinstance(found, str) or isinstance(turned, str):
@@ -57,7 +57,7 @@ def ballot(kind: VoteKind, block: bytes = BLOCK, signer: int = 2, view: int = 30
     ],
 )
 def test_votes_that_contradict_each_other_convict_their_signer(first: bytes, second: bytes) -> None:
-    assert judge(first, second) == Culprit(VALIDATORS.members[2].key, 0, EvidenceKind.VOTES, 300)
+    assert check_both_orders(first, second) == Culprit(VALIDATORS.members[2].key, 0, EvidenceKind.VOTES, 300)
 
 
 @pytest.mark.parametrize(
@@ -73,22 +73,24 @@ def test_votes_that_contradict_each_other_convict_their_signer(first: bytes, sec
 )
 def test_honest_votes_are_not_evidence(first: bytes, second: bytes) -> None:
     """Among it: to notarise a leader's one block and to finalise its other one, which the others notarised."""
-    assert judge(first, second) == "no_contradiction"
+    assert check_both_orders(first, second) == "no_contradiction"
 
 
 def test_one_statement_twice_is_no_evidence_whatever_its_signatures() -> None:
     vote = samples.vote(2)
-    assert judge(vote.encode(), vote.encode()) == "same_statement"
-    assert judge(vote.encode(), replace(vote, signature=bytes(64)).encode()) == "same_statement"
+    assert check_both_orders(vote.encode(), vote.encode()) == "same_statement"
+    assert check_both_orders(vote.encode(), replace(vote, signature=bytes(64)).encode()) == "same_statement"
 
 
 def test_forged_and_foreign_votes_convict_nobody() -> None:
     first, second = samples.vote(2), samples.vote(2, block=OTHER)
-    assert judge(first.encode(), replace(second, signature=bytes(64)).encode()) == "bad_signature"
-    assert judge(first.encode(), second.encode(), b"another8") == "bad_signature"
-    assert judge(replace(first, signer=4).encode(), replace(second, signer=4).encode()) == "unknown_signer"
-    assert judge(replace(first, epoch=1).encode(), replace(second, epoch=1).encode()) == "unknown_epoch"
-    assert judge(replace(first, epoch=1).encode(), second.encode()) == "no_contradiction", "epochs are worlds apart"
+    assert check_both_orders(first.encode(), replace(second, signature=bytes(64)).encode()) == "bad_signature"
+    assert check_both_orders(first.encode(), second.encode(), b"another8") == "bad_signature"
+    assert check_both_orders(replace(first, signer=4).encode(), replace(second, signer=4).encode()) == "unknown_signer"
+    assert check_both_orders(replace(first, epoch=1).encode(), replace(second, epoch=1).encode()) == "unknown_epoch"
+    assert check_both_orders(replace(first, epoch=1).encode(), second.encode()) == "no_contradiction", (
+        "epochs are worlds apart"
+    )
 
 
 def sealed(height: int, slot: int, confirm_from: int | None = None, *, key: int = 0, mark: int = 0) -> Block:
@@ -102,10 +104,12 @@ def sealed(height: int, slot: int, confirm_from: int | None = None, *, key: int 
 
 def test_two_blocks_in_one_slot_convict_their_producer() -> None:
     one, other = sealed(5, 9), sealed(5, 9, mark=1)
-    assert judge(sealed_header(one), sealed_header(other)) == Culprit(KEYS[0].public_key, 0, EvidenceKind.SEALS, 9)
-    assert judge(sealed_header(one), sealed_header(sealed(6, 10))) == "no_contradiction"
-    assert judge(sealed_header(one), sealed_header(sealed(5, 9, key=1))) == "no_contradiction"
-    assert judge(sealed_header(one), sealed_header(one)) == "same_statement"
+    assert check_both_orders(sealed_header(one), sealed_header(other)) == Culprit(
+        KEYS[0].public_key, 0, EvidenceKind.SEALS, 9
+    )
+    assert check_both_orders(sealed_header(one), sealed_header(sealed(6, 10))) == "no_contradiction"
+    assert check_both_orders(sealed_header(one), sealed_header(sealed(5, 9, key=1))) == "no_contradiction"
+    assert check_both_orders(sealed_header(one), sealed_header(one)) == "same_statement"
 
 
 @pytest.mark.parametrize(
@@ -126,7 +130,7 @@ def test_ranges_of_one_key_that_share_a_height_convict_it(
 ) -> None:
     """(height, confirmed from): a range ends at the height of its block, and one that begins above it is empty."""
     one, other = sealed(mine[0], 40, mine[1]), sealed(theirs[0], 41, theirs[1], mark=1)
-    found = judge(sealed_header(one), sealed_header(other))
+    found = check_both_orders(sealed_header(one), sealed_header(other))
     assert isinstance(found, Culprit) is guilty, found
 
 
@@ -142,7 +146,7 @@ def test_a_producer_that_confirms_from_above_its_greatest_height_is_never_convic
         made.append(sealed(height, slot, confirm_from, mark=slot))
         greatest = max(greatest, height)
     one, other = data.draw(st.permutations(made))[:2]
-    assert judge(sealed_header(one), sealed_header(other)) == "no_contradiction"
+    assert check_both_orders(sealed_header(one), sealed_header(other)) == "no_contradiction"
 
 
 def test_heights_that_a_proof_confirms() -> None:
@@ -156,20 +160,24 @@ def test_heights_that_a_proof_confirms() -> None:
 def test_forged_and_foreign_seals_convict_nobody() -> None:
     one, other = sealed(5, 9), sealed(5, 9, mark=1)
     forged = Block(other.header, (), one.seal)
-    assert judge(sealed_header(one), sealed_header(forged)) == "bad_signature"
-    assert judge(sealed_header(one), sealed_header(other), b"another8") == "wrong_network"
-    assert judge(sealed_header(one), sealed_header(Block(other.header, ()))) == "malformed", "no seal at all"
-    assert judge(sealed_header(one), ballot(NOTARISE)) == "mixed_kinds"
+    assert check_both_orders(sealed_header(one), sealed_header(forged)) == "bad_signature"
+    assert check_both_orders(sealed_header(one), sealed_header(other), b"another8") == "wrong_network"
+    assert check_both_orders(sealed_header(one), sealed_header(Block(other.header, ()))) == "malformed", (
+        "no seal at all"
+    )
+    assert check_both_orders(sealed_header(one), ballot(NOTARISE)) == "mixed_kinds"
 
 
 def test_bytes_that_are_no_statements_are_malformed() -> None:
     good = ballot(NOTARISE)
     for bad in (b"", b"\xc0", encode((1, 2)), encode(()), good + b"\0", bytes(MAX_STATEMENT_BYTES + 1), encode("x")):
-        assert judge(good, bad) == "malformed"
+        assert check_both_orders(good, bad) == "malformed"
     dice = random.Random(4)
     for statement in (good, sealed_header(sealed(5, 9, 3))):
-        for mutant in (*spoiled_bytes(statement, dice, 400), *spoiled_values(statement, dice, 400)):
-            assert not isinstance(judge(statement, mutant), Culprit), "no mutant of one statement convicts its signer"
+        for mutant in (*mutated_bytes(statement, dice, 400), *mutated_values(statement, dice, 400)):
+            assert not isinstance(check_both_orders(statement, mutant), Culprit), (
+                "no mutant of one statement convicts its signer"
+            )
 
 
 def test_evidence_round_trips_and_says_its_kind() -> None:
@@ -189,5 +197,5 @@ def test_a_key_of_the_epoch_signs_under_its_own_index_only() -> None:
     """A vote names a place in the set; the key that stands there must have signed it."""
     first, second = (samples.vote(2, block=block) for block in (BLOCK, OTHER))
     moved = [replace(vote, signer=1).encode() for vote in (first, second)]
-    assert judge(*moved) == "bad_signature"
+    assert check_both_orders(*moved) == "bad_signature"
     assert SIGNERS[2].public_key == VALIDATORS.members[2].key

@@ -84,8 +84,8 @@ DECODERS = [
 
 
 def spoiled(original: bytes, dice: random.Random, count: int) -> Iterator[bytes]:
-    yield from samples.spoiled_bytes(original, dice, count)
-    yield from samples.spoiled_values(original, dice, count)
+    yield from samples.mutated_bytes(original, dice, count)
+    yield from samples.mutated_values(original, dice, count)
 
 
 @pytest.mark.parametrize("decoder", DECODERS, ids=lambda decoder: decoder.name)
@@ -130,7 +130,7 @@ def test_noise_is_refused() -> None:
 def test_corrupted_policies_are_refused_or_mean_exactly_their_values() -> None:
     original = encode(Policy.of(*(key.public_key for key in samples.KEYS), threshold=3).values())
     policies = Decoder("policy", through_policy, [original])
-    for mutant in samples.spoiled_values(original, random.Random(2), 3_000):
+    for mutant in samples.mutated_values(original, random.Random(2), 3_000):
         code, again = outcome_of(policies, mutant)
         assert (code, again) in (("malformed", None), ("", mutant))
 
@@ -230,7 +230,7 @@ def test_checking_the_shape_agrees_with_reading_each_field(
 
     rng, inputs, count = random.Random(27), list(originals), 1_500 // len(originals)
     for original in originals:
-        inputs += [*samples.spoiled_bytes(original, rng, count // 3), *samples.spoiled_values(original, rng, count)]
+        inputs += [*samples.mutated_bytes(original, rng, count // 3), *samples.mutated_values(original, rng, count)]
     by_shape = [outcome(data) for data in inputs]
     monkeypatch.setattr(core, "has_shape", lambda value, shape: False)
     assert [outcome(data) for data in inputs] == by_shape

@@ -13,7 +13,7 @@ from p2pledger.primitives.errors import P2PLedgerError
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 
 
-def local(validators=1, **options):
+def local_cluster(validators=1, **options):
     return Cluster(validators, seed=7, **{"processes": validators > 1, "index": False} | options)
 
 
@@ -43,16 +43,16 @@ async def bonds(ledger, who):
     return (await ledger.holdings(who)).get(BOND, 0)
 
 
-def gift(target="broker-2", amount=1, source="broker-1", **more):
+def transfer_call(target="broker-2", amount=1, source="broker-1", **more):
     return "transfer", {"source": source, "target": target, "asset": BOND, "amount": amount, **more}
 
 
-async def give(ledger, *arguments, **named):
-    name, fields = gift(*arguments, **named)
+async def send_transfer(ledger, *arguments, **named):
+    name, fields = transfer_call(*arguments, **named)
     return await ledger.do(name, **fields)
 
 
-async def together(*calls):
+async def gather(*calls):
     """Return the result or the error of each coroutine."""
     results = [None] * len(calls)
 

@@ -16,7 +16,7 @@ from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.market.repos import AgreeRepoTerms
 from p2pledger.primitives.notation.descriptions import defaults_of
 from p2pledger.primitives.text.rates import NO_RATE
-from tests.client.api.world_node import Node
+from tests.client.api.world_node import WorldNode
 from tests.market.closing import close
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, START_MS, account, founded
 
@@ -26,7 +26,7 @@ LINK = AgreeLink(b"CSDC", b"CCDC", BOND[:12], 500, UNTIL_MS)
 REPO = AgreeRepoTerms(ALICE, BOB, CASH, (Eligible(BOND, NO_RATE),), (BROKER,), threshold=70, grace_days=5)
 
 
-class EarlierNode(Node):
+class EarlierNode(WorldNode):
     """Has rows, and no view of the present terms."""
 
     async def query(self, kind, name, arguments):
@@ -36,7 +36,7 @@ class EarlierNode(Node):
         return SimpleNamespace(value=self.world.version.get(table, key))
 
 
-def amended(world, terms, node=Node, **changes):
+def amended(world, terms, node=WorldNode, **changes):
     """Return the operation that a client sends if it is given the required fields and these."""
     defaults = {name: value for name, value in defaults_of(type(terms)).items() if name not in changes}
     named = {field.name for field in terms.form} - defaults.keys()
@@ -55,7 +55,7 @@ def amended(world, terms, node=Node, **changes):
 def test_only_the_named_terms_change(terms, signers, changes):
     world = founded()
     world.do(TrustIssuer(account("operator"), "country", BROKER, True), "operator")
-    for node in (Node, EarlierNode):
+    for node in (WorldNode, EarlierNode):
         assert amended(world, terms, node, **changes) == replace(terms, **defaults_of(type(terms)) | changes)
     world.do(terms, *signers)
     assert amended(world, terms, **changes) == replace(terms, **changes)

@@ -13,7 +13,7 @@ from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.rpc import batching
 from p2pledger.primitives.responses.freshness import OF_THE_PRESENT
 from p2pledger.primitives.responses.queries import PartyAnswer
-from tests.client.api.market_calls import BOND, CASH, bonds, give, local, register, requests_of, together
+from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, register, requests_of, send_transfer
 
 pytestmark = pytest.mark.slow
 
@@ -23,17 +23,17 @@ def trade(ledger, seller="broker-1", buyer="broker-2", **more):
 
 
 async def test_a_call_with_known_names_makes_one_read_and_one_submission():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         alice = await register(ledger, "Alice")
         (await trade(ledger)).check()
-        (await give(ledger, alice)).check()
+        (await send_transfer(ledger, alice)).check()
         offer = {"gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1, "expires_ms": "1h"}
         for call in (
             trade(ledger),
             trade(ledger, once="T-1"),
-            give(ledger, alice),
-            give(ledger, "Alice"),
+            send_transfer(ledger, alice),
+            send_transfer(ledger, "Alice"),
             ledger.market.place_offer(by="broker-1", **offer),
         ):
             with requests_of(ledger) as requests:
@@ -45,7 +45,7 @@ async def test_a_call_with_known_names_makes_one_read_and_one_submission():
 
 
 async def test_a_lone_call_waits_for_no_timer():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         (await trade(ledger)).check()
         with requests_of(ledger) as requests:
@@ -57,20 +57,20 @@ async def test_a_lone_call_waits_for_no_timer():
 
 
 async def test_concurrent_calls_share_reads_and_submissions():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         setup = await cluster.ledger()
         names = [f"Investor {letter}" for letter in "ABCDEFGH"]
         for name in names:
             await register(setup, name)
         ledger = await cluster.ledger()
         with requests_of(ledger) as requests:
-            outcomes = await together(*[give(ledger, names[at % 8]) for at in range(256)])
+            outcomes = await gather(*[send_transfer(ledger, names[at % 8]) for at in range(256)])
         assert all(outcome.ok for outcome in outcomes)
         assert len({outcome.id for outcome in outcomes}) == 256
         assert requests["assets"] == 1
         assert requests.total() < 256 / 4, requests
         with requests_of(ledger) as requests:
-            issued = await together(
+            issued = await gather(
                 *[ledger.do("issue", asset=CASH, target=names[at % 8], amount=at + 1) for at in range(64)]
             )
         assert all(outcome.ok for outcome in issued)
@@ -79,39 +79,43 @@ async def test_concurrent_calls_share_reads_and_submissions():
 
 
 async def test_a_refusal_a_cancellation_or_a_timeout_concerns_one_call():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         await register(ledger, "Alice")
-        (await give(ledger, "Alice")).check()
+        (await send_transfer(ledger, "Alice")).check()
 
         async def cancelled(turns):
             async with trio.open_nursery() as nursery:
-                nursery.start_soon(lambda: give(ledger, "Alice", once=f"cancelled {turns}"))
+                nursery.start_soon(lambda: send_transfer(ledger, "Alice", once=f"cancelled {turns}"))
                 for _ in range(turns):
                     await trio.lowlevel.checkpoint()
                 nursery.cancel_scope.cancel()
 
-        calls = [give(ledger, "Alice", 10**9), give(ledger, "Alicia"), give(ledger, "Alice", source="00" * 32)]
-        calls += [give(ledger, timeout_s=0.000_5), *map(cancelled, range(10))]
-        results = await together(*calls, *[give(ledger, "Alice") for _ in range(20)])
+        calls = [
+            send_transfer(ledger, "Alice", 10**9),
+            send_transfer(ledger, "Alicia"),
+            send_transfer(ledger, "Alice", source="00" * 32),
+        ]
+        calls += [send_transfer(ledger, timeout_s=0.000_5), *map(cancelled, range(10))]
+        results = await gather(*calls, *[send_transfer(ledger, "Alice") for _ in range(20)])
         assert results[0].reason is Reason.INSUFFICIENT_FREE
         assert [error.code for error in results[1:4]] == ["unknown_account", "unknown_account", "timeout"]
         assert all(outcome.ok for outcome in results[14:])
         for turns in range(10):
-            (await give(ledger, "Alice", once=f"cancelled {turns}")).check()
+            (await send_transfer(ledger, "Alice", once=f"cancelled {turns}")).check()
         assert await bonds(ledger, "Alice") == 1 + 20 + 10
 
 
 @pytest.mark.slow
 async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
-    async with local(processes=True) as cluster:
+    async with local_cluster(processes=True) as cluster:
         ledger = await cluster.ledger()
-        (await give(ledger)).check()
+        (await send_transfer(ledger)).check()
         before = await bonds(ledger, "broker-2")
 
         async def impatient():
             try:
-                return await give(ledger, once="T-1", timeout_s=2)
+                return await send_transfer(ledger, once="T-1", timeout_s=2)
             finally:
                 cluster.heal()
 
@@ -123,11 +127,11 @@ async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
 
         async def repeat():
             await submitted.wait()
-            return await give(ledger, once="T-1")
+            return await send_transfer(ledger, once="T-1")
 
         ledger.client.submit, submitted = pause_first, trio.Event()
         with requests_of(ledger) as requests:
-            late, repeated, other = await together(impatient(), repeat(), give(ledger))
+            late, repeated, other = await gather(impatient(), repeat(), send_transfer(ledger))
         assert isinstance(late, NotFinalInTime)
         assert other.ok
         assert repeated.id == late.transaction_id
@@ -137,7 +141,7 @@ async def test_calls_that_leave_a_pending_request_do_not_affect_the_others():
 
 async def test_the_queue_is_bounded(monkeypatch):
     monkeypatch.setattr(batching, "MAX_QUEUED", 8)
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         client, opened, sent = await cluster.client(), trio.Event(), []
 
         async def send(items):
@@ -153,19 +157,19 @@ async def test_the_queue_is_bounded(monkeypatch):
             assert len(batcher._queue) == 8  # A call that waits for room looks like a queued one.
             opened.set()
 
-        *results, _ = await together(*[batcher.run([at], 1) for at in range(100)], watch())
+        *results, _ = await gather(*[batcher.run([at], 1) for at in range(100)], watch())
         assert results == [[-at] for at in range(100)]
         assert max(map(len, sent)) == 4
 
 
 async def test_closing_the_client_ends_its_shared_requests():
-    async with local() as cluster, trio.open_nursery() as nursery:
+    async with local_cluster() as cluster, trio.open_nursery() as nursery:
 
         async def hangs(items):
             await trio.sleep_forever()
 
         async def waits(batcher):
-            assert [each.code for each in await together(*[batcher.run([1], 1) for _ in range(5)])] == [
+            assert [each.code for each in await gather(*[batcher.run([1], 1) for _ in range(5)])] == [
                 "connection_lost"
             ] * 5
 
@@ -176,23 +180,23 @@ async def test_closing_the_client_ends_its_shared_requests():
 
 
 async def test_idempotency_key_holds_across_concurrent_calls_and_a_restart(tmp_path, monkeypatch):
-    async with local(directory=tmp_path / "cluster") as cluster:
+    async with local_cluster(directory=tmp_path / "cluster") as cluster:
         options = {"member": "broker-1", "outbox": tmp_path / "outbox"}
         async with p2pledger.connect(cluster.directory, **options) as ledger:
-            (await give(ledger)).check()
+            (await send_transfer(ledger)).check()
             before, syncs, fsync = await bonds(ledger, "broker-2"), Counter(), os.fsync
             monkeypatch.setattr(os, "fsync", lambda file: (syncs.update([os.fstat(file).st_ino]), fsync(file)))
-            first = await together(*[give(ledger, once=f"T-{at % 50}") for at in range(150)])
+            first = await gather(*[send_transfer(ledger, once=f"T-{at % 50}") for at in range(150)])
             assert first[:50] == first[50:100] == first[100:]
             assert len({each.id for each in first}) == 50
             assert 0 < syncs[options["outbox"].stat().st_ino] < 10
-            results = await together(give(ledger, once="U"), give(ledger, amount=2, once="U"))
+            results = await gather(send_transfer(ledger, once="U"), send_transfer(ledger, amount=2, once="U"))
             [(amount, done)] = [(at + 1, each) for at, each in enumerate(results) if each.code != "name_reused"]
             assert done.ok
             with trio.move_on_after(0.01):
-                await together(*[give(ledger, once=f"T-{at}") for at in range(50, 100)])
+                await gather(*[send_transfer(ledger, once=f"T-{at}") for at in range(50, 100)])
         async with p2pledger.connect(cluster.directory, **options) as ledger:
-            again = await together(*[give(ledger, once=f"T-{at}") for at in range(100)])
+            again = await gather(*[send_transfer(ledger, once=f"T-{at}") for at in range(100)])
             assert again[:50] == first[:50]
             assert all(outcome.ok for outcome in again)
             assert await ledger.client.finish() == {}
@@ -200,7 +204,7 @@ async def test_idempotency_key_holds_across_concurrent_calls_and_a_restart(tmp_p
 
 
 async def test_every_call_settles_once_while_its_node_is_lost():
-    async with local(4) as cluster:
+    async with local_cluster(4) as cluster:
         ledger = await cluster.ledger()
         before = await bonds(ledger, "broker-2")
 
@@ -208,23 +212,21 @@ async def test_every_call_settles_once_while_its_node_is_lost():
             for number in range(4):
                 if (task, number) == (0, 2):
                     await cluster.kill(ledger.client.node.name)
-                (await give(ledger, once=f"{task} {number}" if task % 2 else "")).check()
+                (await send_transfer(ledger, once=f"{task} {number}" if task % 2 else "")).check()
 
-        assert await together(*map(repeat, range(50))) == [None] * 50
+        assert await gather(*map(repeat, range(50))) == [None] * 50
         assert await bonds(ledger, "broker-2") == before + 200
         assert ledger.client.times_lost
 
 
 async def test_a_vote_is_not_submitted_among_trades():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         client, people = await cluster.client(), cluster.consortium
         ledger, one = Ledger(client, people.member_keys.values()), people.account("broker-1")
         vote = await ledger.operation("cast_vote", by="broker-1", proposal="00" * 32, ranking=[1])
         transfer = Transfer(one, people.account("broker-2"), asset_id(BOND), 1)
         with requests_of(ledger) as requests:
-            await together(
-                *[client.transact([each], one, [people.keypair("broker-1")]) for each in (vote, transfer) * 3]
-            )
+            await gather(*[client.transact([each], one, [people.keypair("broker-1")]) for each in (vote, transfer) * 3])
         assert requests["submit"] == 3 + 1
 
 
@@ -234,18 +236,18 @@ async def test_queries_are_sent_singly_to_a_node_without_batched_queries(monkeyp
 
     monkeypatch.setattr("p2pledger.market.serving.queries._several", lacking)
     monkeypatch.setattr("p2pledger.engine.network.reads.OF_THE_PRESENT", OF_THE_PRESENT - {"several"})
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         await register(ledger, "Alice")
         with requests_of(ledger) as requests:
-            outcomes = await together(*[give(ledger, "Alice", source=f"broker-{at + 1}") for at in range(8)])
+            outcomes = await gather(*[send_transfer(ledger, "Alice", source=f"broker-{at + 1}") for at in range(8)])
         assert all(outcome.ok for outcome in outcomes)
         assert not requests["several"]
         assert not requests["directory"]
 
 
 async def test_a_batched_query_takes_only_small_queries_and_may_end_early(monkeypatch):
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         client = await cluster.client()
         parties = [("party", (member.account,)) for member in cluster.genesis.members]
         for wrong in ([("supply", ())], [("rows", (0, b"", 2))], [("view", ("directory", (b"",)))], [7], parties * 99):

@@ -10,7 +10,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import TimeInForce
 from p2pledger.primitives.notation.operations import Names, operation_plain
-from tests.client.api.world_node import Node, made
+from tests.client.api.world_node import WorldNode, resolve_operation
 from tests.market.features.exchange.venue import BOOK, FEN, LEI, SSE, TERMS, ask, enter, listed
 from tests.market.market_world import BOND, account
 
@@ -21,7 +21,7 @@ def test_a_bare_symbol_names_a_book_until_a_second_venue_lists_it():
     world, dave = listed(), account("dave")
 
     def halted(book):
-        operation = made(Node(world), "halt_book", NAMES, book=book, on="on")
+        operation = resolve_operation(WorldNode(world), "halt_book", NAMES, book=book, on="on")
         return operation.by, operation.book
 
     assert {halted(name) for name in ("BOND", "BOND@sse", BOOK.hex(), BOOK.hex()[:6])} == {(SSE, BOOK)}
@@ -40,17 +40,19 @@ def test_a_replacement_keeps_the_terms_that_it_does_not_give():
     world = listed()
     old = enter(world, ask("alice", 5, 100, reference="A-1", time_in_force=TimeInForce.GTC, expires_ms=2 * 10**12))
     enter(world, ask("bob", 5, 100, reference="A-1"))
-    node = Node(world)
-    new = made(node, "enter_trading_order", NAMES, replaces="A-1", by="alice", price="1.01")
+    node = WorldNode(world)
+    new = resolve_operation(node, "enter_trading_order", NAMES, replaces="A-1", by="alice", price="1.01")
     assert new == replace(old, salt=new.salt, price=101 * FEN, replaces=old.id)
     plain = operation_plain(new, NAMES)
-    assert (plain["quantity"], made(node, "enter_trading_order", NAMES, **plain)) == ("5 units", new)
-    new = made(node, "enter_trading_order", NAMES, replaces=old.id.hex()[:8], by="sse", time_in_force="ioc")
+    assert (plain["quantity"], resolve_operation(node, "enter_trading_order", NAMES, **plain)) == ("5 units", new)
+    new = resolve_operation(
+        node, "enter_trading_order", NAMES, replaces=old.id.hex()[:8], by="sse", time_in_force="ioc"
+    )
     assert (new.by, new.account, new.expires_ms) == (SSE, old.by, 0)
-    assert made(node, "cancel_trading_order", NAMES, order=old.id.hex()[:8]).by == old.by
+    assert resolve_operation(node, "cancel_trading_order", NAMES, order=old.id.hex()[:8]).by == old.by
     enter(world, ask("alice", 1, 100, reference="A-1"))
     with pytest.raises(InvalidInput, match="A-1 matches several trading orders"):
-        made(Node(world), "cancel_trading_order", NAMES, order="A-1", by="alice")
+        resolve_operation(WorldNode(world), "cancel_trading_order", NAMES, order="A-1", by="alice")
 
 
 @pytest.mark.parametrize(

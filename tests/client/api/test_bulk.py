@@ -12,14 +12,14 @@ from tests.client.api.market_calls import (
     BOND,
     CASH,
     bonds,
-    gift,
-    give,
     ledger_with,
-    local,
+    local_cluster,
     new_key,
     policy,
     register,
     requests_of,
+    send_transfer,
+    transfer_call,
 )
 
 pytestmark = pytest.mark.slow
@@ -27,7 +27,11 @@ TRADE = {"seller": "broker-1", "buyer": "broker-2", "security": BOND, "quantity"
 
 
 def test_each_item_has_its_outcome_without_an_event_loop_and_in_asyncio():
-    items = [("trade", TRADE), gift(amount=10**9), ("issue", {"asset": CASH, "target": "broker-1", "amount": 1})]
+    items = [
+        ("trade", TRADE),
+        transfer_call(amount=10**9),
+        ("issue", {"asset": CASH, "target": "broker-1", "amount": 1}),
+    ]
     expected = [Reason.OK, Reason.INSUFFICIENT_FREE, Reason.OK]
 
     async def in_asyncio(directory):
@@ -42,42 +46,42 @@ def test_each_item_has_its_outcome_without_an_event_loop_and_in_asyncio():
 
 
 async def test_many_items_take_few_requests():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         await register(ledger, "Alice")
         with requests_of(ledger) as requests:
-            outcomes = await ledger.each_of(gift("Alice", 10**9 if at == 700 else 1) for at in range(1_200))
+            outcomes = await ledger.each_of(transfer_call("Alice", 10**9 if at == 700 else 1) for at in range(1_200))
         assert [at for at, outcome in enumerate(outcomes) if not outcome.ok] == [700]
         assert await bonds(ledger, "Alice") == 1_199
         assert requests.total() < 60, requests
 
 
 async def test_a_bad_item_is_reported_before_anything_is_sent():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
-        (await give(ledger, once="used")).check()
+        (await send_transfer(ledger, once="used")).check()
         for item, code in (
-            (gift("nobody"), "unknown_account"),
-            (gift(amount=1.5), "bad_field"),
-            (gift(amount=2, once="used"), "name_reused"),
-            (gift(amount=2, once="first"), "name_reused"),
-            (gift(once=7), "bad_arguments"),
+            (transfer_call("nobody"), "unknown_account"),
+            (transfer_call(amount=1.5), "bad_field"),
+            (transfer_call(amount=2, once="used"), "name_reused"),
+            (transfer_call(amount=2, once="first"), "name_reused"),
+            (transfer_call(once=7), "bad_arguments"),
             (("transfr", {}), "unknown_operation"),
             (("transfer", {1: 2}), "bad_arguments"),
             ("transfer", "bad_arguments"),
         ):
             with requests_of(ledger) as requests, pytest.raises(InvalidInput) as refused:
-                await ledger.each_of([gift(once="first"), gift(), item, gift()])
+                await ledger.each_of([transfer_call(once="first"), transfer_call(), item, transfer_call()])
             assert (refused.value.code, refused.value.where[:6], requests["submit"]) == (code, "item 3", 0)
         with pytest.raises(InvalidInput, match="not a list"):
             await ledger.each_of(None)
 
 
 async def test_each_call_reads_the_keys_again():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
-        items = [gift("broker-4", source=f"broker-{number}") for number in (1, 2, 3)]
+        items = [transfer_call("broker-4", source=f"broker-{number}") for number in (1, 2, 3)]
         assert all(outcome.ok for outcome in await ledger.each_of(items))
         (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
         assert all(outcome.ok for outcome in await ledger.each_of(items))
@@ -90,8 +94,8 @@ async def test_each_call_reads_the_keys_again():
 async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_path, monkeypatch):
     monkeypatch.setattr(bulk, "_GROUP", 10)
     monkeypatch.setattr(bulk, "_GROUPS_IN_FLIGHT", 1)
-    items = [gift(once=f"T-{at % 28}") for at in range(30)] + [gift(once="T-27")]
-    async with local(processes=True, directory=tmp_path / "cluster") as cluster:
+    items = [transfer_call(once=f"T-{at % 28}") for at in range(30)] + [transfer_call(once="T-27")]
+    async with local_cluster(processes=True, directory=tmp_path / "cluster") as cluster:
         async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:
             before, carry_out = await bonds(ledger, "broker-2"), ledger.client.carry_out
 
@@ -116,8 +120,8 @@ async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_
 
 async def test_a_call_whose_items_have_durations_can_be_repeated():
     offer = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
-    items = [gift(once="T-1"), ("place_offer", {**offer, "expires_ms": "1h", "once": "T-2"})]
-    async with local() as cluster:
+    items = [transfer_call(once="T-1"), ("place_offer", {**offer, "expires_ms": "1h", "once": "T-2"})]
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         outcomes = await ledger.each_of(items)
         assert await ledger.each_of(items) == outcomes
@@ -125,7 +129,7 @@ async def test_a_call_whose_items_have_durations_can_be_repeated():
 
 async def test_a_call_with_a_duration_can_be_repeated_after_a_restart(tmp_path):
     offer = {"by": "broker-1", "gives": BOND, "gives_amount": 1, "takes": CASH, "takes_amount": 1, "lots": 1}
-    async with local(directory=tmp_path / "cluster") as cluster:
+    async with local_cluster(directory=tmp_path / "cluster") as cluster:
         outcomes = []
         for _ in range(2):
             async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:

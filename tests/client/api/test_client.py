@@ -342,24 +342,24 @@ async def test_connecting_fails_when_no_node_listens(tmp_path: Path) -> None:
 # --- nodes that misbehave -------------------------------------------------------------------------------------------
 
 
-def silent(message: Message) -> list[Message]:
+def never_respond(message: Message) -> list[Message]:
     return []
 
 
-def keeps_all(message: Message) -> list[Message]:
+def accept_all(message: Message) -> list[Message]:
     return [Submitted(message.request, (0,) * len(message.transactions), 0)] if isinstance(message, Submit) else []
 
 
-def only(group: BaseExceptionGroup[BaseException]) -> BaseException:
+def sole_exception(group: BaseExceptionGroup[BaseException]) -> BaseException:
     [error] = group.exceptions
-    return only(error) if isinstance(error, BaseExceptionGroup) else error
+    return sole_exception(error) if isinstance(error, BaseExceptionGroup) else error
 
 
 async def test_a_node_outside_the_genesis_is_not_trusted(mock_clock: MockClock) -> None:
     with pytest.raises(BaseExceptionGroup) as caught:
-        async with client_of(FakeNode(silent, key=node_key(9))):
+        async with client_of(FakeNode(never_respond, key=node_key(9))):
             pass
-    error = only(caught.value)
+    error = sole_exception(caught.value)
     assert isinstance(error, NodeRefused)
     assert error.code == "unknown_node"
 
@@ -383,7 +383,7 @@ async def test_many_transactions_travel_in_as_many_messages_as_they_need(mock_cl
 
 
 async def test_an_oversized_submission_is_refused_locally(mock_clock: MockClock) -> None:
-    async with client_of(FakeNode(silent)) as client:
+    async with client_of(FakeNode(never_respond)) as client:
         with pytest.raises(InvalidInput) as caught:
             await client.submit([bytes(2_000_000)])
         assert caught.value.code == "too_large"
@@ -392,7 +392,7 @@ async def test_an_oversized_submission_is_refused_locally(mock_clock: MockClock)
 
 
 async def test_settlements_reach_all_subscribers_and_are_cached(mock_clock: MockClock) -> None:
-    node = FakeNode(keeps_all)
+    node = FakeNode(accept_all)
     first, second = b"1" * 32, b"2" * 32
     async with client_of(node) as client:
         settlements = client.settlements()
@@ -406,7 +406,7 @@ async def test_settlements_reach_all_subscribers_and_are_cached(mock_clock: Mock
             await anext(settlements)
 
 
-def final(height: int, *ids: bytes) -> Settled:
+def settled_message(height: int, *ids: bytes) -> Settled:
     return Settled(height, 1_000, b"".join(ids), bytes(4 * len(ids)))
 
 
@@ -418,7 +418,7 @@ async def test_accepted_retried_and_refused_submissions_return_outcomes_in_order
     def respond(message: Message) -> list[Message]:
         assert isinstance(message, Submit)
         codes = tuple(int(answers[data].pop(0)) for data in message.transactions)
-        done = [] if any(answers.values()) else [final(7, two, one)]
+        done = [] if any(answers.values()) else [settled_message(7, two, one)]
         return [Submitted(message.request, codes, 250), *done]
 
     mock_clock.autojump_threshold = 0.05
@@ -434,7 +434,7 @@ async def test_accepted_retried_and_refused_submissions_return_outcomes_in_order
 @pytest.mark.parametrize("is_waited_for", [True, False])
 async def test_block_full_is_not_the_outcome_of_the_next_attempt(mock_clock: MockClock, is_waited_for: bool) -> None:
     identifier, data = signed(GENESIS, 1, Issue(CASH, BANK, 1))
-    node = FakeNode(keeps_all)
+    node = FakeNode(accept_all)
     async with client_of(node) as client:
         settlements = client.settlements()
         await client.submit([data])
@@ -443,7 +443,7 @@ async def test_block_full_is_not_the_outcome_of_the_next_attempt(mock_clock: Moc
         if is_waited_for:
             assert (await client.wait_settled([identifier], 1))[identifier].code == Reason.BLOCK_FULL
         await client.submit([data])
-        node.say(final(6, identifier))
+        node.say(settled_message(6, identifier))
         assert (await client.wait_settled([identifier], 1))[identifier].ok
         await client.submit([data])
         assert (await client.wait_settled([identifier], 1))[identifier].height == 6
@@ -452,7 +452,7 @@ async def test_block_full_is_not_the_outcome_of_the_next_attempt(mock_clock: Moc
 async def test_a_timed_out_transaction_may_still_become_final(mock_clock: MockClock) -> None:
     _, data = signed(GENESIS, 1, Issue(CASH, BANK, 1))
     mock_clock.autojump_threshold = 0.05
-    async with client_of(FakeNode(keeps_all)) as client:
+    async with client_of(FakeNode(accept_all)) as client:
         for waiting in (client.submit_and_wait([data], timeout_s=5), settle(client, [data], timeout_s=5)):
             with pytest.raises(TimedOut, match="the transaction was not final within 5 s") as caught:
                 await waiting
@@ -461,7 +461,7 @@ async def test_a_timed_out_transaction_may_still_become_final(mock_clock: MockCl
 
 
 async def test_waiting_ends_at_the_given_timeout(mock_clock: MockClock) -> None:
-    async with client_of(FakeNode(keeps_all)) as client:
+    async with client_of(FakeNode(accept_all)) as client:
 
         async def jump() -> None:
             await wait_all_tasks_blocked()
@@ -475,7 +475,7 @@ async def test_waiting_ends_at_the_given_timeout(mock_clock: MockClock) -> None:
 
 
 async def test_a_lost_session_wakes_all_waiters(mock_clock: MockClock) -> None:
-    node = FakeNode(silent)
+    node = FakeNode(never_respond)
     lost: list[str] = []
 
     async with client_of(node) as client:
@@ -541,7 +541,7 @@ async def test_unexpected_message_types_end_the_session(mock_clock: MockClock) -
 
 
 async def test_only_followers_receive_progress_updates(mock_clock: MockClock) -> None:
-    node = FakeNode(keeps_all)
+    node = FakeNode(accept_all)
     async with client_of(node) as client:
         news, settlements = await client.follow(), client.settlements()
         second = await client.follow()
@@ -562,7 +562,7 @@ async def test_only_followers_receive_progress_updates(mock_clock: MockClock) ->
 
 
 async def test_a_slow_subscriber_is_notified_of_missed_updates(mock_clock: MockClock) -> None:
-    node = FakeNode(keeps_all)
+    node = FakeNode(accept_all)
     async with client_of(node) as client:
         settlements = client.settlements()
         await client.submit([b"x"])

@@ -10,13 +10,13 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.reasons import Reason
 from tests.client.api.fake_node import GENESIS, FakeNode, client_of
-from tests.client.api.market_calls import together
+from tests.client.api.market_calls import gather
 from tests.engine.server.small_node import BANK, CASH, signed
 
 OK, FULL = bytes(4), bytes([0, Reason.BLOCK_FULL, 255, 255])
 
 
-class Scarce:
+class OverloadedNode:
     """A node that executes the transactions in ``passing``, and refuses all others in one way."""
 
     def __init__(self, refusal, operations):
@@ -34,7 +34,7 @@ class Scarce:
 
 
 async def test_a_busy_node_gets_one_window_after_each_pause_and_votes_at_once(mock_clock):
-    node = Scarce(Reason.BUSY, [*[Issue(CASH, BANK, 1)] * 1_000, CastVote(BANK, bytes(32), (1,))])
+    node = OverloadedNode(Reason.BUSY, [*[Issue(CASH, BANK, 1)] * 1_000, CastVote(BANK, bytes(32), (1,))])
     *trades, vote = node.ids
     mock_clock.autojump_threshold = 0.05
 
@@ -49,13 +49,13 @@ async def test_a_busy_node_gets_one_window_after_each_pause_and_votes_at_once(mo
         node.passing = set(trades)
 
     async with client_of(FakeNode(node)) as client:
-        *outcomes, _ = await together(*[client.submit_and_wait([data]) for data in trades], meanwhile())
+        *outcomes, _ = await gather(*[client.submit_and_wait([data]) for data in trades], meanwhile())
     assert [outcome.id for [outcome] in outcomes if outcome.ok] == [node.ids[data] for data in trades]
     assert node.attempts <= 2_100
 
 
 async def test_transactions_that_meet_full_blocks_return_a_window_at_a_time_and_hold_up_no_others(mock_clock):
-    node = Scarce(Reason.BLOCK_FULL, [Issue(CASH, BANK, 1)] * 301)
+    node = OverloadedNode(Reason.BLOCK_FULL, [Issue(CASH, BANK, 1)] * 301)
     *deferred, plain = node.ids
     node.passing, heard = {plain}, FakeNode(node)
 
@@ -68,13 +68,13 @@ async def test_transactions_that_meet_full_blocks_return_a_window_at_a_time_and_
 
     async with client_of(heard) as client:
         client.submitted_at_once = 300
-        outcomes, _ = await together(client.submit_and_wait(deferred), meanwhile())
+        outcomes, _ = await gather(client.submit_and_wait(deferred), meanwhile())
     assert [outcome.id for outcome in outcomes if outcome.ok] == [node.ids[data] for data in deferred]
 
 
 @pytest.mark.parametrize("has_timed_out", [False, True])
 async def test_a_transaction_that_waits_for_a_busy_node_is_not_sent_after_a_restore(mock_clock, has_timed_out):
-    node = Scarce(Reason.BUSY, [Issue(CASH, BANK, 1)])
+    node = OverloadedNode(Reason.BUSY, [Issue(CASH, BANK, 1)])
     mock_clock.autojump_threshold = 0.05
 
     async def restore():
@@ -86,17 +86,17 @@ async def test_a_transaction_that_waits_for_a_busy_node_is_not_sent_after_a_rest
 
     async with client_of(FakeNode(node)) as client:
         call = client.submit_and_wait([*node.ids], timeout_s=0.1 if has_timed_out else 60)
-        result, _ = await together(call, restore())
+        result, _ = await gather(call, restore())
     assert node.attempts == 1
     assert has_timed_out or isinstance(result, WentBack)
 
 
 async def test_calls_that_time_out_in_a_window_leave_its_room_to_later_ones(mock_clock):
-    node = Scarce(Reason.BUSY, [Issue(CASH, BANK, 1)] * 400)
+    node = OverloadedNode(Reason.BUSY, [Issue(CASH, BANK, 1)] * 400)
     mock_clock.autojump_threshold = 0.05
     signed = [*node.ids]
     async with client_of(FakeNode(node)) as client:
         calls = [client.submit_and_wait(part, timeout_s=1.2) for part in (signed[200:], *zip(signed[:200]))]
-        assert {error.code for error in await together(*calls)} == {"timeout"}
+        assert {error.code for error in await gather(*calls)} == {"timeout"}
         node.passing = set(signed)
         assert [outcome.ok for outcome in (await client.finish()).values()] == [True] * 400

@@ -66,7 +66,7 @@ def session(server: RunningServer, who: str) -> Any:
     return Client.connect("127.0.0.1", server.port, GENESIS, key, name=who)
 
 
-async def done(client: Client, payer: str, *operations: Operation) -> Any:
+async def transact_checked(client: Client, payer: str, *operations: Operation) -> Any:
     outcome = await client.transact(list(operations), account_named(payer), [KEYS[payer]])
     return outcome.check()
 
@@ -77,11 +77,11 @@ async def market(*configs: ServerConfig) -> AsyncIterator[tuple[RunningServer, A
     async with running(*configs) as [server, _]:
         async with session(server, "bank") as client:
             await open_books(client, GENESIS)
-            await done(client, "bank", Issue(CASH, ALICE, 500), Issue(CASH, BOB, 70))
-            paid = await done(client, "alice", Transfer(ALICE, BOB, CASH, 30))
+            await transact_checked(client, "bank", Issue(CASH, ALICE, 500), Issue(CASH, BOB, 70))
+            paid = await transact_checked(client, "alice", Transfer(ALICE, BOB, CASH, 30))
             async with session(server, "bob") as bob:
                 assert [line.free for line in (await bob.holdings(ALICE)).lines] == [470], "it is open"
-            await done(
+            await transact_checked(
                 client, "bank", TrustIssuer(BANK, READERS, BANK, True), IssueClaim(BANK, BANK, READERS, ENTITLED)
             )
         yield server, paid
@@ -201,7 +201,7 @@ async def test_the_deliverer_or_receiver_of_a_leg_can_read_the_instruction_from_
         for salt, giver, taker, is_hers in ((0, CAROL, BOB, True), (1, BOB, CAROL, True), (2, BOB, ALICE, False)):
             legs = Leg(ALICE, BOB, CASH, 1), Leg(giver, taker, CASH, 2)
             terms = Instruct(ALICE, bytes([salt] * 16), Origin.PARTY, BOB, "", 20_000, 90_000, "", 0, len(legs), legs)
-            told = await done(alice, "alice", terms)
+            told = await transact_checked(alice, "alice", terms)
             if is_hers:
                 assert (await carol.instruction(terms.id)).statement.line.id == terms.id
             lines = (await carol.transactions(told.height)).lines
@@ -278,5 +278,5 @@ async def test_closing_a_network_survives_a_restart_and_is_reversible_by_its_aut
         with pytest.raises(RequestFailed, match="may not read the holdings of alice"):
             await bob.holdings(ALICE)
         async with session(server, "bank") as client:
-            await done(client, "bank", RevokeClaim(BANK, BANK, READERS))
+            await transact_checked(client, "bank", RevokeClaim(BANK, BANK, READERS))
         assert [line.free for line in (await bob.holdings(ALICE)).lines] == [470]

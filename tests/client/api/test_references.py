@@ -17,14 +17,14 @@ from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.operations import NAMES
-from tests.client.api.world_node import ALICE, BOB, PARTIES, Node, made
+from tests.client.api.world_node import ALICE, BOB, PARTIES, WorldNode, resolve_operation
 from tests.market.features.netting.house import house
 from tests.market.market_world import BOND, CASH
 from tests.market.reading import full_market
 from tests.market.trading import TODAY, at, dvp, instruct
 
 
-def twins(operation):
+def prefix_collision(operation):
     """Return two copies whose identifiers share exactly 4 digits."""
     seen = {}
     for number in range(2**16):
@@ -38,11 +38,13 @@ def twins(operation):
 @cache
 def crowded():
     world = house(alice={BOND: 1_000})
-    escrows = twins(OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9)))
-    trades = twins(instruct("alice", dvp(), "bob"))
+    escrows = prefix_collision(
+        OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9))
+    )
+    trades = prefix_collision(instruct("alice", dvp(), "bob"))
     world.do([*escrows, *trades], "alice")
     world.do(NAMES["cancel"](trades[1].id, ALICE), "alice")
-    return Node(world), {"return_escrow": escrows, "cancel": trades}
+    return WorldNode(world), {"return_escrow": escrows, "cancel": trades}
 
 
 def test_every_identifier_field_of_an_operation_has_a_kind() -> None:
@@ -59,41 +61,45 @@ def test_a_prefix_finds_each_record(kind: str) -> None:
     found = [each for each in found if not each.startswith(b"p2pl.")]  # All pools' accounts begin alike.
     assert len(found) >= 3
     for identifier in filter(any, found):
-        assert trio.run(identifier_named, Node(world), kind, identifier.hex()[:9].upper()) == identifier
+        assert trio.run(identifier_named, WorldNode(world), kind, identifier.hex()[:9].upper()) == identifier
 
 
 @pytest.mark.parametrize(("name", "field"), [("return_escrow", "escrow"), ("cancel", "instruction")])
 def test_an_ambiguous_prefix_lists_the_candidates_even_if_only_one_is_open(name: str, field: str) -> None:
     node, pairs = crowded()
     with pytest.raises(InvalidInput) as refused:
-        made(node, name, by="alice", **{field: pairs[name][0].id.hex()[:4]})
+        resolve_operation(node, name, by="alice", **{field: pairs[name][0].id.hex()[:4]})
     for each in pairs[name]:
         assert each.id.hex()[:16] in refused.value.why
         said = []
-        found = made(node, name, replace(PARTIES, say=said.append), by="alice", **{field: each.id.hex()[:5]})
+        found = resolve_operation(
+            node, name, replace(PARTIES, say=said.append), by="alice", **{field: each.id.hex()[:5]}
+        )
         assert (getattr(found, field), said) == (each.id, [f"{each.id.hex()[:5]} is {field} {each.id.hex()}"])
 
 
 def test_a_prefix_of_another_kind_is_unknown() -> None:
     node, pairs = crowded()
     with pytest.raises(InvalidInput, match="there is no such escrow"):
-        made(node, "return_escrow", by="alice", escrow=pairs["cancel"][0].id.hex()[:8])
+        resolve_operation(node, "return_escrow", by="alice", escrow=pairs["cancel"][0].id.hex()[:8])
 
 
 def test_a_proposal_is_named_by_its_number() -> None:
-    node = Node(full_market.market()[0])
+    node = WorldNode(full_market.market()[0])
     wanted = trio.run(node.proposal, 2).statement.proposal.id
-    assert made(node, "withdraw_proposal", by="alice", proposal="2").proposal == wanted
+    assert resolve_operation(node, "withdraw_proposal", by="alice", proposal="2").proposal == wanted
 
 
 def test_an_account_needs_twelve_digits_and_no_name_can_capture_them() -> None:
     node, digits = crowded()[0], BOB.hex()[:12]
     gift = {"source": "alice", "asset": BOND, "amount": "1"}
-    assert made(node, "transfer", target=digits, **gift).target == BOB
+    assert resolve_operation(node, "transfer", target=digits, **gift).target == BOB
     with pytest.raises(InvalidInput, match="there is no account"):
-        made(node, "transfer", target=digits[:11], **gift)
+        resolve_operation(node, "transfer", target=digits[:11], **gift)
     with pytest.raises(InvalidInput, match="matches several accounts"):
-        made(node, "transfer", replace(PARTIES, accounts={"alice": ALICE, digits: ALICE}), target=digits, **gift)
+        resolve_operation(
+            node, "transfer", replace(PARTIES, accounts={"alice": ALICE, digits: ALICE}), target=digits, **gift
+        )
 
 
 def test_reports_find_a_party_by_a_prefix() -> None:
@@ -106,7 +112,10 @@ def test_reports_find_a_party_by_a_prefix() -> None:
 def test_a_node_key_is_named_by_a_prefix() -> None:
     keys = bytes(31) + b"\1", bytes(5) + b"\1" * 27
     names = replace(PARTIES, nodes=dict(zip(keys, "AB", strict=True)))
-    assert made(crowded()[0], "stake", names, account="alice", amount="1", key=keys[1].hex()[:12]).key == keys[1]
+    assert (
+        resolve_operation(crowded()[0], "stake", names, account="alice", amount="1", key=keys[1].hex()[:12]).key
+        == keys[1]
+    )
     with pytest.raises(InvalidInput, match="matches several keys"):
         names.node_key("00000000")
 
@@ -116,7 +125,7 @@ def market_with(*instructions):
     world = house(alice={BOND: 1_000}, carol={BOND: 1_000})
     for sender, instruction in instructions:
         world.do(instruction, sender)
-    return Node(world)
+    return WorldNode(world)
 
 
 def test_a_reference_that_copies_a_prefix_captures_no_command() -> None:
@@ -125,7 +134,7 @@ def test_a_reference_that_copies_a_prefix_captures_no_command() -> None:
     node = market_with(("alice", wanted), ("carol", instruct("carol", dvp("carol", "bob"), "bob", reference=digits)))
     node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
     with pytest.raises(InvalidInput, match="matches 2 instructions"):
-        made(node, "affirm", account="bob", instruction=digits, legs="00" * 32)
+        resolve_operation(node, "affirm", account="bob", instruction=digits, legs="00" * 32)
 
 
 def test_a_short_reference_never_names_the_instruction_that_begins_with_it() -> None:
@@ -135,7 +144,7 @@ def test_a_short_reference_never_names_the_instruction_that_begins_with_it() -> 
     node = market_with(("alice", other), ("alice", wanted))
     node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
     with pytest.raises(InvalidInput, match="matches 2 instructions"):
-        made(node, "cancel", by="alice", instruction=digits)
+        resolve_operation(node, "cancel", by="alice", instruction=digits)
 
 
 def test_the_identifiers_of_other_parties_do_not_disturb_a_reference() -> None:
@@ -143,11 +152,11 @@ def test_the_identifiers_of_other_parties_do_not_disturb_a_reference() -> None:
     digits = other.id.hex()[:4]
     wanted = instruct("alice", dvp(), "bob", reference=digits)
     node = market_with(("carol", other), ("alice", wanted))
-    assert made(node, "affirm", account="bob", instruction=digits, legs="00" * 32).instruction == wanted.id
+    assert resolve_operation(node, "affirm", account="bob", instruction=digits, legs="00" * 32).instruction == wanted.id
     assert trio.run(partial(instruction_named, node, PARTIES, digits, by=ALICE)) == wanted.id
 
 
-class ReleasedNode(Node):
+class ReleasedNode(WorldNode):
     async def query(self, kind, name, arguments):
         if name == "identifiers":
             raise RequestFailed("there is no such view", code="unknown_view")
@@ -157,10 +166,10 @@ class ReleasedNode(Node):
 def test_a_released_node_completes_only_instructions_and_reports_it() -> None:
     node, pairs = ReleasedNode(crowded()[0].world), crowded()[1]
     trade, escrow = pairs["cancel"][0].id, pairs["return_escrow"][0].id
-    assert made(node, "cancel", by="alice", instruction=trade.hex()[:5]).instruction == trade
-    assert made(node, "return_escrow", by="alice", escrow=escrow.hex()).escrow == escrow
+    assert resolve_operation(node, "cancel", by="alice", instruction=trade.hex()[:5]).instruction == trade
+    assert resolve_operation(node, "return_escrow", by="alice", escrow=escrow.hex()).escrow == escrow
     with pytest.raises(InvalidInput, match="all 64 digits"):
-        made(node, "return_escrow", by="alice", escrow=escrow.hex()[:8])
+        resolve_operation(node, "return_escrow", by="alice", escrow=escrow.hex()[:8])
 
 
 def test_a_contract_is_named_by_its_reference() -> None:
@@ -174,28 +183,32 @@ def test_a_contract_is_named_by_its_reference() -> None:
         for at, name in enumerate(("贷款 7", "123456", "twice", "twice"))
     ]
     world.do(loans, "alice", "bob")
-    assert made(Node(world), "end_contract", contract="贷款 7").contract == loans[0].id
-    assert trio.run(identifier_named, Node(world), "contract", "123456") == loans[1].id
+    assert resolve_operation(WorldNode(world), "end_contract", contract="贷款 7").contract == loans[0].id
+    assert trio.run(identifier_named, WorldNode(world), "contract", "123456") == loans[1].id
     for text, error in (
         ("twice", "matches several contracts"),
         ("贷款", "no such contract"),
         ("PAM", "no such contract"),
     ):
         with pytest.raises(InvalidInput, match=error):
-            made(Node(world), "end_contract", contract=text)
+            resolve_operation(WorldNode(world), "end_contract", contract=text)
 
 
 def test_a_seizure_accepts_the_identifiers_that_positions_print() -> None:
     world = house(alice={BOND: 1_000})
-    escrows = twins(OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9)))
+    escrows = prefix_collision(
+        OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9))
+    )
     world.do([*escrows, NAMES["lock"](ALICE, BOND, 5, BOB)], "alice")
     names = replace(PARTIES, accounts={"alice": ALICE, "Heron, Crane & Co.": BOB})
     order = {"authority": "alice", "approver": "alice", "power": "forced_transfer", "party": "alice", "asset": BOND}
-    found = made(Node(world), "order", names, only=f"Heron, Crane & Co.,{escrows[0].id.hex()[:16]}", **order)
+    found = resolve_operation(
+        WorldNode(world), "order", names, only=f"Heron, Crane & Co.,{escrows[0].id.hex()[:16]}", **order
+    )
     assert found.only == (BOB, escrows[0].id)
     for text, error in ((escrows[0].id.hex()[:4], "several encumbrances"), ("alice", "names no lock")):
         with pytest.raises(InvalidInput, match=error):
-            made(Node(world), "order", names, only=[text], **order)
+            resolve_operation(WorldNode(world), "order", names, only=[text], **order)
 
 
 def test_a_fulfilment_without_signers_reports_it() -> None:
@@ -208,5 +221,5 @@ def test_a_part_of_a_name_is_suggested() -> None:
     names = replace(PARTIES, accounts={"Müller & Söhne Bank": ALICE, "Heron, Crane & Co.": BOB})
     for text, hint in (("müller", "Did you mean Müller & Söhne Bank?"), ("zzz", 'Known: "Heron, Crane & Co.", Müller')):
         with pytest.raises(InvalidInput) as refused:
-            made(crowded()[0], "transfer", names, source=text, target=text, asset=BOND, amount="1")
+            resolve_operation(crowded()[0], "transfer", names, source=text, target=text, asset=BOND, amount="1")
         assert refused.value.hint.startswith(hint)

@@ -14,7 +14,7 @@ import p2pledger
 from p2pledger import Ledger, Reason
 from p2pledger.client.api.outbox import Kept, Outbox
 from p2pledger.primitives.chain.transactions import Issue
-from tests.client.api.market_calls import BOND, CASH, bonds, give, local, together
+from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, send_transfer
 from tests.engine.server import small_node
 
 pytestmark = pytest.mark.slow
@@ -37,20 +37,20 @@ def let_next_transaction_expire(ledger, other, monkeypatch):
         ledger.client.before_submit = None
         monkeypatch.undo()
         for _ in range(7):
-            (await give(other, "broker-4", source="broker-3")).check()
+            (await send_transfer(other, "broker-4", source="broker-3")).check()
 
     ledger.client.before_submit = make_blocks
 
 
 async def test_concurrent_repeats_of_a_call_with_a_duration_share_its_outcome():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await ledger_with_running_clock(cluster)
-        first, second = await together(offer(ledger), offer(ledger))
+        first, second = await gather(offer(ledger), offer(ledger))
         assert first == second
 
 
 async def test_a_call_with_a_duration_can_be_repeated_after_it_has_expired(monkeypatch):
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await ledger_with_running_clock(cluster)
         let_next_transaction_expire(ledger, await cluster.ledger(), monkeypatch)
         assert (await offer(ledger)).reason is Reason.EXPIRED
@@ -58,7 +58,7 @@ async def test_a_call_with_a_duration_can_be_repeated_after_it_has_expired(monke
 
 
 async def test_a_repeat_that_waits_for_an_expiring_call_does_not_lack_keys(monkeypatch):
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         let_next_transaction_expire(ledger, await cluster.ledger(), monkeypatch)
         make_blocks, signed = ledger.client.before_submit, trio.Event()
@@ -69,10 +69,10 @@ async def test_a_repeat_that_waits_for_an_expiring_call_does_not_lack_keys(monke
 
         async def repeat():
             await signed.wait()
-            return await give(ledger, once="T-1")
+            return await send_transfer(ledger, once="T-1")
 
         ledger.client.before_submit = announce
-        first, second = await together(give(ledger, once="T-1"), repeat())
+        first, second = await gather(send_transfer(ledger, once="T-1"), repeat())
         assert first.reason is Reason.EXPIRED
         assert isinstance(second, p2pledger.Outcome), second
 
@@ -82,17 +82,17 @@ async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(t
         raise OSError(errno.ENOSPC, "No space left on device")
 
     async with (
-        local(directory=tmp_path / "cluster") as cluster,
+        local_cluster(directory=tmp_path / "cluster") as cluster,
         p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger,
     ):
-        (await give(ledger, once="T-1")).check()
+        (await send_transfer(ledger, once="T-1")).check()
         before = await bonds(ledger, "broker-2")
 
         async def fill_disk():
             monkeypatch.setattr("p2pledger.client.api.outbox.os", SimpleNamespace(**{**vars(os), "pwrite": full}))
 
         ledger.client.before_submit = fill_disk
-        [result] = await together(give(ledger))
+        [result] = await gather(send_transfer(ledger))
         assert await bonds(ledger, "broker-2") == before + 1
         assert isinstance(result, p2pledger.Outcome), result.hint
 
@@ -107,7 +107,7 @@ async def test_a_refusal_that_met_a_full_disk_is_not_sent_again_after_a_restart(
         resource.setrlimit(resource.RLIMIT_FSIZE, (1, limits[1]))
         try:
             await box.settle([p2pledger.Outcome(refused.id, 0, 0, int(Reason.CANNOT_PAY_FEE), 0)])
-            [error] = await together(box.keep(later[:1]))
+            [error] = await gather(box.keep(later[:1]))
         finally:
             resource.setrlimit(resource.RLIMIT_FSIZE, limits)
         assert error.code == "outbox_failed"

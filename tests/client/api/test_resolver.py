@@ -17,15 +17,15 @@ from tests.client.api.market_calls import (
     BOND,
     CASH,
     bonds,
-    gift,
-    give,
+    gather,
     ledger_with,
-    local,
+    local_cluster,
     new_key,
     policy,
     register,
     requests_of,
-    together,
+    send_transfer,
+    transfer_call,
 )
 
 
@@ -44,7 +44,7 @@ def test_the_shortcut_for_transfers_agrees_with_the_schema(amount, asset):
 
 @pytest.mark.slow
 async def test_every_spelling_resolves_as_with_the_full_directory():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         setup = await cluster.ledger()
         alice, node = await register(setup, "Alice"), f"node {cluster.nodes[0]}"
         for name in ("Smith, Jones", "Café", alice, node, "ab" * 32, "cafe12345678"):
@@ -53,44 +53,46 @@ async def test_every_spelling_resolves_as_with_the_full_directory():
         spellings = ["Alice", " Alice ", "Ａlice", '"Alice"', "Cafe\u0301", "Smith, Jones", "broker-2", "cafe12345678"]
         with requests_of(ledger) as requests:
             for text in (*spellings, alice, alice.upper(), f'"{alice}"', "ab" * 32, "cd" * 32):
-                assert (await ledger.operation("transfer", **gift(text)[1])).target == names.find_account(text), text
-            assert (await ledger.operation("transfer", **gift(alice[:16])[1])).target.hex() == alice
+                assert (await ledger.operation("transfer", **transfer_call(text)[1])).target == names.find_account(
+                    text
+                ), text
+            assert (await ledger.operation("transfer", **transfer_call(alice[:16])[1])).target.hex() == alice
             (await ledger.trade("broker-1", "broker-2", BOND, 1, price=f"1.00 {CASH}")).check()
-            (await give(ledger, "Alice")).check()
+            (await send_transfer(ledger, "Alice")).check()
             assert await bonds(ledger, alice) == 1
             guarded = await ledger.operation("set_recovery", account="Alice", guardians="Café, ICBC", threshold=1)
             assert set(guarded.guardians) == {names.accounts["Café"], names.accounts["ICBC"]}
         assert not requests["directory"]
         for text in (node, f'"{node}"'):
-            assert (await ledger.operation("transfer", **gift(text)[1])).target == names.find_account(text)
+            assert (await ledger.operation("transfer", **transfer_call(text)[1])).target == names.find_account(text)
         guarded = await ledger.operation("set_recovery", account="Alice", guardians="Smith, Jones, ICBC", threshold=1)
         assert names.accounts["Smith, Jones"] in guarded.guardians
         for lookalike in ("alice", "A1ice", "\N{CYRILLIC CAPITAL LETTER A}lice", "Alicia"):
             with pytest.raises(InvalidInput, match="Did you mean Alice") as unknown:
-                await give(ledger, lookalike)
+                await send_transfer(ledger, lookalike)
             assert unknown.value.code == "unknown_account"
         await register(setup, alice[:16])
         with pytest.raises(InvalidInput, match="matches several accounts"):
-            await give(ledger, alice[:16])
+            await send_transfer(ledger, alice[:16])
 
 
 @pytest.mark.slow
 async def test_a_name_resolves_to_its_current_owner():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         ledger, other = await cluster.ledger(), await cluster.ledger()
         with pytest.raises(InvalidInput, match="there is no account"):
-            await give(ledger, "Alice")
+            await send_transfer(ledger, "Alice")
         first = await register(other, "Alice")
-        paid = (await give(ledger, "Alice", once="T-1")).check()
+        paid = (await send_transfer(ledger, "Alice", once="T-1")).check()
         assert (await ledger.names()).accounts["Alice"].hex() == first
 
         await register(other, "Alice Brown", first)
         with pytest.raises(InvalidInput, match="there is no account"):
-            await give(ledger, "Alice")
-        assert await give(ledger, "Alice", once="T-1") == paid
+            await send_transfer(ledger, "Alice")
+        assert await send_transfer(ledger, "Alice", once="T-1") == paid
         second = await register(other, "Alice")
-        assert await give(ledger, "Alice", once="T-1") == paid
-        (await give(ledger, "Alice", 5)).check()
+        assert await send_transfer(ledger, "Alice", once="T-1") == paid
+        (await send_transfer(ledger, "Alice", 5)).check()
         assert [await bonds(ledger, who) for who in (first, second, "Alice")] == [1, 5, 5]
 
         (await other.do("define", asset="USD@ICBC", kind="money", decimals=2, issuer="ICBC", name="Dollar")).check()
@@ -100,41 +102,43 @@ async def test_a_name_resolves_to_its_current_owner():
 
 @pytest.mark.slow
 async def test_a_restored_cluster_leaves_no_name_or_key_behind():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         key = new_key()
         ledger, snapshot = await ledger_with(cluster, key), await cluster.snapshot()
         await register(ledger, "Alice")
         (await ledger.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
-        (await give(ledger, "Alice", once="T-1")).check()
+        (await send_transfer(ledger, "Alice", once="T-1")).check()
         await cluster.restore(snapshot)
         second = await register(await cluster.ledger(), "Alice")
         with requests_of(ledger) as requests:
-            (await give(ledger, "Alice", once="T-1")).check()
+            (await send_transfer(ledger, "Alice", once="T-1")).check()
         assert requests["submit"] == 1
         assert await bonds(ledger, second) == 1
 
 
 @pytest.mark.slow
 async def test_names_and_keys_are_right_after_a_failover():
-    async with local(4) as cluster:
+    async with local_cluster(4) as cluster:
         key = new_key()
         ledger = await ledger_with(cluster, key)
         lost = ledger.client.node.name
         other = await ledger_with(cluster, key, node=next(name for name in cluster.nodes if name != lost))
         first = await register(ledger, "Alice")
-        (await give(ledger, "Alice")).check()
+        (await send_transfer(ledger, "Alice")).check()
         cluster.pause(lost)
         await register(other, "Alice Brown", first)
         second = await register(other, "Alice")
         (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
-        assert all(each.ok for each in await together(give(ledger, "Alice", 5), give(ledger, once="T-1")))
+        assert all(
+            each.ok for each in await gather(send_transfer(ledger, "Alice", 5), send_transfer(ledger, once="T-1"))
+        )
         cluster.heal()
         assert [await bonds(ledger, who) for who in (first, second)] == [1, 5]
 
 
 @pytest.mark.slow
 async def test_a_partitioned_node_resolves_no_name():
-    async with local(4) as cluster:
+    async with local_cluster(4) as cluster:
         alone, *rest = cluster.nodes
         ledger, other = await ledger_with(cluster, node=alone), await ledger_with(cluster, node=rest[0])
         first = await register(ledger, "Alice")
@@ -145,95 +149,95 @@ async def test_a_partitioned_node_resolves_no_name():
             while (await ledger.client.standing()).mark is None:  # noqa: ASYNC110
                 await trio.sleep(0.2)
         with pytest.raises(TimedOut, match="nothing was sent"):
-            await give(ledger, "Alice", timeout_s=1)
+            await send_transfer(ledger, "Alice", timeout_s=1)
         cluster.heal()
-        (await give(ledger, "Alice")).check()
+        (await send_transfer(ledger, "Alice")).check()
         assert [await bonds(ledger, who) for who in (first, second)] == [0, 1]
 
 
 @pytest.mark.slow
 async def test_a_call_signs_with_the_present_keys_or_sends_nothing(tmp_path):
-    async with local(directory=tmp_path / "cluster") as cluster:
+    async with local_cluster(directory=tmp_path / "cluster") as cluster:
         keys, options = [new_key(), new_key()], {"member": "broker-2", "outbox": tmp_path / "outbox"}
         other = await ledger_with(cluster, *keys)
         before = await bonds(other, "broker-2")
         async with p2pledger.connect(cluster.directory, keys=keys[:1], **options) as ledger:
-            (await give(ledger)).check()
+            (await send_transfer(ledger)).check()
             (await other.do("set_policy", account="broker-1", policy=policy(keys[0], 2))).check()
-            outcome = (await give(ledger, once="T-1")).check()
+            outcome = (await send_transfer(ledger, once="T-1")).check()
 
             (await other.do("set_policy", account="broker-1", policy=policy(keys[1], 3))).check()
-            for error in await together(give(ledger), give(ledger, once="T-2")):
+            for error in await gather(send_transfer(ledger), send_transfer(ledger, once="T-2")):
                 assert error.code == "no_key"
             assert not ledger.client.unfinished
         KeyFile("new", keys[1]).save(cluster.directory / "keys" / "new.json")
         async with p2pledger.connect(cluster.directory, **options) as ledger:
-            assert await give(ledger, once="T-1") == outcome
-            (await give(ledger, once="T-2")).check()
+            assert await send_transfer(ledger, once="T-1") == outcome
+            (await send_transfer(ledger, once="T-2")).check()
             assert not ledger.client.unfinished
         assert await bonds(other, "broker-2") == before + 3
 
 
 @pytest.mark.slow
 async def test_payments_follow_a_recovery():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
         guardians = {"account": "broker-1", "guardians": "ICBC"}
         (await other.do("set_recovery", **guardians, threshold=1, lock_hours=1, may_suspend=True)).check()
-        (await give(ledger)).check()
+        (await send_transfer(ledger)).check()
         before = await bonds(ledger, "broker-2")
         (await other.do("start_recovery", **guardians, policy=policy(key), suspend=True)).check()
         with pytest.raises(InvalidInput) as refused:
-            await give(ledger, once="T-1")
+            await send_transfer(ledger, once="T-1")
         assert refused.value.code == "suspended"
         await cluster.fast_forward("2h")
-        (await give(ledger, once="T-1")).check()
+        (await send_transfer(ledger, once="T-1")).check()
         assert await bonds(ledger, "broker-2") == before + 1
 
 
 @pytest.mark.slow
 async def test_payments_follow_a_new_owner_and_a_porting():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         old, new = new_key(), new_key()
         ledger, other = await ledger_with(cluster, old, new), await ledger_with(cluster, old)
         await register(other, "Alice")
         account = (await other.do("open", opener="Alice", policy=policy(old))).check().made
-        (await give(ledger, account, 5)).check()
-        (await give(ledger, source=account)).check()
+        (await send_transfer(ledger, account, 5)).check()
+        (await send_transfer(ledger, source=account)).check()
         terms = {"account": account, "owner": "Alice", "custodian": "ICBC", "tier": "investor", "kind": "own"}
         (await other.do("register_account", **terms)).check()
-        (await give(ledger, source=account)).check()
+        (await send_transfer(ledger, source=account)).check()
         voter, changes = cluster.nodes[0], [ExpelMember(cluster.consortium.account("ICBC")).encode()]
         proposal = await other.do("propose", by=voter, title="Expel", options=[{"name": "yes", "changes": changes}])
         (await other.do("cast_vote", by=voter, proposal=proposal.check().made, ranking=[1])).check()
         (await other.do("port_account", account=account, custodian="CSDC", policy=policy(new))).check()
-        (await give(ledger, source=account)).check()
+        (await send_transfer(ledger, source=account)).check()
         assert await bonds(other, account) == 2
 
 
 @pytest.mark.slow
 async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
     monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
-    async with local(profile="public", engine="simplex") as cluster:
+    async with local_cluster(profile="public", engine="simplex") as cluster:
         ledger, other = await cluster.ledger(), await cluster.ledger()
         before = await bonds(ledger, "broker-2")
         for once in ("", "T-1"):
-            height = (await give(ledger)).check().height
-            while (await give(other, "broker-3")).check().height < height + 15:
+            height = (await send_transfer(ledger)).check().height
+            while (await send_transfer(other, "broker-3")).check().height < height + 15:
                 pass
             with requests_of(ledger) as requests:
-                (await give(ledger, once=once)).check()
+                (await send_transfer(ledger, once=once)).check()
             assert requests == {"several": 1, "submit": 1}
         await put_in_force(cluster, {"least_fee": 3})
         assert await other.client.least_fee() == 3
-        (await give(ledger)).check()
+        (await send_transfer(ledger)).check()
         assert await bonds(ledger, "broker-2") == before + 5
 
 
 @pytest.mark.slow
 async def test_a_closed_network_resolves_names_and_shares_no_secret():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         people, operator = cluster.consortium, await cluster.client(oversees=True)
         setup = await cluster.ledger()
         accounts = [await register(setup, name) for name in ("Alice", "Bob")]
@@ -242,7 +246,9 @@ async def test_a_closed_network_resolves_names_and_shares_no_secret():
         (await operator.transact(closing, keepers[0], [people.keypair(name) for name in ("CSDC", "CCDC")])).check()
         ledger = await cluster.ledger("broker-1")
         with requests_of(ledger) as requests:
-            assert all(each.ok for each in await together(*[give(ledger, who) for who in ("Alice", "Bob", *accounts)]))
+            assert all(
+                each.ok for each in await gather(*[send_transfer(ledger, who) for who in ("Alice", "Bob", *accounts)])
+            )
         assert requests["several"]
         assert not requests["directory"]
         holdings = ("rows", (int(Table.HOLDINGS), b"", 1))
@@ -261,19 +267,19 @@ async def suspend(other, key):
 @pytest.mark.parametrize("index", [False, True])
 async def test_a_payment_is_made_after_a_recovery_that_outlasts_its_validity(monkeypatch, index):
     monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
-    async with local(index=index) as cluster:
+    async with local_cluster(index=index) as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
-        (await give(ledger)).check()
+        (await send_transfer(ledger)).check()
         before = await bonds(ledger, "broker-2")
         await suspend(other, key)
-        [refused] = await together(give(ledger, once="T-1"))
+        [refused] = await gather(send_transfer(ledger, once="T-1"))
         assert refused.code == "suspended"
         for _ in range(15):
-            (await give(other, "broker-4", source="broker-3")).check()
+            (await send_transfer(other, "broker-4", source="broker-3")).check()
         await cluster.fast_forward("2h")
-        paid = (await give(ledger, once="T-1")).check()
-        assert await give(ledger, once="T-1") == paid
+        paid = (await send_transfer(ledger, once="T-1")).check()
+        assert await send_transfer(ledger, once="T-1") == paid
         assert not ledger.client.unfinished
         assert await bonds(ledger, "broker-2") == before + 1
 
@@ -282,60 +288,60 @@ async def test_a_payment_is_made_after_a_recovery_that_outlasts_its_validity(mon
 @pytest.mark.parametrize("index", [False, True])
 async def test_a_payment_that_settled_with_new_keys_is_not_replaced_after_a_crash(tmp_path, monkeypatch, index):
     monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
-    async with local(directory=tmp_path / "cluster", index=index) as cluster:
+    async with local_cluster(directory=tmp_path / "cluster", index=index) as cluster:
         key, outbox = new_key(), tmp_path / "outbox"
         other, options = await ledger_with(cluster, key), {"member": "broker-2", "keys": [key], "outbox": outbox}
         async with p2pledger.connect(cluster.directory, **options) as ledger:
-            (await give(ledger)).check()
+            (await send_transfer(ledger)).check()
             before = await bonds(ledger, "broker-2")
             (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check()
-            paid = (await give(ledger, once="T-1")).check()
+            paid = (await send_transfer(ledger, once="T-1")).check()
         outbox.write_bytes(outbox.read_bytes()[:-1])  # The outcome has not reached the disk.
         for _ in range(15):
-            (await give(other, "broker-4", source="broker-3")).check()
+            (await send_transfer(other, "broker-4", source="broker-3")).check()
         async with p2pledger.connect(cluster.directory, **options) as ledger:
             assert list(ledger.client.unfinished) == [paid.id]
-            assert await give(ledger, once="T-1") == paid
+            assert await send_transfer(ledger, once="T-1") == paid
         assert await bonds(other, "broker-2") == before + 1
 
 
 @pytest.mark.slow
 async def test_finish_does_not_use_up_the_key_of_a_payment_that_awaits_a_recovery():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
-        (await give(ledger)).check()
+        (await send_transfer(ledger)).check()
         before = await bonds(ledger, "broker-2")
         await suspend(other, key)
-        [refused] = await together(give(ledger, once="T-1"))
+        [refused] = await gather(send_transfer(ledger, once="T-1"))
         assert refused.code == "suspended"
         await ledger.client.finish()
         await cluster.fast_forward("2h")
-        (await give(ledger, once="T-1")).check()
+        (await send_transfer(ledger, once="T-1")).check()
         assert await bonds(ledger, "broker-2") == before + 1
 
 
 @pytest.mark.slow
 async def test_a_call_that_raised_no_key_leaves_nothing_that_can_settle():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         key, people = new_key(), cluster.consortium
         ledger, other = await cluster.ledger(), await ledger_with(cluster, key)
-        (await give(ledger)).check()
+        (await send_transfer(ledger)).check()
         before = await bonds(ledger, "broker-2")
         height = (await other.do("set_policy", account="broker-1", policy=policy(key, 2))).check().height
-        [refused] = await together(give(ledger))
+        [refused] = await gather(send_transfer(ledger))
         assert refused.code == "no_key"
         last = await other.client.final_height()
         pages = [await other.client.transactions(at) for at in range(height + 1, last + 1)]
         (await other.do("set_policy", account="broker-1", policy=policy(people.keypair("broker-1"), 3))).check()
-        (await give(ledger)).check()
+        (await send_transfer(ledger)).check()
         await other.client.submit_and_wait([line.signed for page in pages for line in page.lines])
         assert await bonds(ledger, "broker-2") == before + 1
 
 
 @pytest.mark.slow
 async def test_the_directory_of_a_partitioned_node_resolves_no_name():
-    async with local(4) as cluster:
+    async with local_cluster(4) as cluster:
         alone, *rest = cluster.nodes
         ledger, other = await ledger_with(cluster, node=alone), await ledger_with(cluster, node=rest[0])
         first = await register(ledger, "Alice")
@@ -345,7 +351,7 @@ async def test_the_directory_of_a_partitioned_node_resolves_no_name():
         with trio.fail_after(60):
             while (await ledger.client.standing()).mark is None:  # noqa: ASYNC110
                 await trio.sleep(0.2)
-        await together(ledger.all_of([gift("Alice"), gift(f"node {rest[0]}")], timeout_s=3))
+        await gather(ledger.all_of([transfer_call("Alice"), transfer_call(f"node {rest[0]}")], timeout_s=3))
         assert not ledger.client.unfinished, "it is signed for the former Alice"
         cluster.heal()
         assert [await bonds(other, who) for who in (first, second)] == [0, 0]
@@ -353,7 +359,7 @@ async def test_the_directory_of_a_partitioned_node_resolves_no_name():
 
 @pytest.mark.slow
 async def test_finish_does_not_give_a_running_call_the_refusal_of_its_former_keys():
-    async with local() as cluster:
+    async with local_cluster() as cluster:
         keys = [new_key() for _ in range(12)]
         ledger, other = await ledger_with(cluster, *keys), await ledger_with(cluster, *keys)
 
@@ -362,9 +368,9 @@ async def test_finish_does_not_give_a_running_call_the_refusal_of_its_former_key
             await ledger.client.finish()
 
         for number, key in enumerate(keys):
-            (await give(ledger)).check()
+            (await send_transfer(ledger)).check()
             (await other.do("set_policy", account="broker-1", policy=policy(key, number + 2))).check()
             before = await bonds(other, "broker-2")
-            outcome, _ = await together(give(ledger, once=f"T-{number}"), finish_after(0.001 * (number + 1)))
+            outcome, _ = await gather(send_transfer(ledger, once=f"T-{number}"), finish_after(0.001 * (number + 1)))
             assert (outcome.reason, await bonds(ledger, "broker-2")) == (Reason.OK, before + 1)
-            assert await give(ledger, once=f"T-{number}") == outcome
+            assert await send_transfer(ledger, once=f"T-{number}") == outcome

@@ -17,7 +17,7 @@ ALICE, BOB = account("alice"), account("bob")
 PARTIES = Names({"alice": ALICE, "bob": BOB}, {BOND: 0})
 
 
-class Node(Questions):
+class WorldNode(Questions):
     """Answers views from a world."""
 
     def __init__(self, world):
@@ -34,6 +34,6 @@ class Node(Questions):
         return ViewAnswer(self.world.height, bytes(32), data).values()
 
 
-def made(node, name, names=PARTIES, **fields):
+def resolve_operation(node, name, names=PARTIES, **fields):
     given, names = trio.run(completed, node, names, name, fields)
     return operation_of(name, given, names, bytes(16))

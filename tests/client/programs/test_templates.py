@@ -27,13 +27,13 @@ def world():
     return found
 
 
-def ordered(world, order):
+def issue_order(world, order):
     world.do(order, "regulator", "court")
     return order
 
 
 def freeze_deployer(world):
-    return ordered(world, by_authority(power=Power.FREEZE, party=account("broker"), catches_later=True))
+    return issue_order(world, by_authority(power=Power.FREEZE, party=account("broker"), catches_later=True))
 
 
 def bar_new_holders(world, on=True):
@@ -66,7 +66,7 @@ def test_a_freeze_of_the_buyer_does_not_hand_it_the_sellers_money(world):
     program.call("carol", "rule", "100")
     world.pass_days(2)
     assert not program.is_finished
-    ordered(world, release(freeze))
+    issue_order(world, release(freeze))
     world.pass_days(1.1)
     assert (program.gains, program.is_finished) == ({"broker": -10_000, "bob": 10_000}, True)
 
@@ -163,7 +163,7 @@ def test_a_note_keeps_observing_while_its_issuer_is_frozen(world):
     freeze = freeze_deployer(world)
     play(world, {3: "80", 5: "80"}, days=8)
     assert (program.gains["alice"], wake_up_of(world.books, program.id).failures) == (-10_000, 0)
-    ordered(world, release(freeze))
+    issue_order(world, release(freeze))
     world.pass_days(1)
     assert (program.gains, program.is_finished) == ({"alice": 400, "broker": -400}, True)
 
@@ -212,7 +212,7 @@ def test_revenue_that_is_frozen_at_the_end_is_still_shared(world):
     freeze = freeze_deployer(world)
     world.do(Transfer(account("alice"), program.id, CASH, 9_000), "alice")
     world.pass_days(11)
-    ordered(world, release(freeze))
+    issue_order(world, release(freeze))
     world.pass_days(2)
     assert (program.gains, program.is_finished) == ({"alice": -9_000, "bob": 600, "dave": 300, "broker": 8_100}, True)
 
@@ -222,13 +222,15 @@ def test_a_wake_up_has_gas_for_the_maximum_backers_of_a_guarded_asset(world):
     program = revenue_share(world, [(each, 1) for each in backers], cap="8")
     world.do(SetHolderRules(account("icbc"), CASH, most_holders=100), "icbc")
     world.do(Transfer(account("alice"), program.id, CASH, 9_000), "alice")
-    ordered(world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=1))
+    issue_order(world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=1))
     world.pass_days(2.1)
     assert program.gains == {"alice": -9_000, "broker": 8_199, **dict.fromkeys(backers, 100)}
 
 
 def freeze_part(world, program, quantity):
-    return ordered(world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=quantity))
+    return issue_order(
+        world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=quantity)
+    )
 
 
 def test_the_seller_ranks_first_in_a_partly_frozen_escrow(world):
@@ -263,7 +265,7 @@ def test_the_backers_rank_first_and_share_a_shortfall_however_often_one_collects
         program.call("bob", "collect")
     program.call("broker", "wake")
     assert program.gains == {"alice": -20_000, "bob": 3_000, "carol": 3_000}
-    ordered(world, release(freeze))
+    issue_order(world, release(freeze))
     world.pass_days(2.1)
     assert program.gains == {"alice": -20_000, "bob": 5_000, "carol": 5_000, "broker": 10_000}
 

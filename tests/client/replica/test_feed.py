@@ -19,7 +19,7 @@ from tests.engine.server.liar import flipped
 REFUSED = "close_channel", {"owner": "bank", "channel": "missing"}
 
 
-def changing(index, change):
+def alter_field(index, change):
     return lambda *values: (*values[:index], change(values[index]), *values[index + 1 :])
 
 
@@ -28,16 +28,16 @@ def with_payment(record):
 
 
 LIES = {
-    "forged": changing(4, lambda entries: tuple(each.replace(b"two", b"TWO") for each in entries)),
-    "paid": changing(4, lambda entries: tuple(map(with_payment, entries))),
-    "misordered": changing(4, lambda entries: entries[::-1]),
-    "missing": changing(4, lambda entries: entries[1:]),
-    "repeated": changing(4, lambda entries: entries[:1] + entries),
+    "forged": alter_field(4, lambda entries: tuple(each.replace(b"two", b"TWO") for each in entries)),
+    "paid": alter_field(4, lambda entries: tuple(map(with_payment, entries))),
+    "misordered": alter_field(4, lambda entries: entries[::-1]),
+    "missing": alter_field(4, lambda entries: entries[1:]),
+    "repeated": alter_field(4, lambda entries: entries[:1] + entries),
     "pruned": lambda proof, headers, signed, *_: (proof, headers, signed, 10**6, (), 10**6, 0),
-    "bad_proof": changing(0, flipped),
-    "no_header": changing(1, lambda _: ()),
-    "bad_signature": changing(2, flipped),
-    "malformed": changing(4, lambda _: 5),
+    "bad_proof": alter_field(0, flipped),
+    "no_header": alter_field(1, lambda _: ()),
+    "bad_signature": alter_field(2, flipped),
+    "malformed": alter_field(4, lambda _: 5),
 }
 
 
@@ -145,7 +145,7 @@ async def test_a_trusted_node_needs_no_certificate_and_gives_the_same_state(tmp_
         certificates.append(finalisation)
         return finalisation
 
-    async with network(tmp_path, 4, changing(2, note)) as connect, connect(1) as own, connect() as other:
+    async with network(tmp_path, 4, alter_field(2, note)) as connect, connect(1) as own, connect() as other:
         async with replicate(own, Journal(), **CHANNEL, by="bank", trust_node=True) as trusting:
             refused = await other.all_of([("append_entry", {**CHANNEL, "by": "bank", "data": "00"}), REFUSED])
             assert not refused.ok

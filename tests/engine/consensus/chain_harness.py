@@ -26,8 +26,8 @@ from tests.engine.consensus.chain_world import (
     GENESIS_MS,
     NETWORK,
     SLOT_MS,
-    PowToy,
-    Toy,
+    FakeLedger,
+    FakePowLedger,
     genesis_of,
     keypairs_of,
     make_block,
@@ -55,19 +55,21 @@ def chain_on(parent: BlockRef | Block, length: int, nonce: int = 0, **changes: A
     return blocks
 
 
-class Desk:
+class ChainHarness:
     """An observing engine and a node that checks, executes and answers at once, unless ``lazy``."""
 
     def __init__(
         self,
-        toy: Toy | None = None,
+        toy: FakeLedger | None = None,
         recovered: Recovered | None = None,
         *,
         lazy: bool = False,
         now_ms: int = NOW_MS,
         **changes: Any,
     ) -> None:
-        self.toys: dict[bytes, Toy] = {(recovered.final.id if recovered else GENESIS.id): toy or PowToy(1)}
+        self.toys: dict[bytes, FakeLedger] = {
+            (recovered.final.id if recovered else GENESIS.id): toy or FakePowLedger(1)
+        }
         self.lazy = lazy
         self.effects: list[Effect] = []
         self.now_ms = now_ms
@@ -85,12 +87,12 @@ class Desk:
             "max_drift_ms": DRIFT_MS,
         }
         self.engine = ChainEngine(**{**settings, **changes})
-        self._obey(self.engine.start(self.now_ms))
+        self._apply(self.engine.start(self.now_ms))
 
     def step(self, event: Input) -> list[Effect]:
         """All effects of an input and of the node's answers to them."""
         before = len(self.effects)
-        self._obey(self.engine.step(event, self.now_ms))
+        self._apply(self.engine.step(event, self.now_ms))
         return self.effects[before:]
 
     def feed(self, *blocks: Block, sender: bytes = PEER) -> list[Effect]:
@@ -109,20 +111,20 @@ class Desk:
         self.toys[ref.id] = self.toys[ref.parent].after(self.blocks[ref.id])
         return self.step(Executed(ref.id))
 
-    def _obey(self, effects: Sequence[Effect]) -> None:
+    def _apply(self, effects: Sequence[Effect]) -> None:
         self.effects += effects
         for effect in effects:
             if isinstance(effect, Check):
                 self.blocks[effect.block.id] = effect.block
                 ok = BAD_DIGEST not in effect.block.digests
                 if not self.lazy:
-                    self._obey(self.engine.step(Checked(effect.block.header.view, effect.block.id, ok), self.now_ms))
+                    self._apply(self.engine.step(Checked(effect.block.header.view, effect.block.id, ok), self.now_ms))
             elif isinstance(effect, Accepted):
                 if self.lazy:
                     self.executable.append(effect.block)
                 else:
                     self.toys[effect.block.id] = self.toys[effect.block.parent].after(self.blocks[effect.block.id])
-                    self._obey(self.engine.step(Executed(effect.block.id), self.now_ms))
+                    self._apply(self.engine.step(Executed(effect.block.id), self.now_ms))
 
 
 def offences(effects: Iterable[Effect]) -> list[str]:

@@ -1,7 +1,7 @@
 """A small deterministic world for the chain family: an event heap, links, disks, and nodes with a toy ledger each.
 
 The sister of ``world.py``. A *seat* is one chain engine with a fake node around it. The fake node keeps, after each
-block that it executes, what the rule asks about (``Toy``): a target, stake rows, a shuffled order, a set of
+block that it executes, what the rule asks about (``FakeLedger``): a target, stake rows, a shuffled order, a set of
 authorities. Work is found after a time that is drawn, with a nonce that is really good.
 """
 
@@ -105,7 +105,7 @@ def make_block(parent: BlockRef, keypair: Keypair, proof: bytes, *, slot: int | 
 # --- toy ledgers ----------------------------------------------------------------------------------------------------
 
 
-class Toy:
+class FakeLedger:
     """What a ledger knows for a rule after one block; ``after`` gives the next one."""
 
     rule: Rule
@@ -113,11 +113,11 @@ class Toy:
     def standing(self) -> Standing:
         raise NotImplementedError
 
-    def after(self, block: Block) -> Toy:
+    def after(self, block: Block) -> FakeLedger:
         raise NotImplementedError
 
 
-class PowToy(Toy):
+class FakePowLedger(FakeLedger):
     """A constant target, met by one hash of ``hashes``."""
 
     def __init__(self, hashes: int = 8) -> None:
@@ -127,11 +127,11 @@ class PowToy(Toy):
     def standing(self) -> PowStanding:
         return PowStanding(self.target)
 
-    def after(self, block: Block) -> PowToy:
+    def after(self, block: Block) -> FakePowLedger:
         return self
 
 
-class PosToy(Toy):
+class FakePosLedger(FakeLedger):
     """One stake row for each key; somebody wins about every ``every`` slots while rows rest."""
 
     def __init__(self, keypairs: Sequence[Keypair], amounts: Sequence[int], every: int = 2) -> None:
@@ -154,9 +154,9 @@ class PosToy(Toy):
             total_stake=lambda: sum(row.amount for row in rows.values()),
         )
 
-    def after(self, block: Block) -> PosToy:
+    def after(self, block: Block) -> FakePosLedger:
         header = block.header
-        after = PosToy.__new__(PosToy)
+        after = FakePosLedger.__new__(FakePosLedger)
         after.rule, after.base_target = self.rule, self.base_target
         row = self.rows[header.proof]
         after.rows = {**self.rows, header.proof: Stake(row.amount, header.height, row.key)}
@@ -165,7 +165,7 @@ class PosToy(Toy):
         return after
 
 
-class DposToy(Toy):
+class FakeDposLedger(FakeLedger):
     """Constant delegates, in an order that is shuffled each round from the secrets opened in the round before.
 
     In this toy a round's seed is that of the newest round that a block has reached; rounds skipped keep it.
@@ -198,9 +198,9 @@ class DposToy(Toy):
         n = len(self.delegates)
         return DposStanding(self.delegates, self.producer, lambda key, slot: self.commitments.get((key, slot // n - 2)))
 
-    def after(self, block: Block) -> DposToy:
+    def after(self, block: Block) -> FakeDposLedger:
         header = block.header
-        after = DposToy.__new__(DposToy)
+        after = FakeDposLedger.__new__(FakeDposLedger)
         after.rule, after.delegates = self.rule, self.delegates
         after.round = header.view // len(self.delegates)
         proof = DposProof.decode(header.proof)
@@ -213,7 +213,7 @@ class DposToy(Toy):
         return after
 
 
-class PoaToy(Toy):
+class FakePoaLedger(FakeLedger):
     """Authorities that stay, unless a block's only digest is the key of one that goes."""
 
     def __init__(self, keypairs: Sequence[Keypair]) -> None:
@@ -223,21 +223,21 @@ class PoaToy(Toy):
     def standing(self) -> PoaStanding:
         return PoaStanding(self.validators)
 
-    def after(self, block: Block) -> PoaToy:
+    def after(self, block: Block) -> FakePoaLedger:
         kept = [member for member in self.validators.members if (member.key,) != block.digests]
         if len(kept) == len(self.validators):
             return self
-        after = PoaToy.__new__(PoaToy)
+        after = FakePoaLedger.__new__(FakePoaLedger)
         after.rule, after.validators = self.rule, Validators.of(0, kept)
         return after
 
 
-def toy_of(engine: str, keypairs: Sequence[Keypair]) -> Toy:
+def fake_ledger_of(engine: str, keypairs: Sequence[Keypair]) -> FakeLedger:
     if engine == "pow":
-        return PowToy()
+        return FakePowLedger()
     if engine == "pos":
-        return PosToy(keypairs, [100] * len(keypairs))
-    return DposToy(keypairs) if engine == "dpos" else PoaToy(keypairs)
+        return FakePosLedger(keypairs, [100] * len(keypairs))
+    return FakeDposLedger(keypairs) if engine == "dpos" else FakePoaLedger(keypairs)
 
 
 # --- seats ----------------------------------------------------------------------------------------------------------
@@ -253,7 +253,7 @@ class Seat:
     engine: ChainEngine | None = None
     disk: list[Record] = field(default_factory=list)
     finals: list[BlockRef] = field(default_factory=list)
-    toys: dict[bytes, Toy] = field(default_factory=dict)
+    toys: dict[bytes, FakeLedger] = field(default_factory=dict)
     """By executed block."""
     accepted: list[bytes] = field(default_factory=list)
     """To execute, in order, as soon as their parents are."""
@@ -299,7 +299,7 @@ class ChainWorld:
         self.random = random.Random(seed)
         self.keypairs = keypairs_of(n)
         self.genesis = genesis_of(self.keypairs)
-        self.toy = toy_of(engine, self.keypairs)
+        self.toy = fake_ledger_of(engine, self.keypairs)
         self.link = link or (lambda world, source, target, message: 20)
         self.engine_class = engine_class
         self.interval_ms = interval_ms
@@ -309,9 +309,9 @@ class ChainWorld:
         self._heap: list[tuple[int, int, Callable[[], None]]] = []
         self.seats = [Seat(keypair.public_key, index, keypair) for index, keypair in enumerate(self.keypairs)]
         for seat in self.seats:
-            self._furnish(seat)
+            self._install_genesis(seat)
 
-    def _furnish(self, seat: Seat) -> None:
+    def _install_genesis(self, seat: Seat) -> None:
         seat.finals.append(BlockRef.of(self.genesis.header))
         seat.blocks[self.genesis.id] = self.genesis
         seat.toys[self.genesis.id] = self.toy
@@ -341,8 +341,8 @@ class ChainWorld:
             finality_depth=self.depth,
             max_drift_ms=DRIFT_MS,
         )
-        self.obey(seat, seat.engine.start(self.now_ms + seat.skew_ms))
-        self.tell_work(seat)
+        self.apply_effects(seat, seat.engine.start(self.now_ms + seat.skew_ms))
+        self.notify_work(seat)
 
     def crash(self, seat: Seat) -> None:
         seat.engine = None
@@ -364,12 +364,12 @@ class ChainWorld:
     def submit(self, digest: bytes, seats: Iterable[Seat] | None = None) -> None:
         for seat in self.seats if seats is None else seats:
             seat.batches.add(digest)
-            self.tell_work(seat)
+            self.notify_work(seat)
 
     def step(self, seat: Seat, event: Input) -> None:
         if seat.engine is not None:
-            self.obey(seat, seat.engine.step(event, self.now_ms + seat.skew_ms))
-            self.tell_work(seat)
+            self.apply_effects(seat, seat.engine.step(event, self.now_ms + seat.skew_ms))
+            self.notify_work(seat)
 
     # --- the fake node ----------------------------------------------------------------------------------------------
 
@@ -389,13 +389,13 @@ class ChainWorld:
             seat.found = asked, tuple(sorted(seat.batches - ordered))
         return seat.found[1]
 
-    def tell_work(self, seat: Seat) -> None:
+    def notify_work(self, seat: Seat) -> None:
         if seat.engine is None:
             return
         has_work = bool(seat.batches) and bool(self.unordered(seat))
         if has_work != seat.told_work:
             seat.told_work = has_work
-            self.obey(seat, seat.engine.step(WorkChanged(has_work), self.now_ms + seat.skew_ms))
+            self.apply_effects(seat, seat.engine.step(WorkChanged(has_work), self.now_ms + seat.skew_ms))
 
     def build(self, seat: Seat, build: Build) -> Block:
         assert seat.keypair is not None
@@ -412,18 +412,18 @@ class ChainWorld:
             if block.header.parent in seat.toys:
                 seat.accepted.remove(name)
                 seat.toys[name] = seat.toys[block.header.parent].after(block)
-                self._tell(seat, Executed(name))
+                self._inject(seat, Executed(name))
 
     # --- effects ----------------------------------------------------------------------------------------------------
 
-    def obey(self, seat: Seat, effects: Iterable[Effect]) -> None:
+    def apply_effects(self, seat: Seat, effects: Iterable[Effect]) -> None:
         generation = seat.generation
         for effect in effects:
             if seat.generation != generation or seat.engine is None:
                 return
-            self._obey(seat, effect)
+            self._apply(seat, effect)
 
-    def _obey(self, seat: Seat, effect: Effect) -> None:
+    def _apply(self, seat: Seat, effect: Effect) -> None:
         match effect:
             case Persist(records):
                 seat.disk.extend(records)
@@ -448,9 +448,9 @@ class ChainWorld:
                     self.at(max(0, at_ms - self.now_ms - seat.skew_ms), self._timer(seat, at_ms, seat.generation))
             case Check(block):
                 seat.blocks[block.id] = block
-                self._tell(seat, Checked(block.header.view, block.id, BAD_DIGEST not in block.digests))
+                self._inject(seat, Checked(block.header.view, block.id, BAD_DIGEST not in block.digests))
             case Build(view, _):
-                self._tell(seat, Built(view, self.build(seat, effect)))
+                self._inject(seat, Built(view, self.build(seat, effect)))
             case Work():
                 self._mine(seat, effect)
             case Accepted(ref):
@@ -495,7 +495,7 @@ class ChainWorld:
             if other is not seat:
                 self.send(seat, other, block)
 
-    def _tell(self, seat: Seat, event: Input) -> None:
+    def _inject(self, seat: Seat, event: Input) -> None:
         generation = seat.generation
         self.at(0, lambda: self.step(seat, event) if seat.generation == generation else None)
 
@@ -510,7 +510,7 @@ class ChainWorld:
     def add_twin(self, seat: Seat) -> Seat:
         """A second engine with the same key and a disk of its own: an equivocator that behaves well, twice."""
         twin = Seat(seat.key, seat.index, seat.keypair)
-        self._furnish(twin)
+        self._install_genesis(twin)
         self.seats.append(twin)
         return twin
 
@@ -584,7 +584,7 @@ def broken_promise(rule: Rule, key: bytes, disk: Iterable[Record]) -> str | None
     return None
 
 
-def parted(until_ms: int, seats: int) -> Any:
+def partition_until(until_ms: int, seats: int) -> Any:
     """Nothing passes between the first seats and the others until then."""
 
     def link(world: ChainWorld, source: Seat, target: Seat, message: Message) -> int | None:

@@ -43,7 +43,7 @@ E = TypeVar("E", bound=Effect)
 FIRST = make_block(VALIDATORS, 1, ROOT)
 
 
-class Desk:
+class SimplexHarness:
     """One engine and what it said last."""
 
     def __init__(
@@ -78,43 +78,43 @@ class Desk:
             assert isinstance(self.effects[0], Persist), "records are durable before anything is said"
         return self.effects
 
-    def tell(self, event: Input) -> tuple[Effect, ...]:
+    def inject(self, event: Input) -> tuple[Effect, ...]:
         return self._take(self.engine.step(event, self.now_ms))
 
     def all(self, kind: type[E]) -> list[E]:
         return [effect for effect in self.effects if isinstance(effect, kind)]
 
-    def said(self) -> list[Proposal | Vote | Certificate]:
+    def broadcasts(self) -> list[Proposal | Vote | Certificate]:
         return [effect.message for effect in self.all(Broadcast)]
 
     def voted(self) -> list[tuple[VoteKind, int]]:
         """Kinds and views of the own votes among what was said; each must be on the disk."""
-        votes = [message for message in self.said() if isinstance(message, Vote)]
-        votes += [message.vote for message in self.said() if isinstance(message, Proposal)]
+        votes = [message for message in self.broadcasts() if isinstance(message, Vote)]
+        votes += [message.vote for message in self.broadcasts() if isinstance(message, Proposal)]
         recorded = [record.data for persist in self.all(Persist) for record in persist.records]
         for vote in votes:
             assert vote.encode() in recorded, "a vote was sent that is not on the disk"
         return [(vote.kind, vote.view) for vote in votes]
 
     def vote(self, signer: int, kind: VoteKind, view: int, block: bytes = ZERO_HASH) -> tuple[Effect, ...]:
-        return self.tell(VoteArrived(KEYPAIRS[signer].public_key, make_vote(KEYPAIRS, signer, kind, view, block)))
+        return self.inject(VoteArrived(KEYPAIRS[signer].public_key, make_vote(KEYPAIRS, signer, kind, view, block)))
 
     def certify(self, kind: VoteKind, view: int, block: bytes = ZERO_HASH) -> Certificate:
         certificate = make_certificate(KEYPAIRS, (1, 2, 3), kind, view, block)
-        self.tell(CertificateArrived(KEYPAIRS[1].public_key, certificate))
+        self.inject(CertificateArrived(KEYPAIRS[1].public_key, certificate))
         return certificate
 
     def propose(self, block: Block) -> tuple[Effect, ...]:
-        return self.tell(proposal_of(block))
+        return self.inject(proposal_of(block))
 
     def work(self) -> tuple[Effect, ...]:
-        return self.tell(WorkChanged(True))
+        return self.inject(WorkChanged(True))
 
     def wait(self) -> tuple[Effect, ...]:
         """Until the timer fires."""
         assert self.timer_ms is not None
         self.now_ms, self.timer_ms = max(self.now_ms, self.timer_ms), None
-        return self.tell(TimerFired())
+        return self.inject(TimerFired())
 
     def share(self) -> None:
         """Until certificates that nothing newer made needless are passed on."""

@@ -35,7 +35,7 @@ def view_of(message: Message) -> int:
 
 
 @dataclass
-class Weather:
+class NetworkFaults:
     """How messages fare. Twins are heard by one half each, split anew for each view."""
 
     loss: float
@@ -62,7 +62,7 @@ class Weather:
         return world.random.randint(1, self.slowest_ms)
 
 
-def nuller() -> Callable[[World, Seat, Message], None]:
+def vote_for_everything() -> Callable[[World, Seat, Message], None]:
     """A villain that nullifies, notarises and finalises whatever it hears of, at once."""
     said: set[tuple[VoteKind, int, bytes]] = set()
 
@@ -94,7 +94,7 @@ def run_schedule(
     dice = world.random
     faulty = faulty_of(n) if villain_count is None else villain_count
     villains = dice.sample(range(n), dice.randint(0, faulty) if villain_count is None else faulty)
-    weather = Weather(
+    weather = NetworkFaults(
         loss=dice.choice((0.0, 0.05, 0.2)),
         slowest_ms=dice.choice((20, 200, 1_500)),
         partitions=[],
@@ -114,7 +114,7 @@ def run_schedule(
             weather.twins[index] = twin
             world.start([seat, twin])
         elif kind == "nuller":
-            seat.villain = nuller()
+            seat.villain = vote_for_everything()
     world.start(honest)
     for number in range(dice.randint(3, 12)):
         digest = bytes([number + 1]) * 32

@@ -149,15 +149,15 @@ class OneSet(Tally):
 
 
 @dataclass(eq=False)
-class Place:
+class ModelBlock:
     """A block of the little model below. ``above``: the members in force at its children."""
 
     height: int
-    parent: Place | None
+    parent: ModelBlock | None
     tally: Tally
     above: Members
 
-    def at(self, height: int) -> Place:
+    def at(self, height: int) -> ModelBlock:
         place = self
         while place.height > height:
             assert place.parent is not None
@@ -189,7 +189,7 @@ def stays_one_chain(
         chosen = dice.sample(sorted(bad), faulty) + dice.sample([key for key in keys if key not in bad], n - faulty)
         return Members(tuple((key, 1) for key in sorted(chosen)))
 
-    root = Place(0, None, tally.at(0), draw())
+    root = ModelBlock(0, None, tally.at(0), draw())
     tips = [root] * dice.choice((2, 2, 3))
     greatest = dict.fromkeys(keys, 0)
     locks = dict.fromkeys(keys, root)
@@ -210,7 +210,7 @@ def stays_one_chain(
             if lock and not on_chain and parent.tally.justified <= held.height:
                 first = height + 1
         above = draw() if changing and height % 4 == 0 else parent.above
-        place = Place(height, parent, parent.tally.extended(height, key, first, parent.above), above)
+        place = ModelBlock(height, parent, parent.tally.extended(height, key, first, parent.above), above)
         if first <= height and key not in bad:
             greatest[key] = max(greatest[key], height)
             if place.tally.justified > locks[key].height:
@@ -225,7 +225,7 @@ def stays_one_chain(
     return True
 
 
-def _height(place: Place) -> int:
+def _height(place: ModelBlock) -> int:
     return place.height
 
 
@@ -257,7 +257,7 @@ BAD_MS = 40_000
 
 
 @dataclass
-class Weather:
+class NetworkFaults:
     """How messages fare until it clears. Twins are heard by one half each, split anew every few seconds."""
 
     loss: float
@@ -304,7 +304,7 @@ def run_schedule(
     world = ChainWorld(engine, n, seed=seed, engine_class=engine_class)
     dice = world.random
     villains = dice.sample(range(n), dice.randint(0, faulty_of(n)) if clears else faulty_of(n))
-    weather = Weather(
+    weather = NetworkFaults(
         loss=dice.choice((0.0, 0.05, 0.3)),
         slowest_ms=dice.choice((100, 900, 3_000)),
         partitions=[],

@@ -14,12 +14,12 @@ from p2pledger.engine.consensus.rule import Turn
 from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
-from tests.engine.consensus.chain_harness import Desk, kinds, offences
+from tests.engine.consensus.chain_harness import ChainHarness, kinds, offences
 from tests.engine.consensus.chain_world import (
     CLOCK,
     NETWORK,
     ChainWorld,
-    DposToy,
+    FakeDposLedger,
     Message,
     Seat,
     broken_promise,
@@ -92,9 +92,9 @@ def test_an_unknown_producer_is_distinguished_from_a_delegate_in_the_wrong_slot(
 )
 def test_a_malformed_proof_is_refused_before_any_lookup(reason: str, proof: bytes) -> None:
     assert RULE.form(header_of(proof)) == reason
-    desk = Desk(DposToy(KEYS))
-    assert offences(desk.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
-    assert desk.engine.size == 1
+    harness = ChainHarness(FakeDposLedger(KEYS))
+    assert offences(harness.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
+    assert harness.engine.size == 1
 
 
 def test_proof_encoding_is_canonical() -> None:
@@ -172,7 +172,7 @@ def test_without_a_quorum_nothing_gets_final_and_nothing_is_lost() -> None:
 
 def test_withholding_a_secret_means_leaving_the_slot_and_chooses_between_two_orders() -> None:
     """Whether it opens its secret or forgoes its block: the next round has one of two orders, known to it alone."""
-    toy = DposToy(KEYS)
+    toy = FakeDposLedger(KEYS)
     parent, slot = START, 0
     after: Any = toy
     for slot in range(11):
@@ -280,9 +280,9 @@ def test_the_crash_check_detects_lost_writes() -> None:
 
 
 def test_no_block_is_asked_for_twice_in_a_slot() -> None:
-    desk = Desk(DposToy(KEYS), keypair=KEYS[0])
-    builds: list[Build] = kinds(desk.effects, Build)
+    harness = ChainHarness(FakeDposLedger(KEYS), keypair=KEYS[0])
+    builds: list[Build] = kinds(harness.effects, Build)
     for _ in range(20):
-        desk.now_ms += 100
-        builds += kinds(desk.step(TimerFired()), Build)
+        harness.now_ms += 100
+        builds += kinds(harness.step(TimerFired()), Build)
     assert len({build.view for build in builds}) == len(builds)

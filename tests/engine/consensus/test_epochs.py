@@ -58,7 +58,7 @@ NOTARISE, NULLIFY, FINALISE = VoteKind.NOTARISE, VoteKind.NULLIFY, VoteKind.FINA
 HOP_MS = 10
 
 
-def busy(world: World, count: int, every_ms: int = 60, seats: list[Seat] | None = None) -> None:
+def submit_batches(world: World, count: int, every_ms: int = 60, seats: list[Seat] | None = None) -> None:
     """``count`` batches, one after the other, so that heights go up."""
     for number in range(count):
         world.at(
@@ -66,7 +66,7 @@ def busy(world: World, count: int, every_ms: int = 60, seats: list[Seat] | None 
         )
 
 
-def judge(world: World, seats: list[Seat] | None = None) -> None:
+def check_invariants(world: World, seats: list[Seat] | None = None) -> None:
     """Agreement, promises, and every final block made by the validators of its epoch, at the right height."""
     seats = world.seats if seats is None else seats
     assert disagreement(seats) is None, disagreement(seats)
@@ -85,17 +85,17 @@ def judge(world: World, seats: list[Seat] | None = None) -> None:
             assert header.view > seat.blocks[header.parent].header.view, "views go on"
 
 
-def grown(epoch: int) -> list[int]:
+def changing_members(epoch: int) -> list[int]:
     """Four validators, then five, then three; three more epochs of other three."""
     return [[0, 1, 2, 3], [0, 1, 2, 3], [0, 1, 2, 3, 4], [1, 3, 4], [0, 2, 4]][min(epoch, 4)]
 
 
 def test_four_validators_become_five_become_three() -> None:
-    world = World(5, epoch_blocks=4, members=grown)
+    world = World(5, epoch_blocks=4, members=changing_members)
     world.start()
-    busy(world, 60)
+    submit_batches(world, 60)
     world.run(until_ms=60_000)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats), "leavers and joiners follow"
     assert min(seat.finals[-1].height for seat in world.seats) > 5 * 4
     assert [seat.timer for seat in world.seats] == [None] * 5
@@ -117,7 +117,7 @@ def test_an_epoch_ends_at_full_speed() -> None:
     world.run(until_ms=1_000 + 3 * HOP_MS)
     assert len({seat.finals[-1].id for seat in world.seats}) == 1
     world.run(until_ms=30_000)
-    judge(world)
+    check_invariants(world)
     assert [seat.timer for seat in world.seats] == [None] * 4
 
 
@@ -125,9 +125,9 @@ def test_an_epoch_ends_at_full_speed() -> None:
 def test_every_height_may_be_an_epoch(n: int) -> None:
     world = World(n, epoch_blocks=1)
     world.start()
-    busy(world, 20)
+    submit_batches(world, 20)
     world.run(until_ms=60_000)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats)
     assert [seat.timer for seat in world.seats] == [None] * n
 
@@ -136,15 +136,15 @@ def test_weights_change_with_the_epoch_too() -> None:
     """One heavy validator: it and any other are a quorum, the three light ones are none."""
     world = World(4, epoch_blocks=3, weights=[1, 1, 1, 6], members=lambda epoch: range(4) if epoch % 2 else range(3))
     world.start()
-    busy(world, 30)
+    submit_batches(world, 30)
     world.run(until_ms=60_000)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats)
     world.crash(world.seats[3])
     before = [seat.finals[-1].height for seat in world.seats[:3]]
-    busy(world, 30, seats=world.seats[:3])
+    submit_batches(world, 30, seats=world.seats[:3])
     world.run(until_ms=200_000)
-    judge(world)
+    check_invariants(world)
     after = [seat.finals[-1].height for seat in world.seats[:3]]
     assert max(after) <= max(before) + 3 + 3, "the next odd epoch cannot go on without the heavy one"
 
@@ -164,9 +164,9 @@ def test_a_boundary_block_whose_finalise_votes_are_lost_is_closed_by_empty_block
 
     world = World(4, epoch_blocks=4, link=lossy)
     world.start()
-    busy(world, 20)
+    submit_batches(world, 20)
     world.run(until_ms=60_000)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats)
     for seat in world.seats:
         closing = seat.closing
@@ -188,25 +188,27 @@ def test_a_boundary_block_that_is_notarised_while_its_view_is_nullified_around_i
             return None if world.random.random() < 0.2 else world.random.randint(1, 2_500)
         return HOP_MS
 
-    world = World(4, seed=seed, epoch_blocks=4, link=slow, members=lambda epoch: grown(2 if epoch == 1 else 0)[:4])
+    world = World(
+        4, seed=seed, epoch_blocks=4, link=slow, members=lambda epoch: changing_members(2 if epoch == 1 else 0)[:4]
+    )
     world.start()
-    busy(world, 20, every_ms=300)
+    submit_batches(world, 20, every_ms=300)
     world.run(until_ms=120_000)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats)
     assert [seat.timer for seat in world.seats] == [None] * 4
 
 
 def test_a_node_that_learns_the_next_set_late_buffers_messages_and_joins_late() -> None:
     class Slow(World):
-        def knowing_ms(self, seat: Seat) -> int:
+        def next_set_delay_ms(self, seat: Seat) -> int:
             return 700 * seat.index
 
-    world = Slow(5, epoch_blocks=4, members=grown)
+    world = Slow(5, epoch_blocks=4, members=changing_members)
     world.start()
-    busy(world, 40)
+    submit_batches(world, 40)
     world.run(until_ms=90_000)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats)
     assert [seat.timer for seat in world.seats] == [None] * 5
 
@@ -215,12 +217,12 @@ def test_a_node_that_slept_through_several_epochs_catches_up_block_by_block() ->
     """Here by blocks that peers still hold and certificates that they still say; far behind, the node syncs chains."""
     world = World(4, epoch_blocks=3)
     world.start(world.seats[:3])
-    busy(world, 2, seats=world.seats[:3])
+    submit_batches(world, 2, seats=world.seats[:3])
     world.run(until_ms=20_000)
     world.start(world.seats[3:])
-    busy(world, 12)
+    submit_batches(world, 12)
     world.run(until_ms=90_000)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats[:3])
 
 
@@ -237,7 +239,7 @@ def crash_run(victim: int, crash_at_persist: int | None, down_ms: int) -> World:
     seat = world.seats[victim]
     seat.crash_at_persist = crash_at_persist
     world.start()
-    busy(world, 7, every_ms=900)
+    submit_batches(world, 7, every_ms=900)
     restarted = False
 
     def revive() -> bool:
@@ -248,7 +250,7 @@ def crash_run(victim: int, crash_at_persist: int | None, down_ms: int) -> World:
         return False
 
     world.run(until_ms=120_000, stop=revive)
-    judge(world)
+    check_invariants(world)
     assert all_ordered(world.seats), [one.finals[-1].height for one in world.seats]
     assert [one.timer for one in world.seats] == [None] * 5
     return world
@@ -275,9 +277,9 @@ def test_an_adversary_that_withholds_at_the_boundary_delays_it_and_no_more(audie
     world = World(4, epoch_blocks=4, link=withholding)
     world.start()
     honest = world.seats[1:]
-    busy(world, 30, seats=honest)
+    submit_batches(world, 30, seats=honest)
     world.run(until_ms=60_000)
-    judge(world, honest)
+    check_invariants(world, honest)
     assert all_ordered(honest)
     assert min(seat.finals[-1].height for seat in honest) > 8
 
@@ -320,7 +322,7 @@ def run_schedule(seed: int) -> None:
         world.at(at_ms, lambda seat=seat: world.crash(seat))
         world.at(at_ms + dice.randint(1, 4_000), lambda seat=seat: world.boot(seat) if seat.engine is None else None)
     world.run(until_ms=240_000)
-    judge(world, honest)
+    check_invariants(world, honest)
     assert all_ordered(honest), [seat.finals[-1].height for seat in honest]
     assert [seat.timer for seat in honest] == [None] * 6, "somebody does not rest"
     for seat in honest:
@@ -360,11 +362,11 @@ def certificate(kind: VoteKind, view: int, block: bytes = ZERO_HASH, *, epoch: i
     return Certificate.of({signer: ballot(signer, kind, view, block, epoch=epoch) for signer in (1, 2, 3)})
 
 
-def said_by(signer: int) -> bytes:
+def public_key_of(signer: int) -> bytes:
     return KEYPAIRS[signer].public_key
 
 
-class Desk:
+class EpochHarness:
     """An engine of epoch 0, or of epoch 1 after it, and what it said last."""
 
     def __init__(self, signer: int = 0, recovered: Recovered | None = None, last_height: int = 1) -> None:
@@ -380,18 +382,18 @@ class Desk:
         )
         self.effects: tuple[Effect, ...] = tuple(self.engine.start(0))
 
-    def tell(self, *events: object) -> tuple[Effect, ...]:
+    def inject(self, *events: object) -> tuple[Effect, ...]:
         for event in events:
             self.effects = tuple(self.engine.step(event, self.now_ms))  # type: ignore[arg-type]
         return self.effects
 
     def certify(self, kind: VoteKind, view: int, block: bytes = ZERO_HASH, *, epoch: int = 0) -> tuple[Effect, ...]:
-        return self.tell(CertificateArrived(said_by(1), certificate(kind, view, block, epoch=epoch)))
+        return self.inject(CertificateArrived(public_key_of(1), certificate(kind, view, block, epoch=epoch)))
 
     def propose(self, block: Block, *, epoch: int = 0) -> tuple[Effect, ...]:
         view = block.header.view
         vote = ballot(VALIDATORS.leader(view), NOTARISE, view, block.id, epoch=epoch)
-        return self.tell(ProposalArrived(said_by(vote.signer), Proposal(block, vote)))
+        return self.inject(ProposalArrived(public_key_of(vote.signer), Proposal(block, vote)))
 
     def all(self, kind: type[Effect]) -> list[Effect]:
         return [effect for effect in self.effects if isinstance(effect, kind)]
@@ -403,117 +405,119 @@ class Desk:
 
 
 def test_the_last_block_ends_the_epoch_and_the_engine() -> None:
-    desk = Desk()
-    desk.propose(LAST)
-    desk.certify(FINALISE, 1, LAST.id)
-    assert desk.effects[-2:] == (Finalised(LAST_REF, certificate(FINALISE, 1, LAST.id)), EpochEnded(LAST_REF)) or (
-        desk.all(Finalised) == [Finalised(LAST_REF, certificate(FINALISE, 1, LAST.id))]
-        and desk.all(EpochEnded) == [EpochEnded(LAST_REF)]
+    harness = EpochHarness()
+    harness.propose(LAST)
+    harness.certify(FINALISE, 1, LAST.id)
+    assert harness.effects[-2:] == (Finalised(LAST_REF, certificate(FINALISE, 1, LAST.id)), EpochEnded(LAST_REF)) or (
+        harness.all(Finalised) == [Finalised(LAST_REF, certificate(FINALISE, 1, LAST.id))]
+        and harness.all(EpochEnded) == [EpochEnded(LAST_REF)]
     )
-    assert desk.engine.has_ended
+    assert harness.engine.has_ended
     for event in (
         WorkChanged(True),
         TimerFired(),
         Checked(1, LAST.id, True),
         Built(2, CLOSING),
-        VoteArrived(said_by(2), ballot(2, NULLIFY, 2)),
-        ProposalArrived(said_by(2), Proposal(CLOSING, ballot(2, NOTARISE, 2, CLOSING.id))),
+        VoteArrived(public_key_of(2), ballot(2, NULLIFY, 2)),
+        ProposalArrived(public_key_of(2), Proposal(CLOSING, ballot(2, NOTARISE, 2, CLOSING.id))),
     ):
-        assert desk.tell(event) == (), "it signs nothing more"
+        assert harness.inject(event) == (), "it signs nothing more"
 
 
 def test_a_closing_block_that_becomes_final_ends_the_epoch_with_the_block_below_it() -> None:
-    desk = Desk()
-    desk.propose(LAST)
-    desk.certify(NOTARISE, 1, LAST.id)
-    desk.propose(CLOSING)
-    assert desk.all(Check) == [Check(CLOSING)]
-    desk.certify(FINALISE, 2, CLOSING.id)
-    assert [effect.block.height for effect in desk.all(Notarised) if isinstance(effect, Notarised)] == [2]
-    assert desk.all(Finalised) == [Finalised(LAST_REF, certificate(FINALISE, 2, CLOSING.id))]
-    assert desk.all(EpochEnded) == [EpochEnded(LAST_REF, (CLOSING,))]
-    assert desk.engine.final == LAST_REF
-    desk.succeed()
-    assert desk.engine.view == 2, "the epoch begins behind the boundary block, not behind what closed it"
-    assert desk.engine.newest_certificates() == (certificate(FINALISE, 2, CLOSING.id),)
+    harness = EpochHarness()
+    harness.propose(LAST)
+    harness.certify(NOTARISE, 1, LAST.id)
+    harness.propose(CLOSING)
+    assert harness.all(Check) == [Check(CLOSING)]
+    harness.certify(FINALISE, 2, CLOSING.id)
+    assert [effect.block.height for effect in harness.all(Notarised) if isinstance(effect, Notarised)] == [2]
+    assert harness.all(Finalised) == [Finalised(LAST_REF, certificate(FINALISE, 2, CLOSING.id))]
+    assert harness.all(EpochEnded) == [EpochEnded(LAST_REF, (CLOSING,))]
+    assert harness.engine.final == LAST_REF
+    harness.succeed()
+    assert harness.engine.view == 2, "the epoch begins behind the boundary block, not behind what closed it"
+    assert harness.engine.newest_certificates() == (certificate(FINALISE, 2, CLOSING.id),)
 
 
 def test_a_leader_proposes_an_empty_closing_block_only_after_a_grace_period() -> None:
-    desk = Desk(signer=2)
-    desk.tell(WorkChanged(True))
-    desk.propose(LAST)
-    desk.certify(NOTARISE, 1, LAST.id)
-    assert desk.all(Build) == [], "the finalise votes are on their way"
-    [timer] = [effect for effect in desk.all(SetTimer) if isinstance(effect, SetTimer)] or [SetTimer(None)]
+    harness = EpochHarness(signer=2)
+    harness.inject(WorkChanged(True))
+    harness.propose(LAST)
+    harness.certify(NOTARISE, 1, LAST.id)
+    assert harness.all(Build) == [], "the finalise votes are on their way"
+    [timer] = [effect for effect in harness.all(SetTimer) if isinstance(effect, SetTimer)] or [SetTimer(None)]
     assert timer.at_ms is not None
-    while not desk.all(Build):
+    while not harness.all(Build):
         assert timer.at_ms is not None
-        desk.now_ms = timer.at_ms
-        desk.tell(TimerFired())
-        timers = [effect for effect in desk.all(SetTimer) if isinstance(effect, SetTimer)]
+        harness.now_ms = timer.at_ms
+        harness.inject(TimerFired())
+        timers = [effect for effect in harness.all(SetTimer) if isinstance(effect, SetTimer)]
         timer = timers[-1] if timers else timer
-    assert desk.now_ms == TIMEOUT_MS // 4
-    assert desk.all(Build) == [Build(2, LAST_REF, needed=True, closing=True)]
+    assert harness.now_ms == TIMEOUT_MS // 4
+    assert harness.all(Build) == [Build(2, LAST_REF, needed=True, closing=True)]
 
 
 def test_a_nonempty_closing_block_gets_no_vote_and_its_leader_is_blamed() -> None:
-    desk = Desk()
-    desk.propose(LAST)
-    desk.certify(NOTARISE, 1, LAST.id)
-    desk.propose(make_block(VALIDATORS, 2, LAST_REF, (b"d" * 32,)))
-    assert desk.all(Check) == []
-    assert desk.all(Offence) == [Offence(said_by(2), "bad_header")]
+    harness = EpochHarness()
+    harness.propose(LAST)
+    harness.certify(NOTARISE, 1, LAST.id)
+    harness.propose(make_block(VALIDATORS, 2, LAST_REF, (b"d" * 32,)))
+    assert harness.all(Check) == []
+    assert harness.all(Offence) == [Offence(public_key_of(2), "bad_header")]
 
 
 def test_messages_of_the_next_epoch_wait_for_it() -> None:
-    desk = Desk()
+    harness = EpochHarness()
     first = make_block(NEXT, 2, LAST_REF)
-    assert desk.propose(first, epoch=1) == ()
-    assert desk.tell(VoteArrived(said_by(3), ballot(3, NOTARISE, 2, first.id, epoch=1))) == ()
-    desk.propose(LAST)
-    desk.certify(FINALISE, 1, LAST.id)
-    assert desk.tell(VoteArrived(said_by(1), ballot(1, NOTARISE, 2, first.id, epoch=1))) == ()
-    assert desk.engine.counters["early"] == 3
-    desk.succeed()
-    assert [effect.block for effect in desk.all(Notarised) if isinstance(effect, Notarised)] == [
+    assert harness.propose(first, epoch=1) == ()
+    assert harness.inject(VoteArrived(public_key_of(3), ballot(3, NOTARISE, 2, first.id, epoch=1))) == ()
+    harness.propose(LAST)
+    harness.certify(FINALISE, 1, LAST.id)
+    assert harness.inject(VoteArrived(public_key_of(1), ballot(1, NOTARISE, 2, first.id, epoch=1))) == ()
+    assert harness.engine.counters["early"] == 3
+    harness.succeed()
+    assert [effect.block for effect in harness.all(Notarised) if isinstance(effect, Notarised)] == [
         BlockRef.of(first.header)
     ]
 
 
 def test_work_and_own_votes_of_the_next_epoch_go_over_to_its_engine() -> None:
     own = ballot(0, NULLIFY, 2, epoch=1)
-    desk = Desk(recovered=Recovered(ROOT, votes=(own,)))
-    desk.tell(WorkChanged(True))
-    desk.propose(LAST)
-    desk.certify(FINALISE, 1, LAST.id)
-    desk.succeed()
-    assert desk.engine.has_work
+    harness = EpochHarness(recovered=Recovered(ROOT, votes=(own,)))
+    harness.inject(WorkChanged(True))
+    harness.propose(LAST)
+    harness.certify(FINALISE, 1, LAST.id)
+    harness.succeed()
+    assert harness.engine.has_work
     first = make_block(NEXT, 2, LAST_REF)
-    desk.propose(first, epoch=1)
-    desk.tell(Checked(2, first.id, True))
-    desk.certify(NOTARISE, 2, first.id, epoch=1)
+    harness.propose(first, epoch=1)
+    harness.inject(Checked(2, first.id, True))
+    harness.certify(NOTARISE, 2, first.id, epoch=1)
     kinds = [
-        effect.message.kind for effect in desk.effects if hasattr(effect, "message") and hasattr(effect.message, "kind")
+        effect.message.kind
+        for effect in harness.effects
+        if hasattr(effect, "message") and hasattr(effect.message, "kind")
     ]
     assert FINALISE not in kinds, "it has voted to nullify this view before the crash"
 
 
 def test_a_peer_in_the_previous_epoch_is_sent_its_closing_certificate() -> None:
-    desk = Desk()
-    desk.propose(LAST)
-    desk.certify(FINALISE, 1, LAST.id)
+    harness = EpochHarness()
+    harness.propose(LAST)
+    harness.certify(FINALISE, 1, LAST.id)
     ended = certificate(FINALISE, 1, LAST.id)
-    desk.succeed()
-    desk.now_ms += TIMEOUT_MS
-    assert desk.tell(VoteArrived(said_by(3), ballot(3, NULLIFY, 1))) == (Send(said_by(3), ended),)
+    harness.succeed()
+    harness.now_ms += TIMEOUT_MS
+    assert harness.inject(VoteArrived(public_key_of(3), ballot(3, NULLIFY, 1))) == (Send(public_key_of(3), ended),)
     first = make_block(NEXT, 2, LAST_REF)
-    desk.propose(first, epoch=1)
-    desk.certify(NOTARISE, 2, first.id, epoch=1)
-    desk.now_ms += TIMEOUT_MS
-    desk.tell(VoteArrived(said_by(3), ballot(3, NULLIFY, 1)))
-    assert desk.all(Send)[0] == Send(said_by(3), ended)
-    desk.tell(CertificateWanted(said_by(2), 1, 5))
-    assert desk.all(Send)[0] == Send(said_by(2), ended)
+    harness.propose(first, epoch=1)
+    harness.certify(NOTARISE, 2, first.id, epoch=1)
+    harness.now_ms += TIMEOUT_MS
+    harness.inject(VoteArrived(public_key_of(3), ballot(3, NULLIFY, 1)))
+    assert harness.all(Send)[0] == Send(public_key_of(3), ended)
+    harness.inject(CertificateWanted(public_key_of(2), 1, 5))
+    assert harness.all(Send)[0] == Send(public_key_of(2), ended)
 
 
 @pytest.mark.parametrize("with_certificate", [True, False])
@@ -534,17 +538,17 @@ def test_an_engine_that_starts_after_the_boundary_starts_in_the_new_epoch(with_c
 
 
 def test_an_engine_whose_epoch_is_over_reports_it_at_the_start() -> None:
-    desk = Desk(recovered=Recovered(LAST_REF))
-    assert desk.effects == (EpochEnded(LAST_REF),)
-    desk = Desk(recovered=Recovered(ROOT, certificates=(certificate(FINALISE, 1, LAST.id),), blocks=(LAST,)))
-    assert desk.all(EpochEnded) == [EpochEnded(LAST_REF)]
+    harness = EpochHarness(recovered=Recovered(LAST_REF))
+    assert harness.effects == (EpochEnded(LAST_REF),)
+    harness = EpochHarness(recovered=Recovered(ROOT, certificates=(certificate(FINALISE, 1, LAST.id),), blocks=(LAST,)))
+    assert harness.all(EpochEnded) == [EpochEnded(LAST_REF)]
 
 
 def test_a_boundary_block_that_came_by_another_way_ends_the_epoch() -> None:
-    desk = Desk()
-    desk.tell(FinalReached(LAST_REF))
-    assert desk.all(EpochEnded) == [EpochEnded(LAST_REF)]
-    assert desk.all(Finalised) == [], "the node knows"
+    harness = EpochHarness()
+    harness.inject(FinalReached(LAST_REF))
+    assert harness.all(EpochEnded) == [EpochEnded(LAST_REF)]
+    assert harness.all(Finalised) == [], "the node knows"
 
 
 def test_the_buffer_of_early_messages_is_bounded() -> None:
@@ -565,29 +569,29 @@ def test_the_buffer_of_early_messages_is_bounded() -> None:
 
 
 def test_epochs_follow_each_other() -> None:
-    desk = Desk()
+    harness = EpochHarness()
     with pytest.raises(AssertionError, match="not final yet"):
-        desk.engine.succeed(NEXT, 2)
-    desk.tell(FinalReached(LAST_REF))
+        harness.engine.succeed(NEXT, 2)
+    harness.inject(FinalReached(LAST_REF))
     with pytest.raises(AssertionError, match="follow each other"):
-        desk.engine.succeed(Validators(2, VALIDATORS.members), 3)
+        harness.engine.succeed(Validators(2, VALIDATORS.members), 3)
 
 
 def test_a_removed_validator_has_no_vote_in_the_next_epoch() -> None:
     """Its votes are of nobody, its proposals of somebody else's view, its old epoch's certificates of another epoch."""
     fewer = Validators(1, VALIDATORS.members[:3])
-    desk = Desk()
-    desk.tell(FinalReached(LAST_REF))
-    desk.engine = desk.engine.succeed(fewer, 2)
-    desk.engine.start(0)
-    desk.tell(VoteArrived(said_by(3), ballot(3, NULLIFY, 2, epoch=1)))
-    assert desk.all(Offence) == [Offence(said_by(3), "unknown_signer")]
+    harness = EpochHarness()
+    harness.inject(FinalReached(LAST_REF))
+    harness.engine = harness.engine.succeed(fewer, 2)
+    harness.engine.start(0)
+    harness.inject(VoteArrived(public_key_of(3), ballot(3, NULLIFY, 2, epoch=1)))
+    assert harness.all(Offence) == [Offence(public_key_of(3), "unknown_signer")]
     block = make_block(fewer, 2, LAST_REF)
     vote = Vote.make(NETWORK, 1, 2, NOTARISE, block.id, 2, KEYPAIRS[3])
-    desk.tell(ProposalArrived(said_by(3), Proposal(block, vote)))
-    assert desk.all(Offence) == [Offence(said_by(3), "bad_signature")]
-    desk.tell(CertificateArrived(said_by(3), certificate(NULLIFY, 2, epoch=1)))
-    assert desk.all(Offence) == [Offence(said_by(3), "unknown_signer")]
+    harness.inject(ProposalArrived(public_key_of(3), Proposal(block, vote)))
+    assert harness.all(Offence) == [Offence(public_key_of(3), "bad_signature")]
+    harness.inject(CertificateArrived(public_key_of(3), certificate(NULLIFY, 2, epoch=1)))
+    assert harness.all(Offence) == [Offence(public_key_of(3), "unknown_signer")]
     stale = certificate(FINALISE, 2, CLOSING.id)
-    assert desk.tell(CertificateArrived(said_by(3), stale)) == (), "the old epoch is over"
-    assert desk.engine.view == 2
+    assert harness.inject(CertificateArrived(public_key_of(3), stale)) == (), "the old epoch is over"
+    assert harness.engine.view == 2

@@ -14,14 +14,14 @@ from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
-from tests.engine.consensus.chain_harness import Desk, kinds, offences
+from tests.engine.consensus.chain_harness import ChainHarness, kinds, offences
 from tests.engine.consensus.chain_world import (
     CLOCK,
     NETWORK,
     SLOT_MS,
     ChainWorld,
+    FakePoaLedger,
     Message,
-    PoaToy,
     Seat,
     broken_promise,
     disagreement,
@@ -38,7 +38,9 @@ RULE = PoaRule(CLOCK, ALL)
 STANDING = PoaStanding(ALL)
 
 
-def judged(keypair: int, slot: int, confirm_from: int, *, late_ms: int = 0, parent: BlockRef = START) -> int | str:
+def validate_block(
+    keypair: int, slot: int, confirm_from: int, *, late_ms: int = 0, parent: BlockRef = START
+) -> int | str:
     block = make_block(
         parent, KEYS[keypair], poa_proof(confirm_from), slot=slot, time_ms=CLOCK.start_ms(slot) + late_ms
     )
@@ -46,22 +48,22 @@ def judged(keypair: int, slot: int, confirm_from: int, *, late_ms: int = 0, pare
 
 
 def test_a_block_in_turn_weighs_two_and_confirms() -> None:
-    assert judged(1, 1, 1) == 2
-    assert judged(1, 5, 2) == 2, "it need not confirm"
+    assert validate_block(1, 1, 1) == 2
+    assert validate_block(1, 5, 2) == 2, "it need not confirm"
 
 
 def test_out_of_turn_each_has_its_own_pause_and_confirms_nothing() -> None:
     """In slot 1 authority 2 comes after half the slot, 3 an eighth later, 0 another one."""
     for keypair, pause_ms in ((2, 500), (3, 625), (0, 750)):
-        assert judged(keypair, 1, 2, late_ms=pause_ms - 1) == "wrong_order"
-        assert judged(keypair, 1, 2, late_ms=pause_ms) == 1
-        assert judged(keypair, 1, 1, late_ms=pause_ms) == "bad_confirm_range"
+        assert validate_block(keypair, 1, 2, late_ms=pause_ms - 1) == "wrong_order"
+        assert validate_block(keypair, 1, 2, late_ms=pause_ms) == 1
+        assert validate_block(keypair, 1, 1, late_ms=pause_ms) == "bad_confirm_range"
 
 
 def test_one_authority_cannot_extend_the_chain_alone_out_of_turn() -> None:
     parent = BlockRef.of(make_block(START, KEYS[2], poa_proof(2), slot=1, time_ms=CLOCK.start_ms(1) + 500).header)
-    assert judged(2, 3, 3, late_ms=900, parent=parent) == "twice_out_of_turn"
-    assert judged(2, 2, 3, parent=parent) == 2, "in turn it may"
+    assert validate_block(2, 3, 3, late_ms=900, parent=parent) == "twice_out_of_turn"
+    assert validate_block(2, 2, 3, parent=parent) == 2, "in turn it may"
     turn = RULE.turn(STANDING, parent, KEYS[2].public_key, 3, 0)
     assert turn is not None
     assert turn.slot == 6
@@ -78,24 +80,24 @@ def test_one_authority_cannot_extend_the_chain_alone_out_of_turn() -> None:
     ],
 )
 def test_a_malformed_proof_is_refused(reason: str, proof: bytes) -> None:
-    desk = Desk(PoaToy(KEYS))
-    assert offences(desk.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
-    assert desk.engine.size == 1
+    harness = ChainHarness(FakePoaLedger(KEYS))
+    assert offences(harness.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
+    assert harness.engine.size == 1
 
 
 def test_removed_and_unknown_authorities_are_refused_with_distinct_reasons() -> None:
-    desk = Desk(PoaToy(KEYS))
+    harness = ChainHarness(FakePoaLedger(KEYS))
     gone = KEYS[3]
     first = make_block(START, KEYS[1], poa_proof(1), slot=1, digests=(gone.public_key,))
     ref = BlockRef.of(first.header)
-    assert not offences(desk.feed(first))
+    assert not offences(harness.feed(first))
     removed = make_block(ref, gone, poa_proof(3), slot=3)
     [stranger] = [keypair for keypair in keypairs_of(5) if keypair not in KEYS]
     outsider = make_block(ref, stranger, poa_proof(3), slot=3)
-    assert offences(desk.feed(removed, outsider)) == ["removed_authority", "wrong_proposer"]
+    assert offences(harness.feed(removed, outsider)) == ["removed_authority", "wrong_proposer"]
     early = make_block(ref, KEYS[2], poa_proof(3), slot=3)
-    assert offences(desk.feed(early)) == ["wrong_order"], "slot 3 is the first one's of the three that are left"
-    assert offences(desk.feed(make_block(ref, KEYS[0], poa_proof(3), slot=3))) == []
+    assert offences(harness.feed(early)) == ["wrong_order"], "slot 3 is the first one's of the three that are left"
+    assert offences(harness.feed(make_block(ref, KEYS[0], poa_proof(3), slot=3))) == []
     assert RULE.turn(PoaStanding(Validators.of(0, ALL.members[:2])), START, gone.public_key, 0, 0) is None
 
 
@@ -166,66 +168,66 @@ def test_out_of_turn_blocks_alone_finalise_nothing() -> None:
 
 
 def test_in_turn_beats_out_of_turn() -> None:
-    desk = Desk(PoaToy(KEYS))
+    harness = ChainHarness(FakePoaLedger(KEYS))
     late = make_block(START, KEYS[2], poa_proof(2), slot=1, time_ms=CLOCK.start_ms(1) + 500)
     in_turn = make_block(START, KEYS[1], poa_proof(1), slot=1)
-    assert not offences(desk.feed(late, in_turn))
-    moved: list[Any] = kinds(desk.effects, HeadMoved)
+    assert not offences(harness.feed(late, in_turn))
+    moved: list[Any] = kinds(harness.effects, HeadMoved)
     assert [move.head.id for move in moved] == [late.id, in_turn.id]
     assert moved[1].ancestor == GENESIS.id
 
 
 def test_a_justified_block_comes_before_weight() -> None:
     """Three that have confirmed a block outweigh any number of blocks that confirm nothing."""
-    desk = Desk(PoaToy(KEYS))
+    harness = ChainHarness(FakePoaLedger(KEYS))
     parent, heavy = START, []
     for slot in (5, 6, 7, 8, 9, 10):
         heavy.append(make_block(parent, KEYS[slot % 4], poa_proof(parent.height + 2), slot=slot))
         parent = BlockRef.of(heavy[-1].header)
-    desk.feed(*heavy)
+    harness.feed(*heavy)
     parent, just = START, []
     for slot in (1, 2, 3):
         just.append(make_block(parent, KEYS[slot], poa_proof(1), slot=slot))
         parent = BlockRef.of(just[-1].header)
-    desk.feed(*just)
-    assert desk.engine.head.id == just[-1].id
-    assert desk.engine.head.weight < 12
-    assert "justified up to height 1" in kinds(desk.effects, HeadMoved)[-1].reason
+    harness.feed(*just)
+    assert harness.engine.head.id == just[-1].id
+    assert harness.engine.head.weight < 12
+    assert "justified up to height 1" in kinds(harness.effects, HeadMoved)[-1].reason
 
 
 def test_an_equivocating_authority_is_convicted_by_two_headers() -> None:
-    desk = Desk(PoaToy(KEYS))
+    harness = ChainHarness(FakePoaLedger(KEYS))
     one = make_block(START, KEYS[1], poa_proof(1), slot=1)
     other = make_block(START, KEYS[1], poa_proof(1), slot=1, digests=(b"d" * 32,))
-    desk.feed(one, other)
-    [evidence] = kinds(desk.effects, Evidence)
+    harness.feed(one, other)
+    [evidence] = kinds(harness.effects, Evidence)
     culprit = check_evidence(evidence.first, evidence.second, NETWORK, lambda epoch: None)
     assert not isinstance(culprit, str)
     assert culprit.key == KEYS[1].public_key
 
 
 def test_ranges_that_overlap_on_two_forks_convict_too_and_disjoint_ones_do_not() -> None:
-    desk = Desk(PoaToy(KEYS))
+    harness = ChainHarness(FakePoaLedger(KEYS))
     left = make_block(START, KEYS[1], poa_proof(1), slot=1)
     base = make_block(START, KEYS[2], poa_proof(1), slot=2)
     honest = make_block(BlockRef.of(base.header), KEYS[1], poa_proof(2), slot=5)
-    assert not offences(desk.feed(left, base, honest))
-    assert not kinds(desk.effects, Evidence)
+    assert not offences(harness.feed(left, base, honest))
+    assert not kinds(harness.effects, Evidence)
     lying = make_block(BlockRef.of(base.header), KEYS[1], poa_proof(1), slot=9)
-    desk.feed(lying)
-    [evidence] = kinds(desk.effects, Evidence)
+    harness.feed(lying)
+    [evidence] = kinds(harness.effects, Evidence)
     culprit = check_evidence(evidence.first, evidence.second, NETWORK, lambda epoch: None)
     assert not isinstance(culprit, str)
     assert culprit.key == KEYS[1].public_key
 
 
-def slow(world: ChainWorld, source: Seat, target: Seat, message: Message) -> int | None:
+def slow_lossy_link(world: ChainWorld, source: Seat, target: Seat, message: Message) -> int | None:
     return None if world.random.random() < 0.1 else world.random.randint(1, 2 * SLOT_MS)
 
 
 @pytest.mark.parametrize("seed", range(6))
 def test_slow_links_cause_forks_but_safety_holds(seed: int) -> None:
-    world = ChainWorld("poa", 4, seed=seed, link=slow)
+    world = ChainWorld("poa", 4, seed=seed, link=slow_lossy_link)
     world.start()
     for number in range(20):
         world.at(number * 900, lambda number=number: world.submit(bytes([number + 1]) * 32))
@@ -238,7 +240,7 @@ def test_slow_links_cause_forks_but_safety_holds(seed: int) -> None:
 
 @pytest.mark.parametrize("crash_at", range(1, 20, 3))
 def test_a_crash_after_any_write_causes_no_equivocation(crash_at: int) -> None:
-    world = ChainWorld("poa", 4, seed=crash_at, link=slow)
+    world = ChainWorld("poa", 4, seed=crash_at, link=slow_lossy_link)
     victim = world.seats[crash_at % 4]
     victim.crash_at_persist = crash_at
     world.start()

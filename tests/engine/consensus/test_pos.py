@@ -15,20 +15,20 @@ from p2pledger.engine.consensus.pos_rivals import Note, has_more_stake
 from p2pledger.engine.consensus.rule import Past
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import ZERO_HASH
-from tests.engine.consensus.chain_harness import Desk, offences
+from tests.engine.consensus.chain_harness import ChainHarness, offences
 from tests.engine.consensus.chain_world import (
     AGE_CAP,
     CLOCK,
     DEPTH,
     MODIFIER_DEPTH,
     ChainWorld,
-    PosToy,
+    FakePosLedger,
     broken_promise,
     disagreement,
     genesis_of,
     keypairs_of,
     make_block,
-    parted,
+    partition_until,
 )
 
 KEYS = keypairs_of(4)
@@ -103,12 +103,12 @@ def test_a_wrong_stake_has_its_own_reason(reason: str | int, row: bytes, base_ta
 
 
 def test_the_engine_refuses_a_wrong_stake_with_the_same_reason_and_stores_nothing() -> None:
-    toy = PosToy(KEYS, [100] * 4)
-    desk = Desk(toy)
+    toy = FakePosLedger(KEYS, [100] * 4)
+    harness = ChainHarness(toy)
     bad = make_block(START, KEYS[0], sha256(b"nobody").digest(), slot=3)
     early = make_block(START, KEYS[0], ROW, slot=3, view=4)
-    assert offences(desk.feed(bad, early)) == ["unknown_stake", "slot_mismatch"]
-    assert desk.engine.size == 1
+    assert offences(harness.feed(bad, early)) == ["unknown_stake", "slot_mismatch"]
+    assert harness.engine.size == 1
 
 
 def test_the_next_turn_is_a_winning_slot_of_the_oldest_stake() -> None:
@@ -142,7 +142,7 @@ def test_winning_resets_coin_age_even_for_large_stakes() -> None:
 
 @pytest.mark.parametrize("seed", range(4))
 def test_a_short_partition_heals_and_the_chain_with_more_coin_age_wins(seed: int) -> None:
-    world = ChainWorld("pos", 4, seed=seed, link=parted(9_000, 1))
+    world = ChainWorld("pos", 4, seed=seed, link=partition_until(9_000, 1))
     world.start()
     world.run(8_000)
     heavy = max(world.seats, key=lambda seat: seat.head.weight).head
@@ -210,7 +210,7 @@ def test_a_long_range_attacker_is_neither_followed_nor_believed() -> None:
 
 def test_a_rival_with_forged_draws_has_no_weight() -> None:
     world = ChainWorld("pos", 4, seed=2)
-    assert isinstance(world.toy, PosToy)
+    assert isinstance(world.toy, FakePosLedger)
     world.toy.base_target //= 10
     world.start()
     world.run(300_000)
@@ -258,7 +258,7 @@ def chain_by(producers: str) -> list[Header]:
 
 def stops(own: str, rival: str, amounts: tuple[int, ...], withdrawn: str = "", *, is_restarted: bool = False) -> bool:
     """Return the verdict of a node on the chain ``own``, at a finality depth of 2."""
-    toy, past = PosToy(KEYS, amounts), [Past(START, None)]
+    toy, past = FakePosLedger(KEYS, amounts), [Past(START, None)]
     for header in chain_by(own):
         row = toy.rows[header.proof]
         past.append(Past(BlockRef.of(header), None if is_restarted else Note(0, ZERO_HASH, 1, header.proof, row)))
@@ -286,7 +286,7 @@ def test_a_stake_supports_the_chain_on_which_it_builds_beyond_the_finality_depth
 def test_a_header_supports_a_rival_only_with_the_key_of_its_stake() -> None:
     stolen = [replace(header, proposer=KEYS[3].public_key) for header in chain_by("000012")]
     past = [Past(START, None), *(Past(BlockRef.of(header), None) for header in chain_by("3"))]
-    assert not has_more_stake(stolen, past, PosToy(KEYS, (1, 1, 1, 1)).standing(), 2)
+    assert not has_more_stake(stolen, past, FakePosLedger(KEYS, (1, 1, 1, 1)).standing(), 2)
 
 
 def test_silent_stake_counts_as_ours_until_it_cannot_make_a_majority() -> None:
@@ -317,7 +317,7 @@ def test_a_withdrawal_does_not_stop_both_sides(is_restarted: bool) -> None:
 
 
 def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_draws() -> None:
-    toy = PosToy(KEYS, (5, 7, 1, 1))
+    toy = FakePosLedger(KEYS, (5, 7, 1, 1))
     toy.base_target = 2**256
     past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
     assert RULE.rival_weight(chain_by("0x10"), past, toy.standing()) == 5 * 1 + 7 * 3 + 5 * 3
@@ -325,7 +325,7 @@ def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_draws() -> None:
 
 @pytest.mark.parametrize("paths", [("0101", "0222"), ("0222", "0101")])
 def test_a_rival_tree_weighs_as_much_as_its_heaviest_path(paths) -> None:
-    toy = PosToy(KEYS, (5, 7, 1, 1))
+    toy = FakePosLedger(KEYS, (5, 7, 1, 1))
     toy.base_target = 2**256
     past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
     tree = chain_by(paths[0]) + chain_by(paths[1])[1:]
@@ -333,16 +333,16 @@ def test_a_rival_tree_weighs_as_much_as_its_heaviest_path(paths) -> None:
 
 
 def test_a_program_with_the_released_five_field_standing_still_gets_the_alarm(monkeypatch) -> None:
-    standing = PosToy.standing
+    standing = FakePosLedger.standing
 
-    def released(toy: PosToy) -> PosStanding:
+    def released(toy: FakePosLedger) -> PosStanding:
         new = standing(toy)
         return PosStanding(new.base_target, new.modifier, new.coin_age_cap, new.stake, new.stakes_of)
 
     def link(world: ChainWorld, source: Any, target: Any, message: Any) -> int | None:
         return None if world.now_ms < 180_000 and (source.index < 1) != (target.index < 1) else 20
 
-    monkeypatch.setattr(PosToy, "standing", released)
+    monkeypatch.setattr(FakePosLedger, "standing", released)
     world = ChainWorld("pos", 4, seed=5, link=link)
     world.start()
     world.run(180_000)

@@ -40,7 +40,7 @@ from tests.engine.consensus.chain_world import (
     genesis_of,
     keypairs_of,
     make_block,
-    parted,
+    partition_until,
 )
 
 KEYS = keypairs_of(2)
@@ -185,7 +185,7 @@ def test_a_miner_resumes_from_its_stored_head() -> None:
 
 @pytest.mark.parametrize("seed", range(6))
 def test_after_a_short_partition_the_half_with_more_work_wins(seed: int) -> None:
-    world = ChainWorld("pow", 4, seed=seed, link=parted(5_000, 1))
+    world = ChainWorld("pow", 4, seed=seed, link=partition_until(5_000, 1))
     for seat in world.seats[1:]:
         seat.power = 2
     world.start()
@@ -202,7 +202,7 @@ def test_after_a_short_partition_the_half_with_more_work_wins(seed: int) -> None
 
 @pytest.mark.parametrize("seed", range(4))
 def test_a_partition_beyond_the_finality_depth_ends_with_the_alarm(seed: int) -> None:
-    world = ChainWorld("pow", 4, seed=seed, link=parted(40_000, 2))
+    world = ChainWorld("pow", 4, seed=seed, link=partition_until(40_000, 2))
     world.start()
     world.run(40_000)
     assert min(seat.finals[-1].height for seat in world.seats) >= 1

@@ -26,7 +26,7 @@ from tests.engine.consensus.world import (
 )
 
 
-def rough(world: World, source: Seat, target: Seat, message: Message) -> int | None:
+def unstable_link(world: World, source: Seat, target: Seat, message: Message) -> int | None:
     """Slow enough for nullified views, with losses, for six seconds; then good."""
     if world.now_ms >= 6_000:
         return 10
@@ -34,7 +34,7 @@ def rough(world: World, source: Seat, target: Seat, message: Message) -> int | N
 
 
 def run_with_crash(n: int, seed: int, victim: int, crash_at_persist: int | None, down_ms: int) -> World:
-    world = World(n, seed=seed, link=rough)
+    world = World(n, seed=seed, link=unstable_link)
     seat = world.seats[victim]
     seat.crash_at_persist = crash_at_persist
     world.start()
@@ -80,7 +80,7 @@ def test_the_crash_check_detects_lost_writes() -> None:
 
     def run_until_caught() -> None:
         for seed in range(40):
-            world = World(4, seed=seed, link=rough)
+            world = World(4, seed=seed, link=unstable_link)
             world.start()
             for number in range(6):
                 world.at(number * 900, lambda world=world, number=number: world.submit(bytes([number + 1]) * 32))

@@ -247,23 +247,23 @@ class Player:
         """What comes of one step: ``effects``, or ``refused`` with the code of what is wrong with the bytes."""
         now_ms, values = step["at_ms"], step["input"]
         if values["type"] == "start":
-            return self._obey(self.engine.start(now_ms))
+            return self._apply(self.engine.start(now_ms))
         if values["type"] == "restart":
             # A crash: what is not on the disk is gone.
             self.engine = self._make()
-            return self._obey(self.engine.start(now_ms))
+            return self._apply(self.engine.start(now_ms))
         if values["type"] == "next_epoch":
             self.validators = validators_of(self.validators.epoch + 1, values["validators"])
             self.last_height = values["last_height"]
             self.engine = self.engine.succeed(self.validators, self.last_height)
-            return self._obey(self.engine.start(now_ms))
+            return self._apply(self.engine.start(now_ms))
         try:
             event = input_of(values)
         except PeerFault as fault:
             return {"refused": fault.code}
-        return self._obey(self.engine.step(event, now_ms))
+        return self._apply(self.engine.step(event, now_ms))
 
-    def _obey(self, effects: Any) -> Json:
+    def _apply(self, effects: Any) -> Json:
         found = []
         for effect in effects:
             found.append(effect_json(effect))

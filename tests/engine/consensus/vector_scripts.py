@@ -100,7 +100,7 @@ class Recorder:
 
     # --- what a script says -----------------------------------------------------------------------------------------
 
-    def tell(self, note: str, event: Input) -> list[str]:
+    def inject(self, note: str, event: Input) -> list[str]:
         """The types of the effects."""
         return [effect["type"] for effect in self._record(note, input_json(event))["effects"]]
 
@@ -133,7 +133,7 @@ class Recorder:
         """Until the timer fires."""
         assert self.timer_ms is not None
         self.now_ms, self.timer_ms = max(self.now_ms, self.timer_ms), None
-        self.tell(note, TimerFired())
+        self.inject(note, TimerFired())
 
     def wait_for_vote(self, note: str) -> None:
         """Until a timer makes the engine sign something."""
@@ -146,7 +146,7 @@ class Recorder:
         raise AssertionError("the engine does not vote")
 
     def work(self) -> None:
-        self.tell("the node has work", WorkChanged(True))
+        self.inject("the node has work", WorkChanged(True))
 
     def block(self, view: int, parent: Block | BlockRef | None = None, **changes: object) -> Block:
         below = BlockRef.of(parent.header) if isinstance(parent, Block) else parent or self.root
@@ -155,11 +155,11 @@ class Recorder:
     def propose(self, note: str, block: Block, *, signer: int | None = None) -> None:
         leader = self.validators.leader(block.header.view) if signer is None else signer
         vote = self.signed(leader, NOTARISE, block.header.view, block.id)
-        self.tell(note, ProposalArrived(self.keypairs[leader].public_key, Proposal(block, vote)))
+        self.inject(note, ProposalArrived(self.keypairs[leader].public_key, Proposal(block, vote)))
 
     def check(self, block: Block, *, ok: bool = True) -> None:
         note = f"the node has checked it: {'right' if ok else 'wrong'}"
-        self.tell(note, Checked(block.header.view, block.id, ok))
+        self.inject(note, Checked(block.header.view, block.id, ok))
 
     def accept(self, note: str, block: Block) -> None:
         """A proposal that the node finds right."""
@@ -172,7 +172,7 @@ class Recorder:
     def vote(self, signer: int, kind: VoteKind, view: int, block: bytes = ZERO_HASH, note: str = "") -> None:
         vote = self.signed(signer, kind, view, block)
         said = note or f"validator {signer} votes to {kind.name.lower()} view {view}"
-        self.tell(said, VoteArrived(self.keypairs[signer].public_key, vote))
+        self.inject(said, VoteArrived(self.keypairs[signer].public_key, vote))
 
     def certificate(
         self, kind: VoteKind, view: int, block: bytes = ZERO_HASH, signers: tuple[int, ...] | None = None
@@ -189,7 +189,7 @@ class Recorder:
         signers: tuple[int, ...] | None = None,
     ) -> None:
         sender = self.keypairs[self.others[0]].public_key
-        self.tell(note, CertificateArrived(sender, self.certificate(kind, view, block, signers)))
+        self.inject(note, CertificateArrived(sender, self.certificate(kind, view, block, signers)))
 
 
 # --- the good case --------------------------------------------------------------------------------------------------
@@ -214,8 +214,8 @@ def happy_path_leader() -> Recorder:
     it = Recorder(signer=1)
     it.work()
     first = it.block(1, digests=(bytes([7]) * 32,))
-    it.tell("the node has built a block", Built(1, first))
-    it.tell("the node builds another one: too late", Built(1, it.block(1, time_ms=99)))
+    it.inject("the node has built a block", Built(1, first))
+    it.inject("the node builds another one: too late", Built(1, it.block(1, time_ms=99)))
     it.vote(0, NOTARISE, 1, first.id)
     it.vote(2, NOTARISE, 1, first.id, "notarised")
     it.vote(0, FINALISE, 1, first.id)
@@ -228,9 +228,9 @@ def single_validator() -> Recorder:
     it = Recorder(weights=(1,))
     it.work()
     first = it.block(1)
-    it.tell("the node has built a block", Built(1, first))
-    it.tell("and another, in the next view", Built(2, it.block(2, first)))
-    it.tell("there is no more work", WorkChanged(False))
+    it.inject("the node has built a block", Built(1, first))
+    it.inject("and another, in the next view", Built(2, it.block(2, first)))
+    it.inject("there is no more work", WorkChanged(False))
     return it
 
 
@@ -263,7 +263,7 @@ def silent_leader() -> Recorder:
     it.accept("and that of view 3", third)
     it.vote(2, NOTARISE, 3, third.id)
     fourth = it.block(4, third)
-    it.tell("the engine leads view 4 itself", Built(4, fourth))
+    it.inject("the engine leads view 4 itself", Built(4, fourth))
     it.vote(2, NOTARISE, 4, fourth.id)
     it.vote(3, NOTARISE, 4, fourth.id)
     it.wait_for_vote("view 5 is led by the silent one again: it is given a tenth of the timeout")
@@ -287,7 +287,7 @@ def equivocating_leader() -> Recorder:
     it.propose("the leader proposes", first)
     it.propose("the leader proposes another block: evidence", other)
     it.propose("and a third: nobody cares any more", it.block(1, time_ms=10))
-    it.tell("the node finds the second one right, which nobody asked", Checked(1, other.id, True))
+    it.inject("the node finds the second one right, which nobody asked", Checked(1, other.id, True))
     it.check(first)
     return it
 
@@ -298,7 +298,7 @@ def other_block_notarised() -> Recorder:
     first, other = it.block(1), it.block(1, time_ms=9)
     it.accept("the leader shows the engine one block", first)
     it.certify("the others were shown another, and notarised it", NOTARISE, 1, other.id)
-    it.tell("the notarised block is fetched", BlockArrived(other))
+    it.inject("the notarised block is fetched", BlockArrived(other))
     it.certify("it becomes final", FINALISE, 1, other.id)
     return it
 
@@ -365,7 +365,7 @@ def certificate_catch_up() -> Recorder:
     it.certify("view 11 is nullified: the engine leads view 12, and cannot build across the holes", NULLIFY, 11)
     fifth = it.block(5)
     it.certify("a finalisation of view 5 makes the views below needless", FINALISE, 5, fifth.id)
-    it.tell("the final block is fetched", BlockArrived(fifth))
+    it.inject("the final block is fetched", BlockArrived(fifth))
     for view in (6, 7, 8):
         it.certify(f"view {view} is nullified", NULLIFY, view)
     return it
@@ -375,9 +375,9 @@ def block_fetched_by_certificate() -> Recorder:
     """A certificate names an unknown block: its finalise vote does not wait for the bytes, which are fetched."""
     it = Recorder()
     first = it.block(1)
-    it.tell("a block that nobody asked for is dropped", BlockArrived(first))
+    it.inject("a block that nobody asked for is dropped", BlockArrived(first))
     it.certify("view 1 is notarised; its block is not here", NOTARISE, 1, first.id)
-    it.tell("the block arrives", BlockArrived(first))
+    it.inject("the block arrives", BlockArrived(first))
     it.accept("and can be built upon", it.block(2, first))
     return it
 
@@ -389,9 +389,9 @@ def finality_by_descendant() -> Recorder:
     second = it.block(2, first)
     third = it.block(3, second)
     it.certify("view 3 is final; none of its blocks is here", FINALISE, 3, third.id)
-    it.tell("its block arrives, and names its parent", BlockArrived(third))
-    it.tell("so does that", BlockArrived(second))
-    it.tell("the chain is complete", BlockArrived(first))
+    it.inject("its block arrives, and names its parent", BlockArrived(third))
+    it.inject("so does that", BlockArrived(second))
+    it.inject("the chain is complete", BlockArrived(first))
     it.certify("what lies below is superseded", NULLIFY, 1)
     return it
 
@@ -405,9 +405,9 @@ def wanted_certificates() -> Recorder:
     for view in range(2, 6):
         it.certify(f"view {view} is nullified", NULLIFY, view)
     asker = it.keypairs[3].public_key
-    it.tell("a peer asks for views 1 to 3", CertificateWanted(asker, 1, 3))
-    it.tell("for views 4 to 900", CertificateWanted(asker, 4, 900))
-    it.tell("for nothing that exists", CertificateWanted(asker, 50, 60))
+    it.inject("a peer asks for views 1 to 3", CertificateWanted(asker, 1, 3))
+    it.inject("for views 4 to 900", CertificateWanted(asker, 4, 900))
+    it.inject("for nothing that exists", CertificateWanted(asker, 50, 60))
     return it
 
 
@@ -456,7 +456,7 @@ def restart_of_a_leader() -> Recorder:
     """A leader that starts again repeats its proposal and makes no other one."""
     it = Recorder(signer=1)
     it.work()
-    it.tell("the node has built a block", Built(1, it.block(1)))
+    it.inject("the node has built a block", Built(1, it.block(1)))
     it.restart("a crash")
     it.work()
     return it
@@ -509,7 +509,7 @@ def epoch_closing_blocks() -> Recorder:
     it.wait("the certificate is passed on")
     it.wait("the finalise votes have had their time: a closing block is wanted")
     closing = it.block(2, last)
-    it.tell("the node has built it, empty", Built(2, closing))
+    it.inject("the node has built it, empty", Built(2, closing))
     it.vote(0, NOTARISE, 2, closing.id)
     it.vote(3, NOTARISE, 2, closing.id, "notarised")
     it.vote(0, FINALISE, 2, closing.id)
@@ -529,7 +529,7 @@ def epoch_early_messages() -> Recorder:
     second = it.block(2, last)
     it.propose("the leader of view 2 of the next epoch proposes: too early", second)
     it.vote(3, NOTARISE, 2, second.id, "and somebody has voted for it")
-    it.tell("the last block becomes final here as well", CertificateArrived(it.keypairs[1].public_key, end))
+    it.inject("the last block becomes final here as well", CertificateArrived(it.keypairs[1].public_key, end))
     it.next_epoch("the node knows the validators of the next epoch: what came early counts", None)
     it.check(second)
     return it
@@ -577,7 +577,7 @@ def final_by_another_way() -> Recorder:
     first = it.block(1)
     second = it.block(2, first)
     it.certify("view 2 is notarised, its blocks are missing", NOTARISE, 2, second.id)
-    it.tell("the node has got the block of view 2 as final", FinalReached(BlockRef.of(second.header)))
+    it.inject("the node has got the block of view 2 as final", FinalReached(BlockRef.of(second.header)))
     it.accept("the next leader builds on it", it.block(3, second))
     return it
 
@@ -590,7 +590,7 @@ def empty_block_for_finality() -> Recorder:
     it.vote(3, NOTARISE, 1, first.id, "notarised; the engine leads view 2 and waits for the finalise votes")
     it.wait("the certificate is passed on")
     it.wait("a quarter of the timeout later: the node must build, even an empty block")
-    it.tell("it has", Built(2, it.block(2, first)))
+    it.inject("it has", Built(2, it.block(2, first)))
     return it
 
 
@@ -616,7 +616,7 @@ def chain_without_the_final_block() -> Recorder:
     it.propose("the leader of view 1 proposes", first)
     it.certify("its block is final", FINALISE, 1, first.id)
     it.certify("a block of view 2 is notarised", NOTARISE, 2, fork.id)
-    it.tell("it stands beside the final one", BlockArrived(fork))
+    it.inject("it stands beside the final one", BlockArrived(fork))
     return it
 
 
@@ -647,9 +647,9 @@ def refused_proposals() -> Recorder:
         ("the signer is unknown", first, replace(leader, signer=9)),
     ]
     for note, block, vote in wrong:
-        it.tell(note, ProposalArrived(peer, Proposal(block, vote)))
-    it.tell("for a view far ahead: dropped", ProposalArrived(peer, _proposal(it, it.block(401))))
-    it.tell("of another epoch: dropped", ProposalArrived(peer, _proposal(it, it.block(1, epoch=1))))
+        it.inject(note, ProposalArrived(peer, Proposal(block, vote)))
+    it.inject("for a view far ahead: dropped", ProposalArrived(peer, _proposal(it, it.block(401))))
+    it.inject("of another epoch: dropped", ProposalArrived(peer, _proposal(it, it.block(1, epoch=1))))
     it.accept("the right one still gets its vote", first)
     return it
 
@@ -679,19 +679,19 @@ def refused_votes_and_certificates() -> Recorder:
     first = it.block(1)
     forged = tuple((signer, bytes(64)) for signer in (1, 2, 3))
     good = it.certificate(NULLIFY, 1)
-    it.tell("an unknown signer", VoteArrived(peer, Vote(0, 1, NULLIFY, ZERO_HASH, 4, bytes(64))))
-    it.tell("too few signers", CertificateArrived(peer, it.certificate(NULLIFY, 1, signers=(1, 2))))
-    it.tell("forged signatures", CertificateArrived(peer, replace(good, signatures=forged)))
-    it.tell("signatures of another view", CertificateArrived(peer, replace(good, view=2)))
-    it.tell(
+    it.inject("an unknown signer", VoteArrived(peer, Vote(0, 1, NULLIFY, ZERO_HASH, 4, bytes(64))))
+    it.inject("too few signers", CertificateArrived(peer, it.certificate(NULLIFY, 1, signers=(1, 2))))
+    it.inject("forged signatures", CertificateArrived(peer, replace(good, signatures=forged)))
+    it.inject("signatures of another view", CertificateArrived(peer, replace(good, view=2)))
+    it.inject(
         "a signer unknown", CertificateArrived(peer, replace(good, signatures=(*good.signatures[:2], (9, bytes(64)))))
     )
-    it.tell("of another epoch: dropped", CertificateArrived(peer, replace(good, epoch=1)))
-    it.tell("a vote of another epoch: dropped", VoteArrived(peer, replace(it.signed(1, NULLIFY, 1), epoch=1)))
+    it.inject("of another epoch: dropped", CertificateArrived(peer, replace(good, epoch=1)))
+    it.inject("a vote of another epoch: dropped", VoteArrived(peer, replace(it.signed(1, NULLIFY, 1), epoch=1)))
     it.vote(1, NULLIFY, 500, note="a vote far ahead: dropped")
-    it.tell("a forged vote: not checked yet", VoteArrived(peer, Vote(0, 1, NULLIFY, ZERO_HASH, 1, bytes(64))))
+    it.inject("a forged vote: not checked yet", VoteArrived(peer, Vote(0, 1, NULLIFY, ZERO_HASH, 1, bytes(64))))
     it.vote(1, NULLIFY, 1, note="the true one in its place: now the forger is named")
-    it.tell("a forged vote again", VoteArrived(peer, Vote(0, 1, NOTARISE, first.id, 3, bytes(64))))
+    it.inject("a forged vote again", VoteArrived(peer, Vote(0, 1, NOTARISE, first.id, 3, bytes(64))))
     it.vote(2, NOTARISE, 1, first.id)
     it.accept("with the leader's and its own a quorum, if all were good", first)
     return it

@@ -204,8 +204,8 @@ class World:
             view_timeout_cap_ms=CAP_MS,
             quorum=self.quorum,
         )
-        self.obey(seat, seat.engine.start(self.now_ms))
-        self.tell_work(seat)
+        self.apply_effects(seat, seat.engine.start(self.now_ms))
+        self.notify_work(seat)
 
     def crash(self, seat: Seat) -> None:
         seat.engine = None
@@ -228,12 +228,12 @@ class World:
         """A batch that these seats (all) hold from now on."""
         for seat in self.seats if seats is None else seats:
             seat.batches.add(digest)
-            self.tell_work(seat)
+            self.notify_work(seat)
 
     def step(self, seat: Seat, event: Input) -> None:
         if seat.engine is not None:
-            self.obey(seat, seat.engine.step(event, self.now_ms))
-            self.tell_work(seat)
+            self.apply_effects(seat, seat.engine.step(event, self.now_ms))
+            self.notify_work(seat)
 
     # --- the fake node ----------------------------------------------------------------------------------------------
 
@@ -255,13 +255,13 @@ class World:
         assert seat.tip is not None
         return bool(self.unordered(seat)) or bool(seat.blocks[seat.tip.id].digests)
 
-    def tell_work(self, seat: Seat) -> None:
+    def notify_work(self, seat: Seat) -> None:
         if seat.engine is None:
             return
         has_work = self.has_work(seat)
         if has_work != seat.told_work:
             seat.told_work = has_work
-            self.obey(seat, seat.engine.step(WorkChanged(has_work), self.now_ms))
+            self.apply_effects(seat, seat.engine.step(WorkChanged(has_work), self.now_ms))
 
     def build(self, seat: Seat, build: Build) -> Block | None:
         if seat.tip is None or build.parent.id not in seat.linked:
@@ -278,14 +278,14 @@ class World:
 
     # --- effects ----------------------------------------------------------------------------------------------------
 
-    def obey(self, seat: Seat, effects: Iterable[Effect]) -> None:
+    def apply_effects(self, seat: Seat, effects: Iterable[Effect]) -> None:
         generation = seat.generation
         for effect in effects:
             if seat.generation != generation or seat.engine is None:
                 return
-            self._obey(seat, effect)
+            self._apply(seat, effect)
 
-    def _obey(self, seat: Seat, effect: Effect) -> None:
+    def _apply(self, seat: Seat, effect: Effect) -> None:
         match effect:
             case Persist(records):
                 seat.disk.extend(records)
@@ -306,9 +306,9 @@ class World:
             case Check(block):
                 seat.blocks[block.id] = block
                 seat.batches.update(block.digests)
-                self._tell(seat, Checked(block.header.view, block.id, True))
+                self._inject(seat, Checked(block.header.view, block.id, True))
             case Build(view, _):
-                self._tell(seat, Built(view, self.build(seat, effect)))
+                self._inject(seat, Built(view, self.build(seat, effect)))
             case Notarised(block, _):
                 assert block.parent in seat.linked, "parents come first"
                 seat.linked[block.id] = block
@@ -324,7 +324,7 @@ class World:
                 seat.closing.extend(closing)
                 seat.linked = {block.id: block}
                 seat.tip = block
-                self.at(self.knowing_ms(seat), self._next_epoch(seat, seat.generation))
+                self.at(self.next_set_delay_ms(seat), self._next_epoch(seat, seat.generation))
             case WantBlock(name, signers):
                 for other in [other for key in signers for other in self.seats_of(key)]:
                     self._fetch(seat, other, name)
@@ -341,11 +341,11 @@ class World:
             case _:
                 raise AssertionError(f"an unknown effect: {effect!r}")
 
-    def _tell(self, seat: Seat, event: Input) -> None:
+    def _inject(self, seat: Seat, event: Input) -> None:
         generation = seat.generation
         self.at(0, lambda: self.step(seat, event) if seat.generation == generation else None)
 
-    def knowing_ms(self, seat: Seat) -> int:
+    def next_set_delay_ms(self, seat: Seat) -> int:
         """How long after the end of an epoch a node knows the validators of the next one."""
         return 0
 
@@ -354,8 +354,8 @@ class World:
             if seat.generation == generation and seat.engine is not None:
                 epoch = seat.engine.validators.epoch + 1
                 seat.engine = seat.engine.succeed(self.validators_in(epoch), self.last_height_of(epoch))
-                self.obey(seat, seat.engine.start(self.now_ms))
-                self.tell_work(seat)
+                self.apply_effects(seat, seat.engine.start(self.now_ms))
+                self.notify_work(seat)
 
         return begin
 

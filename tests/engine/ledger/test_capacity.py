@@ -59,7 +59,7 @@ def world() -> World:
     return made
 
 
-def offering(world: World, fee: int, payer: bytes, signer: str, *operations: Operation) -> bytes:
+def sign_with_fee(world: World, fee: int, payer: bytes, signer: str, *operations: Operation) -> bytes:
     return Transaction(world.spec.network_id, world.height + 9, bytes(16), payer, operations, fee).sign([key(signer)])
 
 
@@ -123,10 +123,10 @@ def test_a_voted_fee_is_charged_but_not_for_attestations(world: World) -> None:
     attestation, node = AttestLatency(NODE, 0, 5), account_of_key(NODE)
     assert reasons(
         world,
-        offering(world, 0, node, "csdc", attestation),
-        offering(world, 0, node, "csdc", attestation, PAYMENT),
-        offering(world, 0, account("csdc"), "csdc", attestation),
-        offering(world, 99, ALICE, "alice", PAYMENT),
+        sign_with_fee(world, 0, node, "csdc", attestation),
+        sign_with_fee(world, 0, node, "csdc", attestation, PAYMENT),
+        sign_with_fee(world, 0, account("csdc"), "csdc", attestation),
+        sign_with_fee(world, 99, ALICE, "alice", PAYMENT),
     ) == ["ok", "fee_too_low", "fee_too_low", "ok"]
     assert world.books.native(ALICE) == 40
 

@@ -27,7 +27,7 @@ from tests.sizes import sized
 PEOPLE = ("alice", "bob", "carol")
 
 
-def something(chain: Chain, dice: random.Random, made: list[tuple[str, bytes]]) -> bytes:
+def random_transaction(chain: Chain, dice: random.Random, made: list[tuple[str, bytes]]) -> bytes:
     """One transaction of one to three operations: most of them possible, some not."""
     payer = dice.choice(PEOPLE)
     operations: list[Operation] = []
@@ -85,7 +85,7 @@ def test_rows_match_the_reference_ledger(engine: str, seed: int) -> None:
     titles: set[str] = set()
     defined = chain.signed(tx.Define(BOND, 0, 0, account("issuer"), "Bond"), "csdc", "issuer")
     for number in range(120):
-        transactions = [something(chain, dice, made) for _ in range(dice.choice((0, 2, 6)))]
+        transactions = [random_transaction(chain, dice, made) for _ in range(dice.choice((0, 2, 6)))]
         transactions = [defined, *transactions] if number == 0 else transactions
         header = chain.header(chain.slot + dice.choice((1, 1, 1, 1, 2, 4, 30)))
         if engine == "pos" and header.proof == bytes(32):

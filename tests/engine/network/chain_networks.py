@@ -18,7 +18,7 @@ def head_of(network: SmallNetwork, number: int) -> Block:
     return network.peers[number].node.head.entry.block
 
 
-def parted(rows: list[list[int]], cap: int, offline: tuple[int, ...] = (), rules: int = 1) -> SmallNetwork:
+def partition_network(rows: list[list[int]], cap: int, offline: tuple[int, ...] = (), rules: int = 1) -> SmallNetwork:
     """Return a network in which node 0 has just been cut off. ``rows`` lists the stakes of each node."""
     owner = ACCOUNTS["A"]
     stakes = tuple(

@@ -205,7 +205,7 @@ class SmallNetwork:
         self.ended: list[tuple[int, Disconnect]] = []
         self.halted: list[tuple[int, Halt]] = []
         self.sent = 0
-        self.overheard: list[tuple[int, int, bytes]] | None = None
+        self.captured_traffic: list[tuple[int, int, bytes]] | None = None
         self.is_dropped: Callable[[int, int, bytes], bool] = lambda number, session, payload: False
         """Decides by sender, session and bytes whether a message between nodes is lost."""
         self._queue: list[tuple[int, int, int, object]] = []
@@ -273,8 +273,8 @@ class SmallNetwork:
 
     def _send(self, number: int, session: int, payload: bytes) -> None:
         self.sent += 1
-        if self.overheard is not None:
-            self.overheard.append((number, session, payload))
+        if self.captured_traffic is not None:
+            self.captured_traffic.append((number, session, payload))
         if session >= CLIENT_SESSION:
             self.heard.append((self.now_ms, number, decode_message(payload)))
         elif frozenset((number, session)) not in self.cut and not self.is_dropped(number, session, payload):
@@ -303,10 +303,10 @@ class SmallNetwork:
         self.timers[number] = None
         self.step(number, TimerFired())
 
-    def overhear(self) -> list[tuple[int, int, bytes]]:
+    def capture_traffic(self) -> list[tuple[int, int, bytes]]:
         """Whatever is sent from now on: who sends it, in which session, and its bytes."""
-        self.overheard = []
-        return self.overheard
+        self.captured_traffic = []
+        return self.captured_traffic
 
     @property
     def is_quiet(self) -> bool:
@@ -397,7 +397,7 @@ class SmallNetwork:
     def transfer(self, amount: int = 1) -> bytes:
         return self.transaction(Transfer(ACCOUNTS["A"], ACCOUNTS["B"], SHARE, amount))
 
-    def story(self, number: int, identifier: bytes) -> list[tuple[str, int]]:
+    def status_history(self, number: int, identifier: bytes) -> list[tuple[str, int]]:
         """What a node told its client of a transaction: (word, height), in order."""
         words = []
         for _, teller, message in self.heard:

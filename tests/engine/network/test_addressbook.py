@@ -37,7 +37,7 @@ def at(host: str, port: int = 4_000) -> Endpoint:
     return endpoint
 
 
-def anybody(entry: Entry) -> bool:
+def accept_any(entry: Entry) -> bool:
     return True
 
 
@@ -131,7 +131,7 @@ def test_unresponsive_addresses_are_retried_with_backoff() -> None:
     now_ms, waits_ms = NOW_MS, []
     for _ in range(12):
         book.failed(honest(1), now_ms)
-        assert book.choose(now_ms, anybody) is None
+        assert book.choose(now_ms, accept_any) is None
         entry = book.entry(honest(1))
         assert entry is not None
         wait_ms = next(ms for ms in range(0, 2 * HOUR_MS, 10_000) if entry.may_be_called(now_ms + ms))
@@ -140,7 +140,7 @@ def test_unresponsive_addresses_are_retried_with_backoff() -> None:
     assert waits_ms[:4] == [10_000, 20_000, 40_000, 80_000]
     assert waits_ms[-1] == HOUR_MS
     book.met(honest(1), KEY, now_ms)
-    assert book.choose(now_ms, anybody) == honest(1)
+    assert book.choose(now_ms, accept_any) == honest(1)
 
 
 def test_only_bad_entries_are_evicted_from_the_new_table() -> None:
@@ -196,7 +196,7 @@ def test_selection_is_determined_by_the_secret() -> None:
         book = AddressBook(secret)
         for number in range(100):
             book.hear(honest(number), honest(number + 1), NOW_MS)
-        return [book.choose(NOW_MS, anybody) for _ in range(20)]
+        return [book.choose(NOW_MS, accept_any) for _ in range(20)]
 
     assert choices(SECRET) == choices(SECRET)
     assert choices(SECRET) != choices(b"t" * 32)
@@ -213,11 +213,11 @@ def test_a_sample_is_partial_and_omits_bad_entries() -> None:
         for _ in range(3):
             book.failed(honest(number), NOW_MS)
     later_ms = NOW_MS + HOUR_MS
-    told = book.sample(256, later_ms, anybody)
+    told = book.sample(256, later_ms, accept_any)
     assert 100 < len(told) <= 125
     assert not set(told) & {honest(number) for number in range(500)}
-    assert told != book.sample(256, later_ms, anybody)
-    assert len(book.sample(10, later_ms, anybody)) == 10
+    assert told != book.sample(256, later_ms, accept_any)
+    assert len(book.sample(10, later_ms, accept_any)) == 10
 
 
 # --- bytes ----------------------------------------------------------------------------------------------------------
@@ -239,7 +239,7 @@ def test_a_reloaded_address_book_behaves_the_same() -> None:
     again = AddressBook.decode(book.encode())
     assert again.encode() == book.encode()
     assert (len(again), again.tried_count, again.anchors) == (len(book), book.tried_count, (honest(1), honest(2)))
-    choices = [(one.choose(NOW_MS + DAY_MS, anybody)) for one in (book, again) for _ in range(50)]
+    choices = [(one.choose(NOW_MS + DAY_MS, accept_any)) for one in (book, again) for _ in range(50)]
     assert choices[:50] == choices[50:]
 
 
@@ -297,7 +297,9 @@ def test_many_addresses_in_few_groups_do_not_dominate_dialling() -> None:
     book, nodes = _attacked(groups=4, sources=4)
     there = sum(is_hostile(endpoint) for endpoint in book)
     assert there <= 4 * 4 * BUCKET_SIZE, "a group of addresses from a group of sources: one bucket"
-    chosen = Counter(is_hostile(it) for _ in range(2_000) if (it := book.choose(NOW_MS + HOUR_MS, anybody)) is not None)
+    chosen = Counter(
+        is_hostile(it) for _ in range(2_000) if (it := book.choose(NOW_MS + HOUR_MS, accept_any)) is not None
+    )
     assert chosen[True] < chosen[False] / 4, "8,000 hostile addresses and 300 honest ones"
     assert sum(node in book for node in nodes) >= 285
 
@@ -320,7 +322,7 @@ def test_a_responsive_attacker_evicts_no_responsive_peer() -> None:
     assert book.tried_count <= MOST_TRIED
     assert book.new_count <= MOST_NEW
     # Half of all choices come from tried, where the attacker has some of the buckets and honest nodes all others.
-    chosen = Counter(is_hostile(it) for _ in range(2_000) if (it := book.choose(now_ms, anybody)) is not None)
+    chosen = Counter(is_hostile(it) for _ in range(2_000) if (it := book.choose(now_ms, accept_any)) is not None)
     assert chosen[False] > 200
 
 
@@ -341,4 +343,4 @@ def test_a_stored_attempt_with_a_future_time_does_not_delay_dialling() -> None:
     book, endpoint, now_ms = AddressBook(SECRET), at("192.0.2.7"), 1_700_000_000_000
     book.hear(endpoint, endpoint, now_ms)
     book.failed(endpoint, now_ms + 86_400_000)
-    assert AddressBook.decode(book.encode()).choose(now_ms, anybody) == endpoint
+    assert AddressBook.decode(book.encode()).choose(now_ms, accept_any) == endpoint

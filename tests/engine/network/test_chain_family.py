@@ -157,13 +157,13 @@ def test_partitions_with_separate_chains_merge_without_losing_a_trade(engine: st
     for _ in range(20):
         network.run(100)
         is_heavier = network.peers[1].node.head_weight > network.peers[0].node.head_weight
-        if is_heavier and network.story(0, identifier(lonely)):
+        if is_heavier and network.status_history(0, identifier(lonely)):
             break
-    assert network.story(0, identifier(lonely))[0][0] == "pending"
+    assert network.status_history(0, identifier(lonely))[0][0] == "pending"
     network.cut = set()
     network.run(ROUND_MS)
     wait_until_heads_are_alike(network)
-    words = [word for word, _ in network.story(0, identifier(lonely))]
+    words = [word for word, _ in network.status_history(0, identifier(lonely))]
     assert words[:2] == ["pending", "reverted"]
     assert words[-1] in ("pending", "settled")
     assert words.count("settled") <= 1

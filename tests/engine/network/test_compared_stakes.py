@@ -6,7 +6,7 @@ from p2pledger.engine.ledger.elections.pos import stakes_of
 from p2pledger.engine.storage.store import Store
 from p2pledger.oversight.verification.divergence import compare_stores
 from p2pledger.primitives.chain import transactions as tx
-from tests.engine.network.chain_networks import parted, row_of
+from tests.engine.network.chain_networks import partition_network, row_of
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS
 
 pytestmark = pytest.mark.slow
@@ -31,7 +31,7 @@ def head(network, number):
 
 def test_money_that_is_staked_again_counts_once(tmp_path):
     """Node 0 never holds more than 4,000 of 10,000."""
-    network = parted([[3000, 1000], [3000], [3000]], cap=30, rules=5)
+    network = partition_network([[3000, 1000], [3000], [3000]], cap=30, rules=5)
     network.run(60_000)
     again = tx.Stake(OWNER, 3000, b"n" * 16, NODE_KEYS[0].public_key)
     network.submit(0, network.transaction(tx.Unstake(OWNER, row_of(network, 0, 3000)), again))
@@ -43,7 +43,7 @@ def test_money_that_is_staked_again_counts_once(tmp_path):
 
 def test_a_stake_that_left_the_minority_in_time_does_not_count_for_it(tmp_path):
     """Node 2 makes one block with node 0, and then joins node 1 before that block is final."""
-    network = parted([[4000], [3500], [2500]], cap=30, rules=5)
+    network = partition_network([[4000], [3500], [2500]], cap=30, rules=5)
     apart, network.cut = network.cut, set()
     for _ in range(40):
         network.cut = {frozenset((1, 0)), frozenset((1, 2))}
@@ -69,7 +69,7 @@ def test_a_stake_that_left_the_minority_in_time_does_not_count_for_it(tmp_path):
 
 
 def test_a_stake_that_is_withdrawn_in_its_own_block_counts(tmp_path):
-    network = parted([[3000], [6000, 500], [500]], cap=2, rules=5)
+    network = partition_network([[3000], [6000, 500], [500]], cap=2, rules=5)
     name = row_of(network, 1, 6000)
     network.submit(1, network.transaction(tx.Unstake(OWNER, name)))
     fork_height = head(network, 1).block.height

@@ -47,7 +47,7 @@ def dialled(found: Discovery, now_ms: int) -> list[tuple[str, int]]:
     return [(dial.host, dial.port) for dial in dials]
 
 
-def knowing(count: int, *, degree: int = 3, bans: bool = True) -> Discovery:
+def discovery_with_addresses(count: int, *, degree: int = 3, bans: bool = True) -> Discovery:
     found = discovery(degree=degree, bans=bans)
     for number in range(1, count + 1):
         found.book.hear(endpoint(number), endpoint(number), NOW_MS)
@@ -72,7 +72,7 @@ def test_with_an_empty_address_book_the_seed_is_dialled_with_backoff() -> None:
 
 
 def test_dialling_continues_until_the_outbound_target_is_met() -> None:
-    found = knowing(20, degree=6)
+    found = discovery_with_addresses(20, degree=6)
     calls = dialled(found, NOW_MS)
     assert len(set(calls)) == 6
     for number, place in enumerate(calls):
@@ -81,7 +81,7 @@ def test_dialling_continues_until_the_outbound_target_is_met() -> None:
 
 
 def test_inbound_floods_do_not_prevent_outbound_dialling() -> None:
-    found = knowing(20, degree=6)
+    found = discovery_with_addresses(20, degree=6)
     for number in range(100):
         found.opened(key(1_000 + number), ("11.0.0.1", 50_000 + number), None, NOW_MS)
     assert len(dialled(found, NOW_MS)) == 4, "two thirds of six"
@@ -103,7 +103,7 @@ def test_outbound_internet_peers_are_in_distinct_groups() -> None:
 
 
 def test_connected_foreign_and_own_addresses_are_not_redialled() -> None:
-    found = knowing(3)
+    found = discovery_with_addresses(3)
     calls = dialled(found, NOW_MS)
     assert len(calls) == 3
     found.failed(calls[0], "own_key", b"", NOW_MS)
@@ -118,7 +118,7 @@ def test_connected_foreign_and_own_addresses_are_not_redialled() -> None:
 
 
 def test_anchors_come_first_after_a_restart() -> None:
-    found = knowing(50)
+    found = discovery_with_addresses(50)
     calls = dialled(found, NOW_MS)
     for number, place in enumerate(calls):
         found.opened(key(number), place, place, NOW_MS)
@@ -129,7 +129,7 @@ def test_anchors_come_first_after_a_restart() -> None:
 
 
 def test_new_addresses_are_probed_periodically() -> None:
-    found = knowing(10)
+    found = discovery_with_addresses(10)
     for number, place in enumerate(dialled(found, NOW_MS)):
         found.opened(key(100 + number), place, place, NOW_MS)
     found.look(NOW_MS + 1_000)
@@ -154,7 +154,7 @@ def test_the_seed_is_not_dialled_when_enough_peers_are_known() -> None:
 
 def test_a_public_network_bans_a_misbehaving_peer_for_an_hour() -> None:
     for bans in (True, False):
-        found = knowing(1, bans=bans)
+        found = discovery_with_addresses(1, bans=bans)
         [place] = dialled(found, NOW_MS)
         found.opened(key(1), place, place, NOW_MS)
         found.offended(key(1), NOW_MS)
@@ -169,7 +169,7 @@ def test_a_public_network_bans_a_misbehaving_peer_for_an_hour() -> None:
 
 
 def test_addresses_are_requested_only_from_outbound_peers() -> None:
-    found = knowing(1)
+    found = discovery_with_addresses(1)
     [place] = dialled(found, NOW_MS)
     found.opened(key(1), place, place, NOW_MS)
     found.opened(key(2), ("60.2.0.1", 50_000), None, NOW_MS)
@@ -191,7 +191,7 @@ def test_addresses_are_requested_only_from_outbound_peers() -> None:
 
 
 def test_address_requests_are_rate_limited_and_carry_the_listening_address() -> None:
-    found = knowing(400)
+    found = discovery_with_addresses(400)
     found.opened(key(5), ("62.1.0.1", 50_000), None, NOW_MS)
     answer = found.asked(key(5), 4_001, NOW_MS)
     assert answer is not None

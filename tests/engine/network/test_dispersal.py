@@ -68,7 +68,7 @@ def relays_in(overheard):
     return {sender for sender, _, _ in traffic(overheard, Piece)} - {MAKER}
 
 
-def endings(network):
+def ended_sessions(network):
     return {(number, ending.session, ending.code) for number, ending in network.ended}
 
 
@@ -82,7 +82,7 @@ def drop_pieces(network, is_dropped):
     )
 
 
-def invented(data, relay, maker=MAKER, digest=bytes(32)):
+def forge_pieces(data, relay, maker=MAKER, digest=bytes(32)):
     """A head for any bytes, and its pieces."""
     parts = [data[at : at + PART_BYTES] for at in range(0, len(data), PART_BYTES)]
     hashes = b"".join(sha256(part).digest() for part in parts)
@@ -96,7 +96,7 @@ def invented(data, relay, maker=MAKER, digest=bytes(32)):
 
 def test_the_validators_share_the_load_of_one_maker():
     network = network_of()
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     transfers = submit(network)
     network.run(200)
     assert_settled_in_order(network, transfers)
@@ -116,7 +116,7 @@ def test_the_validators_share_the_load_of_one_maker():
 @pytest.mark.parametrize(("size", "count"), [(4, 2 * BURST), (6, 2 * BURST), (10, 1), (10, 80)])
 def test_small_networks_and_light_loads_keep_the_direct_path(size, count):
     network = network_of(size)
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     transfers = submit(network, count)
     network.run(200)
     assert_settled_in_order(network, transfers)
@@ -130,7 +130,7 @@ def test_a_maker_with_a_small_share_of_the_load_sends_directly():
     network.is_dropped = lambda sender, receiver, payload: not isinstance(decode_message(payload), BatchHead | Piece)
     network.run(50)
     assert network.peers[MAKER].node.pool.open_bytes > 150_000
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     submit(network, 200)
     network.run(50)
     assert len(traffic(overheard, BatchMessage)) == 9
@@ -139,7 +139,7 @@ def test_a_maker_with_a_small_share_of_the_load_sends_directly():
 
 def test_older_nodes_get_whole_batches_and_no_new_message():
     network = network_of(old=(3, 7))
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     transfers = submit(network)
     network.run(200)
     assert_settled_in_order(network, transfers)
@@ -153,7 +153,7 @@ def test_pieces_go_to_observers_but_not_through_them_and_never_to_clients():
     for number in range(10):
         network.step(number, SessionOpened(observer, Identity(b"o" * 32, OBSERVER, "observer", 3)))
         network.step(number, SessionOpened(client, Identity(CLIENT_KEY.public_key, CLIENT, "client", 3)))
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     submit(network)
     network.run(30)
     heads = [head for _, receiver, head in traffic(overheard, BatchHead) if receiver == observer]
@@ -177,7 +177,7 @@ def test_withholding_relays_are_suspended_for_longer_each_time():
         assert suspended == sorted((NODE_KEYS[number].public_key.hex()[:16], seconds) for number in faulty)
         network.logs.clear()
 
-        overheard = network.overhear()
+        overheard = network.capture_traffic()
         transfers = submit(network)
         network.run(200)
         assert_settled_in_order(network, transfers)
@@ -188,7 +188,7 @@ def test_withholding_relays_are_suspended_for_longer_each_time():
 def test_a_third_of_the_validators_cannot_have_a_relay_suspended():
     network = network_of()
     drop_pieces(network, lambda sender, receiver: sender != MAKER and receiver in (2, 5, 8))
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     submit(network)
     network.run(2 * PATIENCE_MS)
     assert {sender for sender, _, _ in traffic(overheard, WantPieces)} == {2, 5, 8}
@@ -210,7 +210,7 @@ def test_a_whole_batch_does_not_overtake_one_in_pieces():
     drop_pieces(network, lambda sender, receiver: sender == 2)
     transfers = submit(network)
     network.run(50)
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     transfers += submit(network, 1)
     network.run(PATIENCE_MS + 200)
     assert traffic(overheard, BatchMessage)
@@ -225,7 +225,7 @@ def test_nobody_waits_for_a_relay_without_a_session(delay_ms):
     signer_of = network.peers[0].node.validators.signer_of
     relay = next(number for number in range(1, 10) if signer_of(NODE_KEYS[number].public_key) not in leaders)
     drop_pieces(network, lambda sender, receiver: sender == relay)
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     transfers = submit(network)
     network.run(delay_ms)
     network.crash(relay)
@@ -253,7 +253,7 @@ def test_a_hung_leader_does_not_make_everybody_resend_whole_batches():
     network.is_dropped = lambda sender, receiver, payload: not isinstance(decode_message(payload), BatchHead | Piece)
     transfers = submit(network, maker=maker)
     network.run(100)
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     network.run(1_500)
     assert {sender for sender, _, _ in traffic(overheard, BatchHead)} == set(range(10)) - {leader}
     assert not traffic(overheard, BatchMessage | Piece | WantPieces)
@@ -268,7 +268,7 @@ def test_a_batch_that_nobody_received_is_requested_after_its_head_is_resent():
     transfers = submit(network)
     network.run(100)
     network.is_dropped = lambda sender, receiver, payload: False
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     network.run(2_000)
     assert {sender for sender, _, _ in traffic(overheard, WantPieces)} == set(range(1, 10))
     assert_settled_in_order(network, transfers)
@@ -285,7 +285,7 @@ def test_a_proposal_that_overtakes_the_pieces_causes_no_fetch():
         return is_late
 
     network.is_dropped = delay
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     submit(network)
     network.run(PATIENCE_MS)
     assert len(set(network.heights())) == 1
@@ -315,7 +315,7 @@ def test_pieces_travel_while_makers_and_relays_change_seats():
     network.run(100)
     network.found()
     network.seat(*range(2, 10))
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     last = epochs(network)[0] + 3
     while min(epochs(network)) < last:
         submit(network, 250, next(at for at in (9, 1) if network.peers[at].node.takes_submissions))
@@ -333,11 +333,11 @@ def test_pieces_travel_while_makers_and_relays_change_seats():
 @pytest.mark.parametrize("change", [{"data": b"y" * PART_BYTES}, {"data": b""}, {"data": bytes(9_000)}])
 def test_a_bad_piece_is_blamed_on_its_sender(change, is_early):
     network = network_of(found=False)
-    head, pieces = invented(b"x" * 3 * PART_BYTES, relay=2)
+    head, pieces = forge_pieces(b"x" * 3 * PART_BYTES, relay=2)
     arrivals = [(MAKER, head), (2, replace(pieces[0], **change))]
     for sender, message in reversed(arrivals) if is_early else arrivals:
         network.receive(1, sender, message.encode())
-    assert endings(network) == {(1, 2, "bad_piece")}
+    assert ended_sessions(network) == {(1, 2, "bad_piece")}
 
 
 def test_pieces_may_overtake_their_heads():
@@ -349,7 +349,7 @@ def test_pieces_may_overtake_their_heads():
         return is_late
 
     network.is_dropped = delay
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     transfers = submit(network)
     network.run(2 * PATIENCE_MS)
     assert_settled_in_order(network, transfers)
@@ -358,26 +358,29 @@ def test_pieces_may_overtake_their_heads():
 
 def test_a_maker_cannot_frame_a_relay():
     network = network_of(found=False)
-    (one, pieces), (other, _) = invented(b"x" * 3 * PART_BYTES, relay=2), invented(b"y" * 3 * PART_BYTES, relay=2)
+    (one, pieces), (other, _) = (
+        forge_pieces(b"x" * 3 * PART_BYTES, relay=2),
+        forge_pieces(b"y" * 3 * PART_BYTES, relay=2),
+    )
     network.receive(1, MAKER, other.encode())
     network.receive(2, MAKER, one.encode())
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     for piece in (pieces[0], pieces[0], replace(pieces[1], data=b"y" * PART_BYTES)):
         network.receive(2, MAKER, piece.encode())
     network.run(20)
     assert [message for _, _, message in traffic(overheard, Piece)] == [pieces[0]] * 8
-    assert endings(network) == {(2, MAKER, "bad_piece")}
+    assert ended_sessions(network) == {(2, MAKER, "bad_piece")}
 
 
 def test_pieces_that_make_no_batch_are_blamed_on_the_maker():
     network = network_of(found=False)
-    head, pieces = invented(b"x" * 3 * PART_BYTES, relay=2)
+    head, pieces = forge_pieces(b"x" * 3 * PART_BYTES, relay=2)
     for sender, message in [(MAKER, head), *((2, piece) for piece in pieces)]:
         network.receive(1, sender, message.encode())
-    assert endings(network) == {(1, MAKER, "bad_head")}
+    assert ended_sessions(network) == {(1, MAKER, "bad_head")}
 
 
-HEAD, PIECES = invented(b"x" * 3 * PART_BYTES, relay=2)
+HEAD, PIECES = forge_pieces(b"x" * 3 * PART_BYTES, relay=2)
 
 
 @pytest.mark.parametrize(
@@ -387,7 +390,7 @@ HEAD, PIECES = invented(b"x" * 3 * PART_BYTES, relay=2)
         (MAKER, [replace(HEAD, size_bytes=2)], "malformed"),
         (MAKER, [replace(HEAD, relays=b"", hashes=b"")], "malformed"),
         (MAKER, [replace(HEAD, relays=b"")], "malformed"),
-        (MAKER, [invented(bytes(PARAMETERS.max_batch_bytes + PART_BYTES), relay=2)[0]], "too_large"),
+        (MAKER, [forge_pieces(bytes(PARAMETERS.max_batch_bytes + PART_BYTES), relay=2)[0]], "too_large"),
         (MAKER, [HEAD, replace(PIECES[0], index=3)], "bad_piece"),
         (9, [HEAD], "wrong_role"),
         (9, [PIECES[0]], "wrong_role"),
@@ -398,16 +401,16 @@ def test_protocol_violations_end_the_session(sender, messages, code):
     network = network_of(old=(9,), found=False)
     for message in messages:
         network.receive(1, sender, message.encode())
-    assert endings(network) == {(1, sender, code)}
+    assert ended_sessions(network) == {(1, sender, code)}
 
 
 def test_a_request_beyond_the_last_piece_ends_the_session():
     network = network_of()
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     submit(network)
     network.run(30)
     network.receive(MAKER, 1, WantPieces(traffic(overheard, Piece)[0][2].id, (99,)).encode())
-    assert endings(network) == {(MAKER, 1, "bad_piece")}
+    assert ended_sessions(network) == {(MAKER, 1, "bad_piece")}
 
 
 def flood_with_early_pieces(number):
@@ -415,16 +418,16 @@ def flood_with_early_pieces(number):
 
 
 def flood_with_incomplete_batches(number):
-    head, pieces = invented(bytes(PARAMETERS.max_batch_bytes), relay=2, digest=sha256(b"%d" % number).digest())
+    head, pieces = forge_pieces(bytes(PARAMETERS.max_batch_bytes), relay=2, digest=sha256(b"%d" % number).digest())
     return [head, *pieces[1:]]
 
 
 def flood_with_tiny_heads(number):
-    return [invented(b"x", relay=2, digest=sha256(b"%d %d" % (number, at)).digest())[0] for at in range(20)]
+    return [forge_pieces(b"x", relay=2, digest=sha256(b"%d %d" % (number, at)).digest())[0] for at in range(20)]
 
 
 def flood_behind_an_incomplete_batch(number):
-    head, _ = invented(b"x", relay=2, digest=sha256(b"%d" % number).digest())
+    head, _ = forge_pieces(b"x", relay=2, digest=sha256(b"%d" % number).digest())
     return [head, BatchMessage(b"\x92%060000d\xc4\x40" % number + bytes(64))]
 
 
@@ -453,7 +456,7 @@ def test_a_validator_cannot_make_a_node_hold_memory_without_bound(flood, lanes):
 def test_an_observer_cannot_use_the_validators_as_relays():
     network, observer = network_of(found=False), 101
     network.step(2, SessionOpened(observer, Identity(b"o" * 32, OBSERVER, "observer", 3)))
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     for message in (HEAD, replace(PIECES[0], id=batch_head_id(b"o" * 32, HEAD))):
         network.receive(2, observer, message.encode())
     assert not overheard

@@ -170,7 +170,7 @@ def test_a_stalled_fetch_does_not_cause_a_busy_loop(network: SmallNetwork) -> No
     network.cut = {frozenset((1, other)) for other in everybody_else}
     network.restart(1, empty=True)
     reader = network.peers[1]
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     for other in everybody_else:
         network.receive(1, other, network.peers[other].standing().encode())
     [asked] = [

@@ -204,7 +204,7 @@ def mutated(chance: random.Random, payload: bytes) -> bytes:
 def test_nothing_that_a_neighbour_sends_stops_a_node_that_relays() -> None:
     """Bytes of a real conversation, changed here and there, plain and inside of payloads."""
     network = SmallNetwork(genesis_of(4), degree=2, edges=ring(4))
-    overheard = network.overhear()
+    overheard = network.capture_traffic()
     network.found()
     network.submit(1, *transfers(network, 100))
     network.run(10_000)

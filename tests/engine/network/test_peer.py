@@ -253,7 +253,7 @@ def test_a_batch_that_only_one_node_holds_is_ordered_all_the_same(network: Small
 
 def test_a_block_that_is_slow_to_execute_makes_nobody_stream_its_batches_again(network: SmallNetwork) -> None:
     """All nodes once sent all their batches to all others, when they were overloaded already."""
-    network.execution_ms, sent = 3_500, network.overhear()
+    network.execution_ms, sent = 3_500, network.capture_traffic()
     trade = network.transfer()
     network.submit(0, trade)
     network.run(10_000)

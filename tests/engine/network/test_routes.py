@@ -17,7 +17,7 @@ TIMEOUT_MS = Parameters().view_timeout_ms
 both_ways = pytest.mark.parametrize("routing", [Routing.COLLECTED, Routing.OVERLAPPING])
 
 
-def resting(validators=4, *, old=(), delay_ms=1, routing=None):
+def idle_network(validators=4, *, old=(), delay_ms=1, routing=None):
     genesis = genesis_of(validators, Parameters(block_interval_ms=1))
     versions = {number: 2 for number in range(validators) if number not in old}
     network = SmallNetwork(genesis, wire_versions=versions, delay_ms=delay_ms, routing=routing)
@@ -64,8 +64,8 @@ def drop(network, number, kind, *, keep_for=()):
 
 @pytest.mark.parametrize(("validators", "delay_ms"), [(4, 1), (7, 1), (MANY_VALIDATORS, 2 * NEAR_MS)])
 def test_the_messages_of_a_block_grow_with_the_validators_and_not_with_their_square(validators, delay_ms):
-    network = resting(validators, delay_ms=delay_ms)
-    before, overheard = network.heights()[0], network.overhear()
+    network = idle_network(validators, delay_ms=delay_ms)
+    before, overheard = network.heights()[0], network.capture_traffic()
     for _ in range(3):
         for number in range(validators):
             network.submit(number, network.transfer())
@@ -83,7 +83,7 @@ def test_the_messages_of_a_block_grow_with_the_validators_and_not_with_their_squ
 
 
 def test_many_validators_do_not_flood_a_network_that_has_become_slow():
-    network = resting(MANY_VALIDATORS)
+    network = idle_network(MANY_VALIDATORS)
     network.delay_ms = 300  # A view takes longer than the first resend waits.
 
     def trade_for(seconds):
@@ -92,7 +92,7 @@ def test_many_validators_do_not_flood_a_network_that_has_become_slow():
             network.run(200)
 
     trade_for(3)
-    before, overheard = network.heights()[0], network.overhear()
+    before, overheard = network.heights()[0], network.capture_traffic()
     trade_for(3)
     blocks, sent = network.heights()[0] - before, kinds(overheard)
     assert blocks == 5
@@ -104,7 +104,7 @@ def test_many_validators_do_not_flood_a_network_that_has_become_slow():
 
 @both_ways
 def test_a_lone_trade_waits_for_no_timer(routing):
-    network = resting(routing=routing)
+    network = idle_network(routing=routing)
     assert latency_ms(network, leader_after(network, 3)) == 6, "batch, proposal, and two rounds through a collector"
     network.run(5_000)
     assert network.is_quiet
@@ -113,22 +113,22 @@ def test_a_lone_trade_waits_for_no_timer(routing):
 
 def test_few_validators_that_are_far_apart_vote_all_to_all():
     delay_ms = NEAR_MS
-    network = resting(delay_ms=delay_ms)
-    overheard = network.overhear()
+    network = idle_network(delay_ms=delay_ms)
+    overheard = network.capture_traffic()
     assert latency_ms(network, leader_after(network, 3)) == 4 * delay_ms, "batch, proposal, and two rounds of votes"
     assert not kinds(overheard)["BatchForLeader"]
 
 
 def test_an_unsolicited_pong_is_ignored():
-    network = resting(delay_ms=NEAR_MS)
+    network = idle_network(delay_ms=NEAR_MS)
     for other in (1, 2, 3):
         network.receive(0, other, Pong(network.now_ms).encode())
     assert not any(session.is_near for session in network.peers[0].nodes.values())
 
 
 def test_a_large_batch_is_streamed_by_its_maker():
-    network = resting()
-    maker, overheard = leader_after(network, 3), network.overhear()
+    network = idle_network()
+    maker, overheard = leader_after(network, 3), network.capture_traffic()
     latency_ms(network, maker, 100)
     assert not kinds(overheard)["BatchForLeader"]
     assert [sender for sender, _, payload in overheard if payload[1] == 10] == [maker] * 3
@@ -138,8 +138,8 @@ def test_a_large_batch_is_streamed_by_its_maker():
 @both_ways
 @pytest.mark.parametrize("old", [(0,), (1, 2), (0, 1, 3)])
 def test_nodes_of_the_first_wire_version_take_part_and_slow_nobody_down(old, routing):
-    network = resting(old=old, routing=routing)
-    overheard = network.overhear()
+    network = idle_network(old=old, routing=routing)
+    overheard = network.capture_traffic()
     for trade in range(8):
         assert latency_ms(network, trade % 3) <= 6
         assert latency_ms(network, 3) <= 6
@@ -154,7 +154,7 @@ def test_nodes_of_the_first_wire_version_take_part_and_slow_nobody_down(old, rou
 @both_ways
 @pytest.mark.parametrize("views", [1, 2])
 def test_votes_do_not_go_to_a_collector_without_a_session(views, routing):
-    network = resting(routing=routing)
+    network = idle_network(routing=routing)
     maker = leader_after(network, 3)
     network.crash(leader_after(network, views))
     assert latency_ms(network, maker) <= 6
@@ -163,7 +163,7 @@ def test_votes_do_not_go_to_a_collector_without_a_session(views, routing):
 @both_ways
 @pytest.mark.parametrize("views", [0, 1, 2])
 def test_a_validator_that_hangs_costs_its_timeouts_once(views, routing):
-    network = resting(routing=routing)
+    network = idle_network(routing=routing)
     maker = leader_after(network, 3)
     network.down.add(leader_after(network, views))  # Its sessions stay open.
     latencies_ms = [latency_ms(network, maker, limit_ms=5_000) for _ in range(6)]
@@ -175,7 +175,7 @@ def test_a_validator_that_hangs_costs_its_timeouts_once(views, routing):
 @pytest.mark.parametrize("views", [1, 2])
 @pytest.mark.parametrize("tells_one", [False, True])
 def test_a_collector_that_withholds_certificates_only_delays(views, tells_one, routing):
-    network = resting(routing=routing)
+    network = idle_network(routing=routing)
     maker, collector = leader_after(network, 3), leader_after(network, views)
     drop(network, collector, CertificateMessage, keep_for=(leader_after(network, 0),) if tells_one else ())
     assert latency_ms(network, maker, limit_ms=10_000) < 0.7 * TIMEOUT_MS
@@ -184,14 +184,14 @@ def test_a_collector_that_withholds_certificates_only_delays(views, tells_one, r
 
 
 def test_a_batch_that_leaders_pass_over_is_streamed_to_everybody():
-    network = resting()
+    network = idle_network()
     maker = leader_after(network, 3)
     drop(network, maker, BatchForLeader)
     assert latency_ms(network, maker, limit_ms=2_000) <= TIMEOUT_MS // 2 + 6
 
 
 def test_a_cut_link_costs_half_a_timeout_once_and_not_in_every_rotation():
-    network = resting()
+    network = idle_network()
     network.cut.add(frozenset((0, 1)))
     network.step(0, SessionClosed(1))
     network.step(1, SessionClosed(0))

@@ -45,7 +45,7 @@ def mined(network: SmallNetwork, parent: Block, outcome: Outcome, nonce: int = 0
     return Block(header, ()).sealed(NODE_KEYS[1]), execute_block(outcome.version, [], header=header, spec=spec)
 
 
-def show(network: SmallNetwork, block: Block, sender: int = 2) -> None:
+def send_block(network: SmallNetwork, block: Block, sender: int = 2) -> None:
     network.receive(0, sender, BlockMessage(block.encode()).encode())
 
 
@@ -62,7 +62,7 @@ def fork_of(network: SmallNetwork, length: int) -> list[Block]:
     return fork
 
 
-def questions_of(network: SmallNetwork) -> Proposals:
+def proposals_of(network: SmallNetwork) -> Proposals:
     """What an engine asks about blocks, over the chain and the batches of node 0."""
     node = network.peers[0].node
     return Proposals(network.genesis, NODE_KEYS[0].public_key, node.chain, node.pool, node.archive)
@@ -79,10 +79,10 @@ def test_evicted_blocks_are_refetched_when_their_chain_wins(monkeypatch: pytest.
     network = mining()
     first, second, third = fork_of(network, 3)
     monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 0)
-    show(network, first)
+    send_block(network, first)
     monkeypatch.undo()
     for block in (second, third):
-        show(network, block)
+        send_block(network, block)
     network.receive(0, 2, Branch((first.encode(),)).encode())
     network.run(0)
     assert network.peers[0].node.head.entry.block.id == third.id
@@ -99,7 +99,7 @@ def test_the_node_drops_blocks_that_its_engine_evicts(monkeypatch: pytest.Monkey
         assert parent is not None
         assert parent.outcome is not None
         rivals.append(mined(network, parent.block, parent.outcome, nonce=nonce << 32)[0])
-        show(network, rivals[-1])
+        send_block(network, rivals[-1])
     assert len({rival.id for rival in rivals}) == 20
     assert len(node.chain) <= known + 4, "a rival that the engine has dropped holds no state"
     assert not network.halted
@@ -109,7 +109,7 @@ def test_the_node_drops_blocks_that_its_engine_evicts(monkeypatch: pytest.Monkey
 def test_a_full_block_tree_is_not_blamed_on_the_sender() -> None:
     network = mining()
     node = network.peers[0].node
-    questions = questions_of(network)
+    questions = proposals_of(network)
     parent = node.chain.parent(node.head.entry)
     assert parent is not None
     for number in range(1_100):
@@ -154,7 +154,7 @@ def test_unavailable_batches_are_not_looked_up_in_each_step() -> None:
             return super().__contains__(key)
 
     node.pool.open = Counted(node.pool.open)
-    questions = questions_of(network)
+    questions = proposals_of(network)
     for number in range(50):
         digests = tuple((1_000 * number + at).to_bytes(32, "big") for at in range(200))
         header = replace(

@@ -10,7 +10,7 @@ import pytest
 from p2pledger.engine.ledger.elections.pos import stakes_of
 from p2pledger.engine.network.effects import VALIDATOR, Identity, SessionClosed, SessionOpened
 from p2pledger.primitives.chain import genesis, transactions
-from tests.engine.network.chain_networks import parted, row_of
+from tests.engine.network.chain_networks import partition_network, row_of
 from tests.engine.network.small_network import ACCOUNTS, NODE_KEYS, SmallNetwork, chain_genesis
 
 pytestmark = pytest.mark.slow
@@ -44,13 +44,13 @@ def warnings(network: SmallNetwork) -> Counter[int]:
 
 
 def test_one_large_stake_outweighs_a_capped_majority_and_does_not_stop_it() -> None:
-    network = parted([[4000], [500] * 10], cap=4)
+    network = partition_network([[4000], [500] * 10], cap=4)
     assert stops(network, 800_000) == {0}
 
 
 @pytest.mark.parametrize("large", [2000, 5700])
 def test_one_large_stake_does_not_stop_a_majority_of_which_few_stakes_have_won_yet(large: int) -> None:
-    network = parted([[large], [100] * 30, [100] * 30], cap=4)
+    network = partition_network([[large], [100] * 30, [100] * 30], cap=4)
     network.run(80_000)
     reconnect(network)
     assert stops(network, 0) <= {0}
@@ -58,7 +58,7 @@ def test_one_large_stake_does_not_stop_a_majority_of_which_few_stakes_have_won_y
 
 
 def test_a_restarted_minority_stops() -> None:
-    network = parted([[1000]] * 3, cap=30)
+    network = partition_network([[1000]] * 3, cap=30)
     network.run(300_000)
     network.crash(0)
     network.restart(0)
@@ -68,7 +68,7 @@ def test_a_restarted_minority_stops() -> None:
 
 @pytest.mark.parametrize(("amount", "stopped"), [(2000, {1, 2}), (500, set())], ids=["a minority is left", "a half"])
 def test_the_lighter_side_has_withdrawn_stake(amount: int, stopped: set[int]) -> None:
-    network = parted([[1000, 1000], [2000, 500], [500]], cap=30)
+    network = partition_network([[1000, 1000], [2000, 500], [500]], cap=30)
     for key, withdrawn in (NODE_KEYS[1], amount), (NODE_KEYS[2], 500):
         rows = stakes_of(network.peers[1].node.head.entry.outcome.version, key.public_key)
         row = next(name for name, row in rows if row.amount == withdrawn)
@@ -79,7 +79,7 @@ def test_the_lighter_side_has_withdrawn_stake(amount: int, stopped: set[int]) ->
 
 @pytest.mark.parametrize(("before_healing_ms", "restarted"), [(10_000, ()), (60_000, ()), (60_000, (1, 2))])
 def test_a_withdrawal_late_in_a_partition_does_not_stop_the_majority(before_healing_ms, restarted) -> None:
-    network = parted([[2000], [1500], [1500]], cap=30)
+    network = partition_network([[2000], [1500], [1500]], cap=30)
     network.run(200_000)
     [(row, _)] = stakes_of(network.peers[1].node.head.entry.outcome.version, NODE_KEYS[2].public_key)
     network.submit(1, network.transaction(transactions.Unstake(ACCOUNTS["A"], row)))
@@ -92,13 +92,13 @@ def test_a_withdrawal_late_in_a_partition_does_not_stop_the_majority(before_heal
 
 
 def test_the_heavier_side_has_a_new_stake_and_some_stake_is_offline() -> None:
-    network = parted([[1000]] * 5, cap=30, offline=(3, 4))
+    network = partition_network([[1000]] * 5, cap=30, offline=(3, 4))
     stake(network, 1, 1000)
     assert stops(network)
 
 
 def test_all_nodes_warn_if_a_minority_is_heavier_by_a_new_stake() -> None:
-    network = parted([[1000]] * 3, cap=30)
+    network = partition_network([[1000]] * 3, cap=30)
     stake(network, 0, 3000)
     assert not stops(network)
     warned = warnings(network)
@@ -126,7 +126,7 @@ def test_a_third_does_not_stop_two_thirds_of_which_one_node_hears_no_blocks() ->
 
 
 def test_a_minority_stops_if_its_withdrawn_producer_last_won_after_the_restart() -> None:
-    network = parted([[600, 400], [2000], [2000]], cap=30)
+    network = partition_network([[600, 400], [2000], [2000]], cap=30)
     network.run(100_000)
     network.crash(0)
     network.restart(0)
@@ -142,7 +142,7 @@ def test_a_minority_stops_if_its_withdrawn_producer_last_won_after_the_restart()
 
 def test_a_stake_made_again_with_its_salt_does_not_stop_both_sides() -> None:
     """The majority would forget the larger amount in its restart, while the minority still counts it."""
-    network = parted([[2000], [1500], [1]], cap=30, rules=5)
+    network = partition_network([[2000], [1500], [1]], cap=30, rules=5)
     apart, network.cut = network.cut, set()
     made = transactions.Stake(ACCOUNTS["A"], 1500, b"s" * 16, NODE_KEYS[2].public_key)
     network.submit(1, network.transaction(made))

@@ -61,7 +61,7 @@ async def together(*jobs: Callable[[], Awaitable[None]]) -> None:
                 nursery.start_soon(job)
 
 
-async def exactly(stream: TlsStream | trio.SSLStream[trio.SocketStream], size_bytes: int) -> bytes:
+async def receive_exactly(stream: TlsStream | trio.SSLStream[trio.SocketStream], size_bytes: int) -> bytes:
     """So many bytes, and none after them."""
     data = bytearray()
     while len(data) < size_bytes:
@@ -92,11 +92,11 @@ async def test_interoperates_with_another_tls_implementation(is_server: bool) ->
         data = Random(size_bytes).randbytes(size_bytes)
 
         async def echo(size_bytes: int = size_bytes) -> None:
-            await theirs.send_all(await exactly(theirs, size_bytes))
+            await theirs.send_all(await receive_exactly(theirs, size_bytes))
 
         async def ask(data: bytes = data) -> None:
             await ours.send_all(data)
-            assert await exactly(ours, len(data)) == data
+            assert await receive_exactly(ours, len(data)) == data
 
         await together(echo, ask)
     await theirs.aclose()
@@ -172,7 +172,7 @@ async def test_a_large_write_waits_for_a_reader_that_has_stopped() -> None:
     async def listen() -> None:
         await wait_all_tasks_blocked(0.02)
         assert not is_done.is_set()
-        assert await exactly(theirs, len(data)) == data
+        assert await receive_exactly(theirs, len(data)) == data
         await is_done.wait()
 
     await together(speak, listen)
@@ -201,7 +201,7 @@ async def test_a_cancelled_write_is_still_sent_first_and_whole() -> None:
 
     async def listen() -> None:
         data = b"".join(parts) + b"the end"
-        assert await exactly(theirs, len(data)) == data
+        assert await receive_exactly(theirs, len(data)) == data
 
     with trio.fail_after(30):
         async with trio.open_nursery() as reader:
@@ -329,7 +329,7 @@ async def test_keys_are_changed_when_the_other_end_asks_for_it(tmp_path: Path) -
         await process.stdin.aclose()
 
 
-class Chatterbox:
+class AlwaysReplyingTls:
     """OpenSSL as it may be asked to be: it finds nothing in what it reads, but has an answer to it."""
 
     def __init__(self, incoming: ssl.MemoryBIO, outgoing: ssl.MemoryBIO) -> None:
@@ -342,7 +342,7 @@ class Chatterbox:
 
 async def test_a_peer_that_never_reads_tls_replies_is_disconnected() -> None:
     ours, theirs = await pair()
-    ours._object = Chatterbox(ours._incoming, ours._outgoing)  # type: ignore[assignment]
+    ours._object = AlwaysReplyingTls(ours._incoming, ours._outgoing)  # type: ignore[assignment]
 
     async def ask() -> None:
         with pytest.raises(trio.BrokenResourceError):
@@ -360,7 +360,7 @@ async def test_a_peer_that_never_reads_tls_replies_is_disconnected() -> None:
 
 async def test_delivered_tls_replies_do_not_count_towards_the_limit() -> None:
     ours, theirs = await pair()
-    ours._object = Chatterbox(ours._incoming, ours._outgoing)  # type: ignore[assignment]
+    ours._object = AlwaysReplyingTls(ours._incoming, ours._outgoing)  # type: ignore[assignment]
 
     async def ask(size_bytes: int) -> None:
         assert theirs.socket.send(bytes(size_bytes)) == size_bytes
@@ -465,7 +465,7 @@ async def test_a_graceful_close_sends_close_notify() -> None:
     ours.write(b"last words")
 
     async def listen() -> None:
-        assert await exactly(theirs, 10) == b"last words"
+        assert await receive_exactly(theirs, 10) == b"last words"
         assert await theirs.receive_some() == b""
         await theirs.aclose()
 

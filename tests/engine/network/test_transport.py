@@ -598,7 +598,7 @@ async def test_a_write_that_has_begun_ends_before_the_session_is_shaped(mock_clo
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
         sent = await _stopped_in_the_middle_of_a_write(small, large)
-        small.sessions.shape(over(LinkShape(latency_us=100_000)))
+        small.sessions.shape(shaped_links(LinkShape(latency_us=100_000)))
         await wait_all_tasks_blocked(0.01)
         large.accepts.set()
         await large.wait_for(len(sent) - 2, Received)
@@ -723,7 +723,7 @@ async def test_a_node_that_is_cancelled_leaves_no_connection_open(
 MBIT = 125_000
 
 
-def over(shape: LinkShape, uplink: Uplink | None = None) -> Callable[[Identity], Link | None]:
+def shaped_links(shape: LinkShape, uplink: Uplink | None = None) -> Callable[[Identity], Link | None]:
     """All sessions of a node over links of one shape."""
     line = Uplink() if uplink is None else uplink
     return lambda identity: Link(shape, line, Random(1))
@@ -738,7 +738,7 @@ async def at_rest(clock: MockClock, jump_s: float) -> None:
 
 async def test_a_shaped_session_hands_frames_over_when_they_would_have_arrived(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
-    small.sessions.shape(over(LinkShape(latency_us=100_000)))
+    small.sessions.shape(shaped_links(LinkShape(latency_us=100_000)))
     async with running(small, large):
         await _meet(small, large)
         small.sessions.send(1, b"slow")
@@ -753,7 +753,7 @@ async def test_a_shaped_session_hands_frames_over_when_they_would_have_arrived(m
 async def test_frames_stay_in_order_and_whole_whatever_their_sizes(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
     small.sessions.shape(
-        over(LinkShape(latency_us=5_000, jitter_us=50_000, loss=0.05, window=True), Uplink(100 * MBIT))
+        shaped_links(LinkShape(latency_us=5_000, jitter_us=50_000, loss=0.05, window=True), Uplink(100 * MBIT))
     )
     async with running(small, large):
         await _meet(small, large)
@@ -772,7 +772,7 @@ async def test_frames_stay_in_order_and_whole_whatever_their_sizes(mock_clock: M
 async def test_sessions_take_turns_on_an_uplink(mock_clock: MockClock) -> None:
     """A small frame to one does not wait for all that another one is being sent."""
     small, large, third = Node(SMALL), Node(LARGE), Node(VISITOR)
-    small.sessions.shape(over(LinkShape(), Uplink(8 * MBIT)))
+    small.sessions.shape(shaped_links(LinkShape(), Uplink(8 * MBIT)))
     async with running(small, large, third):
         small.sessions.set_peers({large.key: large.address, third.key: third.address})
         third.sessions.set_peers({small.key: small.address})
@@ -793,7 +793,7 @@ async def test_sessions_take_turns_on_an_uplink(mock_clock: MockClock) -> None:
 async def test_a_late_wake_up_costs_no_bandwidth(mock_clock: MockClock) -> None:
     """Turns begin when the link was free, however late their task gets to it."""
     small, large = Node(SMALL), Node(LARGE)
-    small.sessions.shape(over(LinkShape(), Uplink(8 * MBIT)))
+    small.sessions.shape(shaped_links(LinkShape(), Uplink(8 * MBIT)))
     async with running(small, large):
         await _meet(small, large)
         small.sessions.send(1, bytes(1_000_000))
@@ -808,7 +808,7 @@ async def test_shaping_can_be_added_to_and_removed_from_a_running_session(mock_c
         await _meet(small, large)
         small.sessions.send(1, b"1")
         await large.wait_for(1, Received)
-        small.sessions.shape(over(LinkShape(latency_us=300_000)))
+        small.sessions.shape(shaped_links(LinkShape(latency_us=300_000)))
         small.sessions.send(1, b"2")
         await wait_all_tasks_blocked(0.02)
         assert _payloads(large) == [b"1"]
@@ -824,7 +824,7 @@ async def test_shaping_can_be_added_to_and_removed_from_a_running_session(mock_c
 
 async def test_final_frames_arrive_over_a_shaped_link(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
-    small.sessions.shape(over(LinkShape(latency_us=200_000)))
+    small.sessions.shape(shaped_links(LinkShape(latency_us=200_000)))
     async with running(small, large):
         await _meet(small, large)
         small.sessions.send(1, b"farewell")

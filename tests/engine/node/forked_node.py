@@ -73,10 +73,10 @@ class ForkedNode:
     # --- the node's surroundings ----------------------------------------------------------------------------------
 
     def _do(self, effects: list[NodeEffect]) -> None:
-        self._obey(effects)
-        self._obey(self.node.proceed(self.now_ms))
+        self._apply(effects)
+        self._apply(self.node.proceed(self.now_ms))
 
-    def _obey(self, effects: list[NodeEffect]) -> None:
+    def _apply(self, effects: list[NodeEffect]) -> None:
         for effect in effects:
             assert not isinstance(effect, Halt), effect
             match effect:
@@ -88,23 +88,23 @@ class ForkedNode:
                     self.admitted += codes
                 case TellFinal(client, height, _, ids, codes):
                     assert client == CLIENT
-                    self._hear("settled", height, ids, codes)
+                    self._record_status("settled", height, ids, codes)
                 case Tell(client, status, height, _, ids, codes):
                     assert client == CLIENT
-                    self._hear(status.name.lower(), height, ids, codes)
+                    self._record_status(status.name.lower(), height, ids, codes)
                 case Effect() | consensus.Effect():
                     assert not isinstance(effect, Log) or effect.event == "reorganisation", effect
 
-    def _hear(self, word: str, height: int, ids: bytes, codes: bytes) -> None:
+    def _record_status(self, word: str, height: int, ids: bytes, codes: bytes) -> None:
         for at in range(len(ids) // 32):
             identifier = ids[32 * at : 32 * at + 32]
             self.told.append((identifier, word, height))
             self.codes[identifier] = codes[4 * at : 4 * at + 4]
 
-    def story(self, identifier: bytes) -> list[tuple[str, int]]:
+    def status_history(self, identifier: bytes) -> list[tuple[str, int]]:
         return [(word, height) for name, word, height in self.told if name == identifier]
 
-    def _say(self, *effects: consensus.Effect) -> None:
+    def _emit(self, *effects: consensus.Effect) -> None:
         self.engine.script = effects
         self._do(self.node.engine_input(consensus.TimerFired(), self.now_ms))
 
@@ -157,7 +157,7 @@ class ForkedNode:
         self.node.chain.add(block)
         self._do(self.node.tick(self.now_ms))
         self._persist(block)
-        self._say(consensus.Accepted(consensus.BlockRef.of(header)))
+        self._emit(consensus.Accepted(consensus.BlockRef.of(header)))
         return block.id
 
     def _persist(self, block: Block) -> None:
@@ -171,12 +171,12 @@ class ForkedNode:
 
     def follow(self, block_id: bytes) -> None:
         ref = self.ref(block_id)
-        self._say(consensus.HeadMoved(replace(ref, weight=ref.height), ref.parent, f"height {ref.height}"))
+        self._emit(consensus.HeadMoved(replace(ref, weight=ref.height), ref.parent, f"height {ref.height}"))
 
     def finalise(self, block_id: bytes) -> None:
         ref = self.ref(block_id)
         self.engine.final = ref
-        self._say(consensus.Finalised(ref, None))
+        self._emit(consensus.Finalised(ref, None))
 
     def open_books(self) -> bytes:
         """A share exists and A holds 1,000 of it, all final; the final block."""

@@ -18,7 +18,7 @@ SEATS = [next(pair for pair in NODE_KEYS if pair.public_key == member.key) for m
 Asked = TypeVar("Asked", bound=NodeEffect)
 
 
-class Room:
+class NodeHarness:
     """Around one node: its disk is durable at once, its work takes no time, and what it asks for is written down."""
 
     def __init__(
@@ -33,10 +33,10 @@ class Room:
         self.do(self.node.start(self.now_ms))
 
     def do(self, effects: Iterable[NodeEffect]) -> None:
-        self._obey(effects)
-        self._obey(self.node.settle(self.now_ms))
+        self._apply(effects)
+        self._apply(self.node.settle(self.now_ms))
 
-    def _obey(self, effects: Iterable[NodeEffect]) -> None:
+    def _apply(self, effects: Iterable[NodeEffect]) -> None:
         for effect in effects:
             self.asked.append(effect)
             if isinstance(effect, Persist):

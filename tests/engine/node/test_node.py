@@ -15,14 +15,14 @@ from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, VoteRec
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.small_network import NODE_KEYS
-from tests.engine.node.node_harness import CLIENT, FOUR, SEATS, Room
+from tests.engine.node.node_harness import CLIENT, FOUR, SEATS, NodeHarness
 
 LEADER = SEATS[1].public_key
 
 
 def proposed() -> tuple[StreamBatch, Proposal]:
     """What the first leader makes of a first transaction."""
-    leader = Room(SEATS[1], FOUR)
+    leader = NodeHarness(SEATS[1], FOUR)
     leader.submit()
     leader.wait(500)
     [batch] = leader.of(StreamBatch)
@@ -32,53 +32,53 @@ def proposed() -> tuple[StreamBatch, Proposal]:
 
 
 def test_a_transaction_is_admitted_batched_ordered_and_its_outcome_told_once() -> None:
-    room = Room()
-    identifier = room.submit()
-    room.wait()
-    assert [effect.codes for effect in room.of(Admitted)] == [(0,)]
-    [batch] = room.of(StreamBatch)
-    [told] = room.of(Settle)
+    harness = NodeHarness()
+    identifier = harness.submit()
+    harness.wait()
+    assert [effect.codes for effect in harness.of(Admitted)] == [(0,)]
+    [batch] = harness.of(StreamBatch)
+    [told] = harness.of(Settle)
     assert (told.client, told.ids, told.codes) == (CLIENT, identifier, b"\0\0\0\0")
-    assert Block.decode(room.disk.blocks[room.disk.finals[told.height]]).digests == (batch.digest,)
-    order = [room.asked.index(effect) for effect in (room.of(Admitted)[0], batch, told)]
+    assert Block.decode(harness.disk.blocks[harness.disk.finals[told.height]]).digests == (batch.digest,)
+    order = [harness.asked.index(effect) for effect in (harness.of(Admitted)[0], batch, told)]
     assert order == sorted(order)
-    assert room.node.next_timer_ms is None, "then it rests"
+    assert harness.node.next_timer_ms is None, "then it rests"
 
 
 def test_a_refused_transaction_is_answered_and_not_batched() -> None:
-    room = Room()
-    room.do(room.node.submit(CLIENT, 7, (b"no transaction",), room.now_ms))
-    room.wait()
-    [answer] = room.of(Admitted)
+    harness = NodeHarness()
+    harness.do(harness.node.submit(CLIENT, 7, (b"no transaction",), harness.now_ms))
+    harness.wait()
+    [answer] = harness.of(Admitted)
     assert (answer.client, answer.request, answer.codes) == (CLIENT, 7, (int(Reason.MALFORMED),))
-    assert room.of(StreamBatch) == []
+    assert harness.of(StreamBatch) == []
 
 
 def test_a_node_that_is_behind_is_busy_before_it_checks_anything(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(room_module, "_LEAST_BYTES", 100)
-    room = Room(SEATS[0], FOUR)  # the others say nothing, so nothing gets final
-    room.submit()
-    room.wait(100)
-    room.submit(salt=2)
-    room.wait(100)
-    assert [effect.codes for effect in room.of(Admitted)] == [(0,), (0,)], "nothing has waited for long"
-    room.now_ms += 500
-    room.asked.clear()
-    room.submit(salt=3)
-    assert [(effect.codes, effect.retry_after_ms) for effect in room.of(Admitted)] == [((int(Reason.BUSY),), 500)]
-    assert room.of(Compute) == []
+    harness = NodeHarness(SEATS[0], FOUR)  # the others say nothing, so nothing gets final
+    harness.submit()
+    harness.wait(100)
+    harness.submit(salt=2)
+    harness.wait(100)
+    assert [effect.codes for effect in harness.of(Admitted)] == [(0,), (0,)], "nothing has waited for long"
+    harness.now_ms += 500
+    harness.asked.clear()
+    harness.submit(salt=3)
+    assert [(effect.codes, effect.retry_after_ms) for effect in harness.of(Admitted)] == [((int(Reason.BUSY),), 500)]
+    assert harness.of(Compute) == []
 
 
 def test_a_node_without_a_seat_admits_no_transaction() -> None:
-    room = Room(NODE_KEYS[4], FOUR)
-    room.submit()
-    room.wait()
-    assert [effect.codes for effect in room.of(Admitted)] == [(int(Reason.NOT_READY),)]
-    assert room.of(StreamBatch) == []
+    harness = NodeHarness(NODE_KEYS[4], FOUR)
+    harness.submit()
+    harness.wait()
+    assert [effect.codes for effect in harness.of(Admitted)] == [(int(Reason.NOT_READY),)]
+    assert harness.of(StreamBatch) == []
 
 
 def test_a_vote_is_sent_only_after_its_batches_are_stored() -> None:
-    voter = Room(SEATS[2], FOUR)
+    voter = NodeHarness(SEATS[2], FOUR)
     batch, proposal = proposed()
     voter.do(voter.node.engine_input(ProposalArrived(LEADER, proposal), voter.now_ms))
     [wanted] = voter.of(WantBatches)
@@ -98,44 +98,44 @@ def test_a_vote_is_sent_only_after_its_batches_are_stored() -> None:
 
 
 def test_a_bad_batch_is_its_senders_offence_and_a_good_one_is_checked_and_stored_once() -> None:
-    room = Room(SEATS[2], FOUR)
+    harness = NodeHarness(SEATS[2], FOUR)
     batch, _ = proposed()
     broken = batch.data[:-1] + bytes([batch.data[-1] ^ 1])
     for data in (b"no batch", broken):
-        room.do(room.node.receive_batch(data, LEADER, wanted=False, now_ms=room.now_ms))
-    offences = [(offence.sender, offence.reason) for offence in room.of(Offence)]
+        harness.do(harness.node.receive_batch(data, LEADER, wanted=False, now_ms=harness.now_ms))
+    offences = [(offence.sender, offence.reason) for offence in harness.of(Offence)]
     assert offences == [(LEADER, "malformed_batch"), (LEADER, "bad_signature")]
-    assert room.records() == []
+    assert harness.records() == []
 
-    room.asked.clear()
+    harness.asked.clear()
     for _ in range(2):
-        room.do(room.node.receive_batch(batch.data, LEADER, wanted=False, now_ms=room.now_ms))
-    assert len(room.of(Compute)) == 1
-    assert [record.digest for record in room.records() if isinstance(record, BatchRecord)] == [batch.digest]
-    assert room.node.batch(batch.digest) == batch.data
+        harness.do(harness.node.receive_batch(batch.data, LEADER, wanted=False, now_ms=harness.now_ms))
+    assert len(harness.of(Compute)) == 1
+    assert [record.digest for record in harness.records() if isinstance(record, BatchRecord)] == [batch.digest]
+    assert harness.node.batch(batch.digest) == batch.data
 
 
 def test_a_mismatched_certified_root_stops_the_node() -> None:
     """Three of four say that the state is another: this node has computed something wrong, or was damaged."""
-    room = Room(SEATS[0], FOUR)
+    harness = NodeHarness(SEATS[0], FOUR)
     _, proposal = proposed()
     foreign = Block(replace(proposal.block.header, parent_state_root=b"?" * 32, batches_root=core.merkle_root([])), ())
     votes = {
         signer: Vote.make(FOUR.network_id, 0, 1, VoteKind.FINALISE, foreign.id, signer, SEATS[signer])
         for signer in (1, 2, 3)
     }
-    room.do(room.node.chain_arrived([foreign], Certificate.of(votes), LEADER, room.now_ms))
-    [halt] = room.of(Halt)
+    harness.do(harness.node.chain_arrived([foreign], Certificate.of(votes), LEADER, harness.now_ms))
+    [halt] = harness.of(Halt)
     assert halt.code == "foreign_state_root"
-    assert room.node.final_height == 0
+    assert harness.node.final_height == 0
 
 
 def test_a_node_resumes_from_its_disk() -> None:
-    first = Room()
+    first = NodeHarness()
     first.submit()
     first.wait()
     height, root = first.node.final_height, first.node.final_outcome.roots
-    again = Room(disk=first.disk)
+    again = NodeHarness(disk=first.disk)
     assert (again.node.final_height, again.node.final_outcome.roots) == (height, root)
     again.now_ms = first.now_ms
     again.submit(salt=2)

@@ -19,7 +19,7 @@ from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.small_network import ACCOUNTS, CLIENT_KEY, NODE_KEYS, SHARE
-from tests.engine.node.node_harness import ALONE, CLIENT, FOUR, SEATS, Room
+from tests.engine.node.node_harness import ALONE, CLIENT, FOUR, SEATS, NodeHarness
 
 CSDC = ACCOUNTS["CSDC"]
 TRADE, VOTE = Transfer(CSDC, bytes(32), SHARE, 1), CastVote(CSDC, bytes(32), (1,))
@@ -78,45 +78,45 @@ def test_the_fast_lane_takes_only_governance_and_only_so_much():
 
 def test_a_busy_node_makes_a_batch_of_a_vote_at_once():
     genesis = replace(FOUR, rules=NEWEST_RULES)
-    room = Room(SEATS[0], genesis)  # It hears from nobody, so nothing becomes final.
+    harness = NodeHarness(SEATS[0], genesis)  # It hears from nobody, so nothing becomes final.
 
     def submit(*transactions):
-        room.do(room.node.submit(CLIENT, 7, transactions, room.now_ms))
-        room.wait(100)
-        return room.of(Admitted)[-1].codes
+        harness.do(harness.node.submit(CLIENT, 7, transactions, harness.now_ms))
+        harness.wait(100)
+        return harness.of(Admitted)[-1].codes
 
     submit(*(signed(*[TRADE] * 256, salt=salt, genesis=genesis) for salt in range(60)))
-    room.now_ms += 1_000
+    harness.now_ms += 1_000
     assert submit(signed(TRADE, genesis=genesis)) == (Reason.BUSY,)
     vote = signed(VOTE, genesis=genesis)
     assert submit(vote, vote, vote[:-1] + bytes([vote[-1] ^ 1])) == (0, Reason.ALREADY_PENDING, Reason.BAD_SIGNATURE)
-    made = [core.scan_batch(each.data, genesis.network_id, LIMITS) for each in room.of(StreamBatch)]
+    made = [core.scan_batch(each.data, genesis.network_id, LIMITS) for each in harness.of(StreamBatch)]
     assert {(each.count, each.transaction(0)) for each in made if vote in each.data} == {(1, vote)}
 
 
 def test_the_client_of_a_vote_is_told_its_outcome():
     genesis = replace(ALONE, rules=NEWEST_RULES)
-    room = Room(NODE_KEYS[0], genesis)
-    room.do(room.node.submit(CLIENT, 7, (signed(VOTE, genesis=genesis),), room.now_ms))
-    room.wait()
-    [told] = room.of(TellFinal)
+    harness = NodeHarness(NODE_KEYS[0], genesis)
+    harness.do(harness.node.submit(CLIENT, 7, (signed(VOTE, genesis=genesis),), harness.now_ms))
+    harness.wait()
+    [told] = harness.of(TellFinal)
     assert (told.client, Reason(int.from_bytes(told.codes[:2], "big"))) == (CLIENT, Reason.UNKNOWN_PROPOSAL)
 
 
 def test_a_submission_of_more_work_than_a_block_is_cut_into_batches():
     voter = Member("v0", Policy.of(CLIENT_KEY.public_key))
     genesis = replace(ALONE, members=(*ALONE.members, voter), rules=NEWEST_RULES)
-    room = Room(NODE_KEYS[0], genesis)
+    harness = NodeHarness(NODE_KEYS[0], genesis)
 
     def reasons(*transactions):
-        room.asked.clear()
-        room.do(room.node.submit(CLIENT, 7, transactions, room.now_ms))
-        room.wait()
-        return [Reason(code) for told in room.of(TellFinal) for code in told.codes[1::4]]
+        harness.asked.clear()
+        harness.do(harness.node.submit(CLIENT, 7, transactions, harness.now_ms))
+        harness.wait()
+        return [Reason(code) for told in harness.of(TellFinal) for code in told.codes[1::4]]
 
     option = Option("yes", (SetParameter("block_work", LEAST_BLOCK_WORK).encode(),))
     limit = Propose(voter.account, bytes(16), "Work", (option,))
     assert reasons(signed(limit, CastVote(voter.account, limit.id, (1,)), genesis=genesis)) == [Reason.OK]
-    assert block_limits(room.node.final_version).batch_work == LEAST_BLOCK_WORK
+    assert block_limits(harness.node.final_version).batch_work == LEAST_BLOCK_WORK
     ballots = [signed(*[VOTE] * 20, salt=salt, genesis=genesis) for salt in range(4)]
     assert reasons(*ballots) == [Reason.UNKNOWN_PROPOSAL] * 4

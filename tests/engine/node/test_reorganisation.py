@@ -42,7 +42,7 @@ def test_a_reverted_trade_is_ordered_again_and_settled_once(forked: ForkedNode) 
     forked.follow(again)
     forked.finalise(again)
     height = forked.node.final_height
-    assert forked.story(trade) == [
+    assert forked.status_history(trade) == [
         ("pending", height - 2),
         ("reverted", height - 2),
         ("pending", height),
@@ -75,7 +75,7 @@ def test_a_deep_reorganisation_keeps_every_trade_and_every_share(forked: ForkedN
     assert forked.held("B") == depth
     assert forked.held("A") == 1_000 - depth
     for trade in trades:
-        assert [word for word, _ in forked.story(trade)] == ["pending", "reverted", "pending", "settled"]
+        assert [word for word, _ in forked.status_history(trade)] == ["pending", "reverted", "pending", "settled"]
 
 
 def test_a_trade_in_both_chains_stays_and_its_new_position_is_reported(forked: ForkedNode) -> None:
@@ -86,7 +86,7 @@ def test_a_trade_in_both_chains_stays_and_its_new_position_is_reported(forked: F
     forked.follow(one)
     forked.follow(other[0])
     height = forked.node.final_height
-    assert forked.story(trade) == [("pending", height + 1), ("pending", height + 2)]
+    assert forked.status_history(trade) == [("pending", height + 1), ("pending", height + 2)]
     assert forked.node.head.forks[-1].reverted == ()
     assert forked.held("B", at=other[0]) == 3
 
@@ -108,7 +108,7 @@ def test_a_fork_at_every_height(forked: ForkedNode) -> None:
     forked.finalise(last)
     assert forked.held("B") == 20
     for number, trade in enumerate(trades):
-        words = [word for word, _ in forked.story(trade)]
+        words = [word for word, _ in forked.status_history(trade)]
         assert words == ["pending", "reverted"] * (20 - number) + ["pending", "settled"]
 
 
@@ -123,7 +123,7 @@ def test_alternating_forks_report_each_change_once(forked: ForkedNode) -> None:
         full, plain = forked.extend(full, most_batches=0), forked.extend(plain, most_batches=0)
     forked.follow(full)
     forked.finalise(full)
-    words = [word for word, _ in forked.story(trade)]
+    words = [word for word, _ in forked.status_history(trade)]
     assert words == ["pending", "reverted"] * 10 + ["pending", "settled"]
     assert forked.held("B") == 1
 
@@ -139,7 +139,7 @@ def test_a_reverted_trade_expires_if_its_validity_has_passed(forked: ForkedNode)
     forked.follow(late[-1])
     forked.follow(last)
     forked.finalise(last)
-    assert [word for word, _ in forked.story(trade)] == ["pending", "reverted", "pending", "settled"]
+    assert [word for word, _ in forked.status_history(trade)] == ["pending", "reverted", "pending", "settled"]
     assert forked.codes[trade][:2] == Reason.EXPIRED.to_bytes(2, "big")
     assert forked.held("B") == 0
 
@@ -152,7 +152,7 @@ def test_an_operation_that_leaves_out_its_asset_is_never_confirmed(forked: Forke
     for block in blocks:
         forked.follow(block)
     forked.finalise(blocks[-1])
-    assert [word for word, _ in forked.story(order)] == ["pending", "settled"]
+    assert [word for word, _ in forked.status_history(order)] == ["pending", "settled"]
 
 
 def test_confirmation_follows_the_assets_policy_and_is_reverted_with_its_block(forked: ForkedNode) -> None:
@@ -162,15 +162,15 @@ def test_confirmation_follows_the_assets_policy_and_is_reverted_with_its_block(f
     for block in blocks:
         forked.follow(block)
     height = forked.node.final_height
-    assert forked.story(trade) == [("pending", height + 1), ("confirmed", height + 1)]
+    assert forked.status_history(trade) == [("pending", height + 1), ("confirmed", height + 1)]
     rivals = branch_of(forked, base, 4, most_batches=0)
     forked.follow(forked.extend(rivals[-1], most_batches=0))
-    assert forked.story(trade)[2:] == [("reverted", height + 1)]
+    assert forked.status_history(trade)[2:] == [("reverted", height + 1)]
     again = branch_of(forked, forked.node.head.entry.block.id, 3)
     for block in again:
         forked.follow(block)
     forked.finalise(again[-1])
-    words = [word for word, _ in forked.story(trade)]
+    words = [word for word, _ in forked.status_history(trade)]
     assert words == ["pending", "confirmed", "reverted", "pending", "confirmed", "settled"]
 
 
@@ -178,7 +178,7 @@ def test_without_a_policy_nothing_is_confirmed_before_it_is_final(forked: Forked
     trade = forked.trade()
     for block in branch_of(forked, forked.root, 50):
         forked.follow(block)
-    assert [word for word, _ in forked.story(trade)] == ["pending"]
+    assert [word for word, _ in forked.status_history(trade)] == ["pending"]
 
 
 def test_a_client_that_does_not_follow_gets_only_the_final_outcome(forked: ForkedNode) -> None:
@@ -188,7 +188,7 @@ def test_a_client_that_does_not_follow_gets_only_the_final_outcome(forked: Forke
     for block in (one, other, one):
         forked.follow(block)
     forked.finalise(one)
-    assert [word for word, _ in forked.story(trade)] == ["settled"]
+    assert [word for word, _ in forked.status_history(trade)] == ["settled"]
 
 
 @pytest.mark.slow
@@ -224,7 +224,7 @@ def test_a_long_walk_over_forks_delivers_everything_once(seed: int) -> None:
         forked.finalise(last)
     moved = 0
     for trade in trades:
-        words = [word for word, _ in forked.story(trade)]
+        words = [word for word, _ in forked.status_history(trade)]
         assert words.count("settled") == 1
         assert words[-1] == "settled", "something was said after the last word"
         for before, after in itertools.pairwise(words):

@@ -10,18 +10,18 @@ from p2pledger.engine.node.effects import StreamBatch, TellFinal
 from p2pledger.engine.node.submissions import Desk
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.reasons import Reason
-from tests.engine.node.node_harness import ALONE, CLIENT, Room
+from tests.engine.node.node_harness import ALONE, CLIENT, NodeHarness
 
 
 @pytest.mark.parametrize("reason", [Reason.DUPLICATE, Reason.BLOCK_FULL])
 def test_the_client_of_a_copy_is_told_the_outcome_of_the_original(reason):
     """A spent budget answers ``block_full`` before it looks for a replay."""
-    untouched, room = Room(), Room()
-    room.submit()
-    room.wait()
-    [batch], [original] = room.of(StreamBatch), room.of(TellFinal)
+    untouched, harness = NodeHarness(), NodeHarness()
+    harness.submit()
+    harness.wait()
+    [batch], [original] = harness.of(StreamBatch), harness.of(TellFinal)
     columns = core.scan_batch(batch.data, ALONE.network_id, limits_of(ALONE.parameters))
     copy, codes = HeldBatch(batch.data, columns, 0, 0, (Segment(CLIENT, 0, 1),)), bytes([0, reason, 255, 255])
-    assert Desk(ALONE.parameters, room.disk).tell(copy, codes, room.node.chain.root) == [original]
+    assert Desk(ALONE.parameters, harness.disk).tell(copy, codes, harness.node.chain.root) == [original]
     [told] = Desk(ALONE.parameters, untouched.disk).tell(copy, codes, untouched.node.chain.root)
     assert replace(told, height=original.height, time_ms=original.time_ms) == replace(original, codes=codes)

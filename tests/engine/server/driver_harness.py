@@ -17,7 +17,7 @@ LAZY = FinalRecord(1, bytes(32))
 NOON_MS = 1_700_000_000_000
 
 
-class Script(Steps):
+class ScriptedPeer(Steps):
     """A peer that answers each payload with the effects written down for it, and those of b"around" afterwards, once.
 
     ``turns``: how many events came between one look around and the next.
@@ -62,13 +62,13 @@ class Disk:
         self.groups.append(list(records))
 
 
-class Bench:
+class DriverHarness:
     """A driver with everything around it written down in one list, in order."""
 
     def __init__(self, effects: dict[bytes, list[Effect]], disk: Disk) -> None:
         began_s = trio.current_time()
         self.did: list[object] = []
-        self.peer = Script(effects)
+        self.peer = ScriptedPeer(effects)
         self.disk = disk
         self.driver = Driver(
             self.peer,
@@ -81,11 +81,11 @@ class Bench:
             mark=lambda mark, event: self.did.append(str(mark.stage)),
         )
 
-    async def tell(self, *payloads: bytes) -> None:
+    async def deliver(self, *payloads: bytes) -> None:
         await self.driver.deliver([Received(1, payload) for payload in payloads])
         await wait_all_tasks_blocked()
 
-    async def did_become(self, expected: list[object]) -> None:
+    async def wait_for_actions(self, expected: list[object]) -> None:
         """Wait for what a thread brings."""
         while len(self.did) < len(expected):
             await trio.lowlevel.checkpoint()
@@ -93,11 +93,11 @@ class Bench:
 
 
 @asynccontextmanager
-async def driving(effects: dict[bytes, list[Effect]], disk: Disk) -> AsyncIterator[Bench]:
-    bench = Bench(effects, disk)
+async def driving(effects: dict[bytes, list[Effect]], disk: Disk) -> AsyncIterator[DriverHarness]:
+    harness = DriverHarness(effects, disk)
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(bench.driver.run)
+        nursery.start_soon(harness.driver.run)
         await wait_all_tasks_blocked()
-        yield bench
+        yield harness
         disk.permissions.release(1_000)
-        bench.driver.stop()
+        harness.driver.stop()

@@ -13,7 +13,7 @@ from p2pledger.engine.server.disk import Disk
 SMALL, LARGE = 10_000, 100_000
 
 
-class Watch:
+class CommitClock:
     """A clock that a commit moves on, and in whose thread commits ran."""
 
     def __init__(self) -> None:
@@ -35,11 +35,11 @@ class Watch:
 
 
 @pytest.fixture
-def watch() -> Watch:
-    return Watch()
+def watch() -> CommitClock:
+    return CommitClock()
 
 
-async def test_small_commits_run_inline_once_the_disk_has_proved_fast(watch: Watch) -> None:
+async def test_small_commits_run_inline_once_the_disk_has_proved_fast(watch: CommitClock) -> None:
     with Disk(lambda: watch.now_s) as disk:
         for _ in range(100):
             await disk.run(watch.commit, SMALL)
@@ -49,7 +49,7 @@ async def test_small_commits_run_inline_once_the_disk_has_proved_fast(watch: Wat
     assert disk.at_once == 93
 
 
-async def test_a_slow_commit_returns_to_the_thread_with_backoff(watch: Watch) -> None:
+async def test_a_slow_commit_returns_to_the_thread_with_backoff(watch: CommitClock) -> None:
     with Disk(lambda: watch.now_s) as disk:
         for _ in range(600):
             await disk.run(partial(watch.commit, 0.1), SMALL)
@@ -64,14 +64,14 @@ async def test_a_slow_commit_returns_to_the_thread_with_backoff(watch: Watch) ->
     ]
 
 
-async def test_a_disk_that_is_always_a_little_slow_gets_the_thread(watch: Watch) -> None:
+async def test_a_disk_that_is_always_a_little_slow_gets_the_thread(watch: CommitClock) -> None:
     with Disk(lambda: watch.now_s) as disk:
         for _ in range(200):
             await disk.run(partial(watch.commit, 0.02), SMALL)
     assert [count for _, count in watch.came()] == [8, 11, 128, 11, 42]
 
 
-async def test_a_recovered_disk_gets_inline_commits_again(watch: Watch) -> None:
+async def test_a_recovered_disk_gets_inline_commits_again(watch: CommitClock) -> None:
     took_s = [0.001] * 8 + [0.1] + [0.001] * 128 + [0.001] * 200 + [0.1] + [0.001] * 129
     with Disk(lambda: watch.now_s) as disk:
         for one_s in took_s:
@@ -87,7 +87,7 @@ async def test_a_recovered_disk_gets_inline_commits_again(watch: Watch) -> None:
 
 
 @pytest.mark.parametrize("before", [0, 8])
-async def test_commit_errors_are_raised_inline_and_from_the_thread(watch: Watch, before: int) -> None:
+async def test_commit_errors_are_raised_inline_and_from_the_thread(watch: CommitClock, before: int) -> None:
     def fails() -> None:
         watch.commit()
         raise OSError("no space left")

@@ -28,42 +28,42 @@ from p2pledger.engine.network.effects import (
 from p2pledger.engine.server.clock import Clock
 from p2pledger.primitives.chain.records import LAZY_MS
 from p2pledger.primitives.errors import NodeStopped
-from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, Bench, C, Disk, driving
+from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, C, Disk, DriverHarness, driving
 
 
 async def test_a_send_with_nothing_to_store_leaves_at_once(mock_clock: MockClock) -> None:
-    async with driving({b"vote": [Send(1, b"x"), Disconnect(1, "bye", "")]}, Disk()) as bench:
-        await bench.tell(b"vote")
-        assert bench.did == [b"x", "bye"]
+    async with driving({b"vote": [Send(1, b"x"), Disconnect(1, "bye", "")]}, Disk()) as harness:
+        await harness.deliver(b"vote")
+        assert harness.did == [b"x", "bye"]
 
 
 async def test_a_send_waits_for_the_records_before_it_and_not_for_those_after_it(mock_clock: MockClock) -> None:
     effects: dict[bytes, list[Effect]] = {
         b"vote": [Send(1, b"before"), Persist((A,)), Send(1, b"vote a"), Disconnect(1, "bye", "")],
     }
-    async with driving(effects, Disk()) as bench:
-        await bench.tell(b"vote")
-        assert bench.did == [b"before"]
-        bench.disk.permissions.release()
-        await bench.did_become([b"before", [A], b"vote a", "bye"])
+    async with driving(effects, Disk()) as harness:
+        await harness.deliver(b"vote")
+        assert harness.did == [b"before"]
+        harness.disk.permissions.release()
+        await harness.wait_for_actions([b"before", [A], b"vote a", "bye"])
 
 
 async def test_a_vote_is_timed_when_it_leaves_and_everything_else_when_it_happens(mock_clock: MockClock) -> None:
     marks: list[Effect] = [Mark(Stage.CHECKED, b"block"), Persist((A,)), Send(1, b"vote"), Mark(Stage.VOTED, b"block")]
     effects: dict[bytes, list[Effect]] = {b"vote": [*marks, Mark(Stage.EXECUTED, b"block")]}
-    async with driving(effects, Disk()) as bench:
-        await bench.tell(b"vote")
-        assert bench.did == ["checked", "executed"]
-        bench.disk.permissions.release()
-        await bench.did_become(["checked", "executed", [A], b"vote", "voted"])
+    async with driving(effects, Disk()) as harness:
+        await harness.deliver(b"vote")
+        assert harness.did == ["checked", "executed"]
+        harness.disk.permissions.release()
+        await harness.wait_for_actions(["checked", "executed", [A], b"vote", "voted"])
 
 
 async def test_records_without_a_vote_are_committed_lazily_and_block_nothing(mock_clock: MockClock) -> None:
-    async with driving({b"final": [Persist((LAZY,)), Send(1, b"settled")]}, Disk(is_open=True)) as bench:
-        await bench.tell(b"final")
-        assert bench.did == [b"settled"]
+    async with driving({b"final": [Persist((LAZY,)), Send(1, b"settled")]}, Disk(is_open=True)) as harness:
+        await harness.deliver(b"final")
+        assert harness.did == [b"settled"]
         mock_clock.jump(LAZY_MS / 1_000)
-        await bench.did_become([b"settled", [LAZY]])
+        await harness.wait_for_actions([b"settled", [LAZY]])
 
 
 async def test_a_vote_takes_everything_before_it_to_the_disk_at_once(mock_clock: MockClock) -> None:
@@ -71,10 +71,10 @@ async def test_a_vote_takes_everything_before_it_to_the_disk_at_once(mock_clock:
         b"final": [Persist((LAZY,)), Send(1, b"settled")],
         b"vote": [Persist((A,)), Send(1, b"vote a")],
     }
-    async with driving(effects, Disk(is_open=True)) as bench:
-        await bench.tell(b"final")
-        await bench.tell(b"vote")
-        await bench.did_become([b"settled", [LAZY, A], b"vote a"])
+    async with driving(effects, Disk(is_open=True)) as harness:
+        await harness.deliver(b"final")
+        await harness.deliver(b"vote")
+        await harness.wait_for_actions([b"settled", [LAZY, A], b"vote a"])
 
 
 async def test_records_queued_during_a_commit_form_one_group(mock_clock: MockClock) -> None:
@@ -83,35 +83,35 @@ async def test_records_queued_during_a_commit_form_one_group(mock_clock: MockClo
         b"b": [Persist((B,)), Send(1, b"vote b")],
         b"c": [Persist((C,)), Send(1, b"vote c")],
     }
-    async with driving(effects, Disk()) as bench:
-        await bench.tell(b"a")
-        await bench.tell(b"b")
-        await bench.tell(b"c")
-        assert len(bench.peer.events) == 4  # Stepping went on while the disk was busy.
-        bench.disk.permissions.release(2)
-        await bench.did_become([[A], b"vote a", [B, C], b"vote b", b"vote c"])
-    assert bench.disk.groups == [[A], [B, C]]
-    assert bench.driver.commits == 2
+    async with driving(effects, Disk()) as harness:
+        await harness.deliver(b"a")
+        await harness.deliver(b"b")
+        await harness.deliver(b"c")
+        assert len(harness.peer.events) == 4  # Stepping went on while the disk was busy.
+        harness.disk.permissions.release(2)
+        await harness.wait_for_actions([[A], b"vote a", [B, C], b"vote b", b"vote c"])
+    assert harness.disk.groups == [[A], [B, C]]
+    assert harness.driver.commits == 2
 
 
 async def test_a_send_during_a_commit_waits_for_that_one_only(mock_clock: MockClock) -> None:
     effects: dict[bytes, list[Effect]] = {b"a": [Persist((A,))], b"plain": [Send(1, b"x")], b"b": [Persist((B,))]}
-    async with driving(effects, Disk()) as bench:
-        await bench.tell(b"a")
-        await bench.tell(b"plain", b"b")
-        assert bench.did == []
-        bench.disk.permissions.release()
-        await bench.did_become([[A], b"x"])
+    async with driving(effects, Disk()) as harness:
+        await harness.deliver(b"a")
+        await harness.deliver(b"plain", b"b")
+        assert harness.did == []
+        harness.disk.permissions.release()
+        await harness.wait_for_actions([[A], b"x"])
 
 
 async def test_a_disk_failure_stops_the_node_and_later_sends(mock_clock: MockClock) -> None:
     disk = Disk(is_open=True)
     disk.error = NodeStopped("the disk is full", code="storage_failed")
-    bench = Bench({b"started": [Persist((A,)), Send(1, b"vote a")]}, disk)
+    harness = DriverHarness({b"started": [Persist((A,)), Send(1, b"vote a")]}, disk)
     with pytest.raises(BaseExceptionGroup) as caught:
-        await bench.driver.run()
+        await harness.driver.run()
     assert caught.group_contains(NodeStopped, match="the disk is full")
-    assert bench.did == []
+    assert harness.did == []
 
 
 async def test_a_halt_drops_later_effects_and_stores_earlier_records(mock_clock: MockClock) -> None:
@@ -119,23 +119,23 @@ async def test_a_halt_drops_later_effects_and_stores_earlier_records(mock_clock:
     effects: dict[bytes, list[Effect]] = {
         b"started": [Persist((A,)), Halt("foreign_state_root", sentence), Send(1, b"never"), Persist((B,))]
     }
-    bench = Bench(effects, Disk(is_open=True))
-    await bench.driver.deliver([Received(1, b"more")])
+    harness = DriverHarness(effects, Disk(is_open=True))
+    await harness.driver.deliver([Received(1, b"more")])
     with pytest.raises(NodeStopped, match=sentence) as caught:
-        await bench.driver.run()
+        await harness.driver.run()
     assert caught.value.code == "foreign_state_root"
-    assert bench.did == [("halt", ("code", "foreign_state_root"), ("sentence", sentence)), [A]]
-    assert len(bench.peer.events) == 1
+    assert harness.did == [("halt", ("code", "foreign_state_root"), ("sentence", sentence)), [A]]
+    assert len(harness.peer.events) == 1
 
 
 async def test_stopping_stores_pending_records(mock_clock: MockClock) -> None:
-    async with driving({b"a": [Persist((A,)), Send(1, b"vote a")]}, Disk()) as bench:
-        await bench.tell(b"a")
-        bench.driver.stop()
+    async with driving({b"a": [Persist((A,)), Send(1, b"vote a")]}, Disk()) as harness:
+        await harness.deliver(b"a")
+        harness.driver.stop()
         await wait_all_tasks_blocked()
-        assert bench.disk.groups == []
-        bench.disk.permissions.release()
-    assert bench.did == [[A], b"vote a"]
+        assert harness.disk.groups == []
+        harness.disk.permissions.release()
+    assert harness.did == [[A], b"vote a"]
 
 
 @pytest.mark.parametrize(("cost_us", "is_inline"), [(100, True), (50_000, False)])
@@ -148,11 +148,11 @@ async def test_small_jobs_are_done_at_once_and_large_ones_in_a_thread(
         threads.append(threading.get_ident())
         return "root"
 
-    async with driving({b"block": [Compute(7, run, cost_us)]}, Disk()) as bench:
-        await bench.tell(b"block")
-        await bench.did_become([("computed", ("result", "root"))])
+    async with driving({b"block": [Compute(7, run, cost_us)]}, Disk()) as harness:
+        await harness.deliver(b"block")
+        await harness.wait_for_actions([("computed", ("result", "root"))])
         assert (threads == [threading.get_ident()]) is is_inline
-        assert bench.peer.events[-1][0] == Computed(7, "root")
+        assert harness.peer.events[-1][0] == Computed(7, "root")
 
 
 async def test_stepping_continues_while_a_thread_computes(mock_clock: MockClock) -> None:
@@ -161,21 +161,21 @@ async def test_stepping_continues_while_a_thread_computes(mock_clock: MockClock)
         b"block": [Compute(7, lambda: gate.wait(30), 50_000)],
         b"vote": [Send(1, b"x")],
     }
-    async with driving(effects, Disk()) as bench:
-        await bench.tell(b"block")
-        await bench.tell(b"vote")
-        assert bench.did == [b"x"]
+    async with driving(effects, Disk()) as harness:
+        await harness.deliver(b"block")
+        await harness.deliver(b"vote")
+        assert harness.did == [b"x"]
         gate.set()
-        await bench.did_become([b"x", ("computed", ("result", "True"))])
+        await harness.wait_for_actions([b"x", ("computed", ("result", "True"))])
 
 
 async def test_a_job_that_fails_is_a_bug_and_stops_the_node(mock_clock: MockClock) -> None:
     def run() -> None:
         raise ZeroDivisionError
 
-    bench = Bench({b"started": [Compute(7, run, 50_000)]}, Disk())
+    harness = DriverHarness({b"started": [Compute(7, run, 50_000)]}, Disk())
     with pytest.raises(BaseExceptionGroup) as caught:
-        await bench.driver.run()
+        await harness.driver.run()
     assert caught.group_contains(ZeroDivisionError)
 
 
@@ -187,50 +187,50 @@ async def test_the_timer_fires_once_at_its_time_and_the_newest_counts(mock_clock
         b"again": [SetTimer(NOON_MS + 9_000)],
     }
 
-    def fired(bench: Bench) -> list[int]:
-        return [now_ms - NOON_MS for event, now_ms in bench.peer.events if isinstance(event, TimerFired)]
+    def fired(harness: DriverHarness) -> list[int]:
+        return [now_ms - NOON_MS for event, now_ms in harness.peer.events if isinstance(event, TimerFired)]
 
     async def jump(seconds: float) -> None:
         mock_clock.jump(seconds)
         await wait_all_tasks_blocked()
 
-    async with driving(effects, Disk()) as bench:
+    async with driving(effects, Disk()) as harness:
         await jump(1.0)
-        await bench.tell(b"sooner")
+        await harness.deliver(b"sooner")
         await jump(0.9)
-        assert fired(bench) == []
+        assert fired(harness) == []
         await jump(0.1)
-        assert fired(bench) == [2_000]
+        assert fired(harness) == [2_000]
         await jump(4.0)
-        assert fired(bench) == [2_000]
-        await bench.tell(b"again", b"off")
+        assert fired(harness) == [2_000]
+        await harness.deliver(b"again", b"off")
         await jump(10.0)
-        assert fired(bench) == [2_000]
-        await bench.tell(b"again")  # Its time has passed: it fires at once.
-        assert fired(bench) == [2_000, 16_000]
+        assert fired(harness) == [2_000]
+        await harness.deliver(b"again")  # Its time has passed: it fires at once.
+        assert fired(harness) == [2_000, 16_000]
 
 
 async def test_the_peer_is_polled_once_per_event_batch_and_after_resulting_jobs(
     mock_clock: MockClock,
 ) -> None:
     effects: dict[bytes, list[Effect]] = {b"a": [Send(1, b"a")], b"c": [Send(1, b"c")]}
-    async with driving(effects, Disk()) as bench:
-        assert bench.peer.turns == [1]  # Started
+    async with driving(effects, Disk()) as harness:
+        assert harness.peer.turns == [1]  # Started
         effects[b"around"] = [Send(1, b"around"), Compute(7, lambda: "root", 100)]
-        await bench.tell(b"a", b"b", b"c")
-        assert bench.peer.turns == [1, 3, 1], "and again, for the result of what it wanted to know"
-        assert bench.did == [b"a", b"c", b"around", ("computed", ("result", "root"))]
+        await harness.deliver(b"a", b"b", b"c")
+        assert harness.peer.turns == [1, 3, 1], "and again, for the result of what it wanted to know"
+        assert harness.did == [b"a", b"c", b"around", ("computed", ("result", "root"))]
 
 
 async def test_a_halt_discards_the_rest_of_an_event_batch(mock_clock: MockClock) -> None:
     effects: dict[bytes, list[Effect]] = {b"a": [Persist((A,)), Send(1, b"vote a")], b"b": [Halt("stop", "enough")]}
-    bench = Bench(effects, Disk(is_open=True))
-    await bench.driver.deliver([Received(1, payload) for payload in (b"a", b"b", b"c")])
+    harness = DriverHarness(effects, Disk(is_open=True))
+    await harness.driver.deliver([Received(1, payload) for payload in (b"a", b"b", b"c")])
     with pytest.raises(NodeStopped, match="enough"):
-        await bench.driver.run()
-    assert [event for event, _ in bench.peer.events] == [Started(), Received(1, b"a"), Received(1, b"b")]
-    assert bench.peer.turns == []
-    assert bench.did == [("halt", ("code", "stop"), ("sentence", "enough")), [A], b"vote a"]
+        await harness.driver.run()
+    assert [event for event, _ in harness.peer.events] == [Started(), Received(1, b"a"), Received(1, b"b")]
+    assert harness.peer.turns == []
+    assert harness.did == [("halt", ("code", "stop"), ("sentence", "enough")), [A], b"vote a"]
 
 
 async def test_a_timer_that_is_set_or_due_while_events_keep_coming_is_not_lost(mock_clock: MockClock) -> None:
@@ -240,52 +240,52 @@ async def test_a_timer_that_is_set_or_due_while_events_keep_coming_is_not_lost(m
         b"timer": [SetTimer(NOON_MS + 2_000)],
     }
 
-    def fired(bench: Bench) -> list[int]:
-        return [now_ms - NOON_MS for event, now_ms in bench.peer.events if event == TimerFired()]
+    def fired(harness: DriverHarness) -> list[int]:
+        return [now_ms - NOON_MS for event, now_ms in harness.peer.events if event == TimerFired()]
 
-    async with driving(effects, Disk()) as bench:
-        await bench.tell(b"set")
+    async with driving(effects, Disk()) as harness:
+        await harness.deliver(b"set")
         for _ in range(9):
             mock_clock.jump(0.1)
-            await bench.tell(b"later", b"set")
-        assert fired(bench) == []
+            await harness.deliver(b"later", b"set")
+        assert fired(harness) == []
         mock_clock.jump(0.1)
-        await bench.tell(b"other")
-        assert fired(bench) == [1_000]
+        await harness.deliver(b"other")
+        assert fired(harness) == [1_000]
         effects[b"timer"] = []
         mock_clock.jump(0.5)
-        await bench.tell(b"other")
+        await harness.deliver(b"other")
         mock_clock.jump(0.5)
         await wait_all_tasks_blocked()
-        assert fired(bench) == [1_000, 2_000]
+        assert fired(harness) == [1_000, 2_000]
 
 
 async def test_an_idle_driver_does_nothing(mock_clock: MockClock) -> None:
-    async with driving({}, Disk()) as bench:
+    async with driving({}, Disk()) as harness:
         mock_clock.jump(3_600)
         await wait_all_tasks_blocked()
-        assert len(bench.peer.events) == 1  # Started
+        assert len(harness.peer.events) == 1  # Started
 
 
 async def test_readers_wait_while_too_much_is_queued(mock_clock: MockClock) -> None:
     effects: dict[bytes, list[Effect]] = {}
-    bench = Bench(effects, Disk(is_open=True))
+    harness = DriverHarness(effects, Disk(is_open=True))
     delivered = 0
 
     async def read() -> None:
         nonlocal delivered
         for _ in range(30):
-            await bench.driver.deliver([Received(1, bytes(1_048_576))])
+            await harness.driver.deliver([Received(1, bytes(1_048_576))])
             delivered += 1
 
     async with trio.open_nursery() as nursery:
         nursery.start_soon(read)
         await wait_all_tasks_blocked()
         assert delivered == 8  # 8 MiB and their small change, then it waits.
-        nursery.start_soon(bench.driver.run)
+        nursery.start_soon(harness.driver.run)
         await wait_all_tasks_blocked()
         assert delivered == 30
-        bench.driver.stop()
+        harness.driver.stop()
 
 
 async def test_time_never_goes_back_but_follows_a_clock_that_jumps_ahead(mock_clock: MockClock) -> None:
@@ -305,7 +305,7 @@ async def test_time_never_goes_back_but_follows_a_clock_that_jumps_ahead(mock_cl
 
 
 async def test_an_unknown_effect_is_a_bug(mock_clock: MockClock) -> None:
-    bench = Bench({b"started": [Effect()]}, Disk())
+    harness = DriverHarness({b"started": [Effect()]}, Disk())
     with pytest.raises(BaseExceptionGroup) as caught:
-        await bench.driver.run()
+        await harness.driver.run()
     assert caught.group_contains(AssertionError, match="no handler exists for effect")

@@ -23,7 +23,7 @@ from tests.engine.server.small_node import (
     BANK_KEY,
     CASH,
     COMMAND,
-    PATIENCE_S,
+    TIMEOUT_S,
     genesis_of,
     log_of,
     make_directory,
@@ -62,17 +62,17 @@ class Process:
     def order(self, **values: object) -> None:
         os.write(self.control, json.dumps(values).encode() + b"\n")
 
-    def let_go(self) -> None:
+    def close_control_pipe(self) -> None:
         """As if whoever started it had died."""
         if self.control >= 0:
             os.close(self.control)
             self.control = -1
 
     def wait(self) -> int:
-        return self.process.wait(PATIENCE_S)
+        return self.process.wait(TIMEOUT_S)
 
     def close(self) -> None:
-        self.let_go()
+        self.close_control_pipe()
         self.process.kill()
         self.process.wait()
         assert self.process.stderr is not None
@@ -109,7 +109,7 @@ def test_log_rotation_with_sighup_does_not_end_a_node(tmp_path: Path) -> None:
         assert node.report()["ready"]
         (node.directory / "node.log").rename(node.directory / "rotated")
         node.process.send_signal(signal.SIGHUP)
-        node.let_go()
+        node.close_control_pipe()
         assert node.wait() == 0
     finally:
         node.close()
@@ -154,7 +154,7 @@ def test_a_validator_that_is_killed_comes_back_at_another_port_and_loses_nothing
     assert stats["bytes_in"] > 0
     assert stats["rss_mib"] > 10
     for node in nodes:
-        node.let_go()
+        node.close_control_pipe()
     assert [node.wait() for node in nodes] == [0] * 4
 
 
@@ -177,14 +177,14 @@ def test_an_idle_network_runs_scheduled_tasks(nodes: list[Process], genesis: Gen
             )
             identifier, data = signed(genesis, 9, *operations)
             assert (await client.submit([data])).codes == (0,)
-            [settled] = (await client.wait_settled([identifier], PATIENCE_S)).values()
+            [settled] = (await client.wait_settled([identifier], TIMEOUT_S)).values()
             assert (settled.code, settled.rule) == (0, "")
             assert (await client.holdings(BANK)).lines[0].locked == 70
             return settled.height, expires_ms
 
     async def wait_until_it_is_back(port: int) -> tuple[int, bytes]:
         async with Client.connect("127.0.0.1", port, genesis, BANK_KEY) as client:
-            with trio.fail_after(PATIENCE_S):
+            with trio.fail_after(TIMEOUT_S):
                 while (await client.holdings(BANK)).lines[0].locked:
                     pass
             status = await client.status()
@@ -260,7 +260,7 @@ def test_a_bad_control_command_is_answered_and_does_no_harm(tmp_path: Path) -> N
 def test_a_node_that_cannot_start_says_why_and_with_which_exit_code(tmp_path: Path) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     (config.directory / "node.key").chmod(0o644)
-    done = subprocess.run([*COMMAND, str(config.directory)], capture_output=True, text=True, timeout=PATIENCE_S)
+    done = subprocess.run([*COMMAND, str(config.directory)], capture_output=True, text=True, timeout=TIMEOUT_S)
     assert done.returncode == 3
     assert "the node key can be read by others" in done.stderr
     assert "Traceback" not in done.stderr

@@ -79,21 +79,21 @@ def run(config: ServerConfig, sql: str, *values: object, file: str = "chain.db")
         return database.execute(sql, values).fetchall()
 
 
-def rot(config: ServerConfig, table: str, column: str, where: str, *values: object, file: str = "chain.db") -> None:
+def corrupt(config: ServerConfig, table: str, column: str, where: str, *values: object, file: str = "chain.db") -> None:
     [(number, data)] = run(config, f"SELECT rowid, {column} FROM {table} WHERE {where}", *values, file=file)
     run(config, f"UPDATE {table} SET {column} = ? WHERE rowid = ?", flipped(data), number, file=file)
 
 
-def rot_block(config: ServerConfig, block: Block) -> None:
-    rot(config, "blocks", "data", "id = ?", block.id)
+def corrupt_block(config: ServerConfig, block: Block) -> None:
+    corrupt(config, "blocks", "data", "id = ?", block.id)
 
 
-def rot_batch(config: ServerConfig, block: Block) -> None:
-    rot(config, "batches", "data", "digest = ?", block.digests[0])
+def corrupt_batch(config: ServerConfig, block: Block) -> None:
+    corrupt(config, "batches", "data", "digest = ?", block.digests[0])
 
 
-def rot_receipts(config: ServerConfig, block: Block) -> None:
-    rot(config, "receipts", "codes", "height = ?", block.height)
+def corrupt_receipts(config: ServerConfig, block: Block) -> None:
+    corrupt(config, "receipts", "codes", "height = ?", block.height)
 
 
 def blocks_of(config: ServerConfig) -> list[Block]:
@@ -109,7 +109,7 @@ def snapshots_of(config: ServerConfig) -> Snapshots:
     return Snapshots(config.directory / "snapshots", network_id=GENESIS.network_id)
 
 
-def rot_snapshots(config: ServerConfig) -> None:
+def corrupt_snapshots(config: ServerConfig) -> None:
     for path in snapshots_of(config).paths():
         path.write_bytes(flipped(path.read_bytes()))
 
@@ -125,7 +125,7 @@ def heights(config: ServerConfig, event: str) -> list[int]:
 
 
 @asynccontextmanager
-async def beside(founder: ServerConfig, config: ServerConfig, **options: Any) -> AsyncIterator[RunningServer]:
+async def run_with_founder(founder: ServerConfig, config: ServerConfig, **options: Any) -> AsyncIterator[RunningServer]:
     """The validator, with the founder as its peer. ``options`` are the founder's."""
     async with (
         started(founder, **options) as other,
@@ -143,22 +143,22 @@ async def test_a_scrub_repairs_every_part_of_old_blocks(tmp_path: Path, scrubs_a
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     blocks = loaded_blocks(config)[4:]
     header, batch, receipts, entry, gone, shared = blocks[:6]
-    rot_block(config, header)
-    rot_batch(config, batch)
-    rot_receipts(config, receipts)
-    rot(config, "finals", "block", "height = ?", entry.height)
+    corrupt_block(config, header)
+    corrupt_batch(config, batch)
+    corrupt_receipts(config, receipts)
+    corrupt(config, "finals", "block", "height = ?", entry.height)
     run(config, "DELETE FROM blocks WHERE height BETWEEN ? AND ?", *(h.to_bytes(8, "big") for h in (40, 43)))
     run(config, "DELETE FROM finals WHERE height BETWEEN 40 AND 44")
     run(config, "DELETE FROM batches WHERE digest = ?", gone.digests[0])
-    rot_block(config, shared)
-    rot_receipts(founder, shared)  # Each has what the other lacks.
-    rot(config, "meta", "value", "name = ?", turn_name(3))
+    corrupt_block(config, shared)
+    corrupt_receipts(founder, shared)  # Each has what the other lacks.
+    corrupt(config, "meta", "value", "name = ?", turn_name(3))
     for [number] in run(
         config, "SELECT rowid FROM certificates WHERE kind = ? ORDER BY view LIMIT 6 OFFSET 40", FINALISE
     ):
-        rot(config, "certificates", "data", "rowid = ?", number)
+        corrupt(config, "certificates", "data", "rowid = ?", number)
     assert findings(config)
-    async with beside(founder, config) as server:
+    async with run_with_founder(founder, config) as server:
         await trade(server, 2)
         await until(lambda: events(config, "scrubbed"))
         assert (await health_of(server))["state"] == "voting"
@@ -172,11 +172,11 @@ async def test_a_scrub_repairs_every_part_of_old_blocks(tmp_path: Path, scrubs_a
 async def test_a_read_fails_alone_and_has_its_block_repaired(tmp_path: Path) -> None:
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     header, batch, receipts, listed, indexed, *_ = loaded_blocks(config)
-    rot_block(config, header)
-    rot_batch(config, batch)
-    rot_receipts(config, receipts)
-    rot_batch(config, listed)
-    rot_block(config, indexed)
+    corrupt_block(config, header)
+    corrupt_batch(config, batch)
+    corrupt_receipts(config, receipts)
+    corrupt_batch(config, listed)
+    corrupt_block(config, indexed)
     queries = [
         ("block", header.height),
         ("batch", batch.digests[0]),
@@ -184,7 +184,7 @@ async def test_a_read_fails_alone_and_has_its_block_repaired(tmp_path: Path) -> 
         ("transactions", listed.height, 0, ()),
     ]
     key = load_keypair(config.directory).public_key
-    async with beside(founder, config) as server:
+    async with run_with_founder(founder, config) as server:
         async with client_of(server) as client:
             for count, query in enumerate(queries, 1):
                 with pytest.raises(RequestFailed, match="is damaged on this node's disk") as caught:
@@ -204,9 +204,9 @@ async def test_a_read_fails_alone_and_has_its_block_repaired(tmp_path: Path) -> 
 async def test_a_peer_catches_up_past_damaged_blocks(tmp_path: Path) -> None:
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     blocks = loaded_blocks(config)
-    rot_block(config, blocks[5])
-    rot_batch(config, blocks[9])
-    async with beside(founder, config) as server:
+    corrupt_block(config, blocks[5])
+    corrupt_batch(config, blocks[9])
+    async with run_with_founder(founder, config) as server:
         with_one_peer = make_directory(tmp_path, GENESIS, NEWCOMER, peers=(address_of(server),))
         async with started(with_one_peer) as newcomer:
             await caught_up(newcomer, server)
@@ -214,10 +214,14 @@ async def test_a_peer_catches_up_past_damaged_blocks(tmp_path: Path) -> None:
 
 
 LIES = {
-    "block": ("block", rot_block, lambda block, proof, codes: (GENESIS.block.encode(), proof, codes)),
-    "seal": ("block", rot_block, lambda block, *rest: (replace(Block.decode(block), seal=bytes(64)).encode(), *rest)),
-    "receipts": ("block", rot_receipts, lambda block, proof, codes: (block, proof, flipped(codes))),
-    "signature": ("batch", rot_batch, lambda batch: (flipped(batch),)),
+    "block": ("block", corrupt_block, lambda block, proof, codes: (GENESIS.block.encode(), proof, codes)),
+    "seal": (
+        "block",
+        corrupt_block,
+        lambda block, *rest: (replace(Block.decode(block), seal=bytes(64)).encode(), *rest),
+    ),
+    "receipts": ("block", corrupt_receipts, lambda block, proof, codes: (block, proof, flipped(codes))),
+    "signature": ("batch", corrupt_batch, lambda batch: (flipped(batch),)),
 }
 
 
@@ -228,7 +232,7 @@ async def test_a_false_copy_is_never_stored(tmp_path: Path, scrubs_at_once: None
     block = loaded_blocks(config)[3]
     damage(config, block)
     before = findings(config)
-    async with beside(founder, config, make_peer=lying(kind, falsify)):
+    async with run_with_founder(founder, config, make_peer=lying(kind, falsify)):
         await until(lambda: events(config, "store_damaged"))
     assert events(config, "repair_peer_lied")
     assert (heights(config, "store_damaged"), findings(config)) == ([block.height], before)
@@ -238,8 +242,8 @@ async def test_a_block_without_a_good_copy_is_reported_until_one_turns_up(tmp_pa
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     block = loaded_blocks(config)[3]
     for each in (founder, config):
-        rot_block(each, block)
-    async with beside(founder, config) as server:
+        corrupt_block(each, block)
+    async with run_with_founder(founder, config) as server:
         await until(lambda: events(config, "scrubbed"))
         await trade(server, 2)
         health = await health_of(server)
@@ -259,10 +263,10 @@ async def test_damage_beyond_the_listed_findings_is_still_repaired(
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     *lost, last = loaded_blocks(config)[:5]
     for block in lost:
-        rot_batch(founder, block)
-        rot_batch(config, block)
-    rot_batch(config, last)
-    async with beside(founder, config):
+        corrupt_batch(founder, block)
+        corrupt_batch(config, block)
+    corrupt_batch(config, last)
+    async with run_with_founder(founder, config):
         await until(lambda: events(config, "scrubbed"))
     assert [one.height for one in Progress.load(config.directory).findings] == [block.height for block in lost[:2]]
     assert heights(config, "repaired") == [last.height]
@@ -270,13 +274,13 @@ async def test_damage_beyond_the_listed_findings_is_still_repaired(
 
 async def test_a_start_repairs_what_it_replays(tmp_path: Path) -> None:
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
-    rot_snapshots(config)
+    corrupt_snapshots(config)
     blocks, loaded = blocks_of(config), loaded_blocks(config)
-    rot_block(config, blocks[0])
-    rot_block(config, blocks[-1])
-    rot_batch(config, loaded[7])
-    rot(config, "certificates", "data", "kind = ? ORDER BY view DESC LIMIT 1", FINALISE)
-    async with beside(founder, config) as server:
+    corrupt_block(config, blocks[0])
+    corrupt_block(config, blocks[-1])
+    corrupt_batch(config, loaded[7])
+    corrupt(config, "certificates", "data", "kind = ? ORDER BY view DESC LIMIT 1", FINALISE)
+    async with run_with_founder(founder, config) as server:
         assert server.may_vote
         await trade(server, 2)
     assert findings(config) == ()
@@ -285,7 +289,7 @@ async def test_a_start_repairs_what_it_replays(tmp_path: Path) -> None:
 async def test_a_start_without_peers_names_the_block_and_keeps_everything(tmp_path: Path) -> None:
     config = grown(tmp_path)
     newest = blocks_of(config)[-1]
-    rot_block(config, newest)
+    corrupt_block(config, newest)
     before = findings(config)
     with pytest.raises(NodeStopped, match=f"{newest.id.hex()} is damaged.*Keep this directory") as caught:
         await serve(config)
@@ -296,7 +300,7 @@ async def test_the_block_of_the_snapshot_is_not_needed(tmp_path: Path) -> None:
     config = grown(tmp_path)
     blocks, snapshots = blocks_of(config), snapshots_of(config)
     snapshots.remove(above_height=blocks[-2].height)
-    rot_block(config, blocks[snapshots.heights()[0] - 1])
+    corrupt_block(config, blocks[snapshots.heights()[0] - 1])
     async with started(config) as server:
         await trade(server, 2)
 
@@ -305,9 +309,9 @@ async def test_a_peers_snapshot_replaces_a_block_without_a_good_copy(tmp_path: P
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     block = loaded_blocks(config)[3]
     for each in (founder, config):
-        rot_block(each, block)
-    rot_snapshots(config)
-    async with beside(founder, config) as server:
+        corrupt_block(each, block)
+    corrupt_snapshots(config)
+    async with run_with_founder(founder, config) as server:
         await trade(server, 2)
         await until(lambda: events(config, "scrubbed"))
     assert heights(config, "store_damaged") == [block.height]
@@ -318,7 +322,7 @@ async def test_a_pruned_node_without_snapshots_gets_one_from_above_its_chain(
 ) -> None:
     founder, config = grown(tmp_path, FOUNDER, read_only=True), grown(tmp_path)
     assert prune_directory(founder.directory, 15)
-    rot_snapshots(founder)
+    corrupt_snapshots(founder)
     async with started(config) as server:
         await trade(server, 24)
         async with started(replace(founder, peers=(address_of(server),))) as pruned:
@@ -342,7 +346,7 @@ async def test_a_damaged_snapshot_is_replaced_from_memory(tmp_path: Path, scrubs
 
 def test_pruning_passes_a_block_without_a_good_copy(tmp_path: Path) -> None:
     config = grown(tmp_path)
-    rot_block(config, loaded_blocks(config)[3])
+    corrupt_block(config, loaded_blocks(config)[3])
     assert prune_directory(config.directory, 15) > 50
     assert findings(config) == ()
 
@@ -353,12 +357,12 @@ async def test_a_damaged_batch_of_a_pruned_block_is_deleted(
 ) -> None:
     config = grown(tmp_path)
     both, only_block, *_ = loaded_blocks(config)
-    rot_batch(config, both)
-    rot_block(config, only_block)
+    corrupt_batch(config, both)
+    corrupt_block(config, only_block)
     if is_repeated:
         run(config, META.replace, *META.seal(repeated_name(both.digests[0]), b""))
     else:
-        rot_block(config, both)
+        corrupt_block(config, both)
     assert prune_directory(config.directory, 15) > 50
     assert len(findings(config)) == 1
     stored = set(run(config, "SELECT digest FROM batches"))
@@ -377,9 +381,9 @@ def test_a_damaged_batch_of_a_kept_block_is_not_deleted(tmp_path: Path, hides_ba
     config = grown(tmp_path)
     assert prune_directory(config.directory, 30)
     kept = loaded_blocks(config)[1]
-    rot_batch(config, kept)
+    corrupt_batch(config, kept)
     if hides_batch:
-        rot_block(config, kept)
+        corrupt_block(config, kept)
     stored = run(config, "SELECT digest, data FROM batches")
     with store_of(config) as store:
         scrubber = scrubbing.Scrubber(GENESIS, store)
@@ -440,18 +444,18 @@ async def test_a_key_that_differs_from_its_index_has_the_file_rebuilt(
         data = data.replace(row, bytes([row[0] ^ 1]) + row[1:])
     path.write_bytes(data)
     assert findings(config)
-    async with beside(founder, config) as server:
+    async with run_with_founder(founder, config) as server:
         await until(lambda: events(config, "scrubbed"))
         await trade(server, 2)
         assert "restart the node" in (await health_of(server))["sentence"]
-    async with beside(founder, config):
+    async with run_with_founder(founder, config):
         await until(lambda: len(events(config, "scrubbed")) == 2)
     assert (findings(config), Progress.load(config.directory).findings) == ((), ())
 
 
 async def test_a_node_with_damaged_votes_becomes_a_permanent_observer(tmp_path: Path) -> None:
     config = grown(tmp_path)
-    rot(config, "votes", "data", "1 ORDER BY view DESC LIMIT 1", file="votes.db")
+    corrupt(config, "votes", "data", "1 ORDER BY view DESC LIMIT 1", file="votes.db")
     for _ in range(2):
         async with started(config) as server:
             assert (server.may_vote, (await health_of(server))["state"]) == (False, "observing")
@@ -483,8 +487,8 @@ async def test_a_rebuild_that_was_interrupted_is_finished(tmp_path: Path) -> Non
 async def test_a_backup_accepts_only_damage_that_the_node_could_not_repair(tmp_path: Path) -> None:
     config = grown(tmp_path)
     header, batch, *_ = loaded_blocks(config)
-    rot_block(config, header)
-    rot_batch(config, batch)
+    corrupt_block(config, header)
+    corrupt_batch(config, batch)
     copy = tmp_path / "copy"
     copy.mkdir()
     shutil.copy(config.directory / "chain.db", copy)
@@ -579,8 +583,8 @@ def test_a_peers_closing_block_is_never_stored_as_final(tmp_path: Path) -> None:
     proof = Certificate(*voted, ((0, key.sign(vote_message(GENESIS.network_id, *voted))),)).encode()
     batches = dict(run(config, "SELECT digest, data FROM batches"))
     run(config, "DELETE FROM finals WHERE height >= ?", last.height)
-    rot_block(config, blocks[last.height - 20])
-    rot_snapshots(config)
+    corrupt_block(config, blocks[last.height - 20])
+    corrupt_snapshots(config)
     answers = {
         ("storage",): (1, last.height, ((last.height, 1),)),
         ("block", last.height): (last.encode(), b"", b""),

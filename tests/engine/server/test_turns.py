@@ -31,7 +31,7 @@ from p2pledger.engine.server.driver import Driver
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord
 from tests.engine.network.transports import GENESIS, LARGE, visit
-from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, Disk, Script, driving
+from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, Disk, ScriptedPeer, driving
 
 
 @pytest.fixture(autouse=True)
@@ -40,7 +40,7 @@ def frozen_time(mock_clock, monkeypatch):
     monkeypatch.setattr("p2pledger.engine.server.driver.perf_counter", lambda: 0.0)
 
 
-class Voter(Script):
+class Voter(ScriptedPeer):
     def step(self, event, now_ms, *, more=False):
         effects = super().step(event, now_ms, more=more)
         return self.effects[b"computed"] if isinstance(event, Computed) else effects
@@ -173,16 +173,16 @@ async def test_last_frames_arrive_in_both_directions_before_a_session_closes():
 
 async def test_a_postponed_timer_fires_at_its_last_time_and_lazy_records_at_their_first(mock_clock):
     effects = {b"lazy": [Persist((LAZY,))]}
-    async with driving(effects, Disk(is_open=True)) as bench:
+    async with driving(effects, Disk(is_open=True)) as harness:
         for step in range(1, 5):
             effects[b"postpone"] = [SetTimer(NOON_MS + 100 * step)]
-            await bench.tell(b"postpone", b"lazy")
+            await harness.deliver(b"postpone", b"lazy")
             mock_clock.jump(LAZY_MS / 4_000 + 0.000_01)
-        await bench.did_become([[LAZY] * 4])
+        await harness.wait_for_actions([[LAZY] * 4])
         for _ in range(40):
             mock_clock.jump(0.01)
             await wait_all_tasks_blocked()
-        assert [now_ms - NOON_MS for event, now_ms in bench.peer.events if event == TimerFired()] == [400]
+        assert [now_ms - NOON_MS for event, now_ms in harness.peer.events if event == TimerFired()] == [400]
 
 
 # --- pre-trade checks -----------------------------------------------------------------------------------------------
@@ -227,12 +227,12 @@ async def test_eight_checks_of_a_read_go_first_and_the_rest_queue():
 
 
 async def test_a_check_does_not_overtake_the_opening_of_its_session():
-    async with driving({}, Disk()) as bench:
+    async with driving({}, Disk()) as harness:
         opened = SessionOpened(1, Identity(bytes(32), CLIENT, "venue"))
-        await bench.driver.deliver([opened])
-        bench.driver.take([Received(1, CHECK)])
+        await harness.driver.deliver([opened])
+        harness.driver.take([Received(1, CHECK)])
         await wait_all_tasks_blocked()
-        assert [event for event, _ in bench.peer.events[1:]] == [opened, Received(1, CHECK)]
+        assert [event for event, _ in harness.peer.events[1:]] == [opened, Received(1, CHECK)]
 
 
 async def test_a_check_that_arrives_during_an_iteration_is_answered_between_steps(monkeypatch):
@@ -255,10 +255,10 @@ async def test_a_check_that_arrives_during_an_iteration_is_answered_between_step
 async def test_a_millisecond_job_moves_to_a_thread_while_checks_arrive():
     threads = []
     job = Compute(1, lambda: threads.append(threading.current_thread().name), 1_000)
-    async with driving({b"block": [job]}, Disk()) as bench:
-        await bench.tell(b"block")
-        bench.driver.take([Received(1, CHECK)])
-        await bench.tell(b"block")
+    async with driving({b"block": [job]}, Disk()) as harness:
+        await harness.deliver(b"block")
+        harness.driver.take([Received(1, CHECK)])
+        await harness.deliver(b"block")
         await until(lambda: len(threads) == 2)
     assert threads == [threading.current_thread().name, "compute"]
 
@@ -270,10 +270,10 @@ async def test_two_jobs_run_at_a_time_and_a_stop_waits_for_them_and_skips_the_re
         begun.append(None)
         ended.append(gate.wait(30))
 
-    async with driving({b"blocks": [Compute(job, run, 50_000) for job in range(5)]}, Disk()) as bench:
-        await bench.tell(b"blocks")
+    async with driving({b"blocks": [Compute(job, run, 50_000) for job in range(5)]}, Disk()) as harness:
+        await harness.deliver(b"blocks")
         await until(lambda: len(begun) == 2)
-        bench.driver.stop()
+        harness.driver.stop()
         await wait_all_tasks_blocked()
         gate.set()
     assert ended == [True, True]

@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import VOTE_TAG
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
-from tests.engine.consensus.simplex_harness import FIRST, KEYPAIRS, Desk
+from tests.engine.consensus.simplex_harness import FIRST, KEYPAIRS, SimplexHarness
 from tests.engine.consensus.world import TIMEOUT_MS
 from tests.engine.network.changing_network import EPOCH_BLOCKS, ChangingNetwork, epochs
 from tests.engine.network.small_network import NODE_KEYS, SmallNetwork, chain_genesis, genesis_of
@@ -141,27 +141,27 @@ def test_a_node_that_lost_its_seat_while_its_signer_was_away_offends_nobody() ->
 
 
 def test_a_lost_nullify_vote_rules_out_a_finalise_vote() -> None:
-    desk = Desk(keypair=(key := Flaky(KEYPAIRS[0])))
+    harness = SimplexHarness(keypair=(key := Flaky(KEYPAIRS[0])))
     key.fails_in = 0
-    desk.work()
-    assert (desk.wait_until(TIMEOUT_MS), len(key.signed), desk.engine.votes) == ([], 1, False)
+    harness.work()
+    assert (harness.wait_until(TIMEOUT_MS), len(key.signed), harness.engine.votes) == ([], 1, False)
     key.trouble = ""
-    desk.engine.release_votes()
-    desk.certify(VoteKind.NOTARISE, 1, FIRST.id)
-    assert (len(key.signed), desk.engine.votes) == (1, True)
+    harness.engine.release_votes()
+    harness.certify(VoteKind.NOTARISE, 1, FIRST.id)
+    assert (len(key.signed), harness.engine.votes) == (1, True)
 
 
 def test_a_lost_proposal_is_not_followed_by_another_in_its_view() -> None:
-    desk = Desk(keypair=(key := Flaky(KEYPAIRS[1])))
+    harness = SimplexHarness(keypair=(key := Flaky(KEYPAIRS[1])))
     key.fails_in = 0
-    desk.work()
-    desk.tell(Built(1, FIRST))
-    assert desk.said() == []
+    harness.work()
+    harness.inject(Built(1, FIRST))
+    assert harness.broadcasts() == []
     key.trouble = ""
-    desk.engine.release_votes()
-    desk.work()
-    assert desk.all(Build) == []
-    assert desk.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, VoteKind.NULLIFY, 1)]
+    harness.engine.release_votes()
+    harness.work()
+    assert harness.all(Build) == []
+    assert harness.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, VoteKind.NULLIFY, 1)]
 
 
 class Hanging(ExternalSigner):

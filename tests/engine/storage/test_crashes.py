@@ -49,7 +49,7 @@ def check(store: Store, acknowledged: int) -> list[str]:
     return faults
 
 
-def go_on(store: Store) -> None:
+def commit_next_group(store: Store) -> None:
     """The next group can be written."""
     chain = Chain()
     height = store.load().height
@@ -115,7 +115,7 @@ def test_a_power_cut_at_any_moment_loses_nothing_that_was_acknowledged(
             assert check(store, disk.acknowledged) == [], (point, event.operation, event.name)
             assert store.may_vote
             notes.update(store.notes)
-            go_on(store)
+            commit_next_group(store)
         shutil.rmtree(directory)
     assert bool(notes) == (arrived != "nothing"), "interrupted writes are reported"
 
@@ -133,7 +133,7 @@ def test_a_torn_first_page_of_a_new_file_is_no_damage(trace: list[Event], tmp_pa
     with open_store(tmp_path / "node") as store:
         assert check(store, 0) == []
         assert store.may_vote
-        go_on(store)
+        commit_next_group(store)
 
 
 def test_a_disk_that_forgets_syncs_is_detected(trace: list[Event], tmp_path: Path) -> None:

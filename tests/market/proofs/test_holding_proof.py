@@ -37,7 +37,7 @@ from tests.market.market_world import (
 )
 from tests.market.small_market import key
 from tests.market.trading import TODAY
-from tests.primitives.samples import spoiled_bytes
+from tests.primitives.samples import mutated_bytes
 
 ALICE, BOB = account("alice"), account("bob")
 
@@ -203,6 +203,6 @@ def test_another_genesis_another_form_and_every_changed_byte(world: World) -> No
     assert refused(encode((2, good.finality, ALICE, BOND, good.rows))) == "unknown_version"
     assert refused(replace(good, finality=b"\x90")) == "malformed"
     data = good.encode()
-    for bad in spoiled_bytes(data, random.Random(1), 60):
+    for bad in mutated_bytes(data, random.Random(1), 60):
         with pytest.raises(P2PLedgerError):
             check_holding(bad, world.genesis.hash)

@@ -140,7 +140,7 @@ class SimplexDriver:
             view_timeout_cap_ms=CAP_MS,
         )
         self.seats[number] = Seat(engine, final, disk)
-        self._obey(number, engine.start(self.now_ms))
+        self._apply(number, engine.start(self.now_ms))
 
     # --- words ------------------------------------------------------------------------------------------------------
 
@@ -248,10 +248,10 @@ class SimplexDriver:
 
     # --- engines ----------------------------------------------------------------------------------------------------
 
-    def _tell(self, number: int, event: Input) -> None:
-        self._obey(number, self.seats[number].engine.step(event, self.now_ms))
+    def _inject(self, number: int, event: Input) -> None:
+        self._apply(number, self.seats[number].engine.step(event, self.now_ms))
 
-    def _obey(self, number: int, effects: Iterable[Effect]) -> None:
+    def _apply(self, number: int, effects: Iterable[Effect]) -> None:
         seat = self.seats[number]
         answers: list[Input] = []
         for effect in effects:
@@ -279,22 +279,22 @@ class SimplexDriver:
                 case _:
                     pass
         for answer in answers:
-            self._tell(number, answer)
+            self._inject(number, answer)
 
     def _send(self, source: int, targets: Iterable[int | None], message: Message) -> None:
         self.in_flight.extend((source, to, message) for to in targets if to in self.seats and to != source)
 
-    def _hear(self, source: int, target: int, message: Message) -> None:
+    def _receive(self, source: int, target: int, message: Message) -> None:
         sender = self.keypairs[source].public_key
         match message:
             case Proposal():
-                self._tell(target, ProposalArrived(sender, message))
+                self._inject(target, ProposalArrived(sender, message))
             case Vote():
-                self._tell(target, VoteArrived(sender, message))
+                self._inject(target, VoteArrived(sender, message))
             case Certificate():
-                self._tell(target, CertificateArrived(sender, message))
+                self._inject(target, CertificateArrived(sender, message))
             case CertificateWanted():
-                self._tell(target, message)
+                self._inject(target, message)
 
     # --- steps ------------------------------------------------------------------------------------------------------
 
@@ -309,7 +309,7 @@ class SimplexDriver:
 
     def _work(self, no: str | None, nodes: str) -> None:
         for number in self._engines(nodes):
-            self._tell(number, WorkChanged(not no))
+            self._inject(number, WorkChanged(not no))
 
     def _build(self, node: str, name: str) -> None:
         (number,) = self._engines(node)
@@ -318,16 +318,16 @@ class SimplexDriver:
         if asked is None:
             raise ScenarioError(f"{node} was not asked to build")
         block = None if name == "nothing" else self._new_block(name, asked.view, asked.parent, seat.engine.validators)
-        self._tell(number, Built(asked.view, block))
+        self._inject(number, Built(asked.view, block))
 
     def _check(self, verdict: str, name: str, nodes: str) -> None:
         block = self._block(name)
         for number in self._engines(nodes):
-            self._tell(number, Checked(block.header.view, block.id, verdict == "check"))
+            self._inject(number, Checked(block.header.view, block.id, verdict == "check"))
 
     def _give(self, name: str, nodes: str) -> None:
         for number in self._engines(nodes):
-            self._tell(number, BlockArrived(self._block(name)))
+            self._inject(number, BlockArrived(self._block(name)))
 
     def _restart(self, nodes: str) -> None:
         for number in self._engines(nodes):
@@ -343,7 +343,7 @@ class SimplexDriver:
             if validators.epoch > self.validators.epoch:
                 self.validators = validators
             seat.engine = seat.engine.succeed(validators, self._last_height(validators.epoch))
-            self._obey(number, seat.engine.start(self.now_ms))
+            self._apply(number, seat.engine.start(self.now_ms))
 
     def _wait(self, milliseconds: str) -> None:
         self._pass_until(self.now_ms + int(milliseconds))
@@ -364,13 +364,13 @@ class SimplexDriver:
             self.now_ms = max(self.now_ms, at_ms)
             self.seats[number].timer_ms = None
             self.lines.append(f"{self.names[number]}  ... it is {self.now_ms}")
-            self._tell(number, TimerFired())
+            self._inject(number, TimerFired())
         self.now_ms = max(self.now_ms, until_ms)
 
     def _deliver(self, sources: str | None, targets: str | None) -> None:
         for source, target, message in self._take(sources, targets):
             self.lines.append(f"{self.names[source]} -> {self.names[target]}  {self._message(message)}")
-            self._hear(source, target, message)
+            self._receive(source, target, message)
 
     def _deliver_all(self) -> None:
         while self.in_flight:
@@ -405,7 +405,7 @@ class SimplexDriver:
         else:
             block = self._new_block(name, int(view), BlockRef.of(self._block(parent).header))
         vote = self._sign(number, VoteKind.NOTARISE, int(view), block.id)
-        self._say(number, targets, Proposal(block, vote))
+        self._send_scripted(number, targets, Proposal(block, vote))
 
     def _cast(self, node: str, verb: str, name: str | None, view: str | None, targets: str | None) -> None:
         (number,) = self._numbers(node)
@@ -414,7 +414,7 @@ class SimplexDriver:
         else:
             block = self._block(name)
             vote = self._sign(number, VERBS[verb], block.header.view, block.id)
-        self._say(number, targets, vote)
+        self._send_scripted(number, targets, vote)
 
     def _certify(self, nodes: str, name: str | None, state: str, view: str | None, targets: str | None) -> None:
         kind = {word: kind for kind, word in STATES.items()}[state]
@@ -423,19 +423,19 @@ class SimplexDriver:
         signers = self._numbers(nodes)
         named = ZERO_HASH if block is None else block.id
         certificate = Certificate.of({signer: self._sign(signer, kind, at, named) for signer in signers})
-        self._say(signers[0], targets, certificate)
+        self._send_scripted(signers[0], targets, certificate)
 
     def _ask(self, node: str, nodes: str, first: str, last: str) -> None:
         (number,) = self._numbers(node)
-        self._say(number, nodes, CertificateWanted(self.keypairs[number].public_key, int(first), int(last)))
+        self._send_scripted(number, nodes, CertificateWanted(self.keypairs[number].public_key, int(first), int(last)))
 
     def _sign(self, number: int, kind: VoteKind, view: int, block: bytes = ZERO_HASH) -> Vote:
         return Vote.make(NETWORK, self.validators.epoch, view, kind, block, number, self.keypairs[number])
 
-    def _say(self, number: int, targets: str | None, message: Message) -> None:
+    def _send_scripted(self, number: int, targets: str | None, message: Message) -> None:
         for target in self._engines(targets):
             if target != number:
-                self._hear(number, target, message)
+                self._receive(number, target, message)
 
 
 NODE = r"node-\d+"

@@ -27,7 +27,7 @@ def test_there_are_scenarios_for_every_driver() -> None:
 # --- the format -----------------------------------------------------------------------------------------------------
 
 
-class Parrot:
+class EchoDriver:
     """A driver that repeats what it is told, as often as the options say."""
 
     def __init__(self, options: Mapping[str, str]) -> None:
@@ -67,14 +67,14 @@ and said goodbye to:
 
 
 def test_results_are_replaced_and_all_else_is_kept() -> None:
-    assert play(parse(WRITTEN), {"parrot": Parrot}) == EXPECTED
-    assert play(parse(EXPECTED), {"parrot": Parrot}) == EXPECTED
+    assert play(parse(WRITTEN), {"parrot": EchoDriver}) == EXPECTED
+    assert play(parse(EXPECTED), {"parrot": EchoDriver}) == EXPECTED
 
 
 def test_a_mismatched_scenario_fails_with_a_diff(tmp_path: Path) -> None:
     path = tmp_path / "bird.txt"
     path.write_text(WRITTEN, encoding="utf-8")
-    text = play(parse(WRITTEN), {"parrot": Parrot})
+    text = play(parse(WRITTEN), {"parrot": EchoDriver})
     with pytest.raises(pytest.fail.Exception, match=r"(?s)-  something old.*\+  hello.*--rewrite"):
         check_golden(path, text, rewrite=False)
     check_golden(path, text, rewrite=True)
@@ -98,4 +98,4 @@ def test_a_mismatched_scenario_fails_with_a_diff(tmp_path: Path) -> None:
 )
 def test_an_invalid_scenario_is_reported(text: str, reason: str) -> None:
     with pytest.raises(ScenarioError, match=reason):
-        play(parse(text), {"parrot": Parrot, **DRIVERS})
+        play(parse(text), {"parrot": EchoDriver, **DRIVERS})

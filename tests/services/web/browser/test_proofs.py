@@ -13,7 +13,7 @@ from p2pledger.market.proofs.holding_proof import check_holding
 from p2pledger.primitives.errors import P2PLedgerError
 from tests.cluster.restarts import Survivors, rewritten_past, voted_by_one
 from tests.engine.ledger.certified_chain import CHAIN, GENESIS
-from tests.primitives.samples import spoiled_bytes
+from tests.primitives.samples import mutated_bytes
 from tests.services.web.browser.conftest import PATIENCE_S, Page
 from tests.services.web.conftest import CND, NAME, Web
 
@@ -44,7 +44,7 @@ def test_the_page_accepts_and_refuses_the_same_files_as_the_ledger(page: Page) -
     good = [
         CHAIN.proof(height, certified=certified).encode() for height, certified in ((1, 0), (3, 5), (8, 0), (17, 18))
     ]
-    files = [*good, *spoiled_bytes(good[2], random.Random(7), 200)]
+    files = [*good, *mutated_bytes(good[2], random.Random(7), 200)]
     expected = [verdict(file) for file in files]
     assert set(expected) >= {1, 3, 8, 17, "refused"}
     page.driver.set_script_timeout(60)
@@ -71,7 +71,7 @@ def test_the_page_judges_proofs_across_restarts_as_the_ledger_does(page: Page) -
     heights = list(range(1, network.peers[1].final_height + 1))
     good = [network.proof(1, height) for height in heights]
     assert verdicts(network, good) == heights
-    assert "refused" in verdicts(network, list(spoiled_bytes(good[-1], random.Random(7), 30)))
+    assert "refused" in verdicts(network, list(mutated_bytes(good[-1], random.Random(7), 30)))
 
     network, lost = voted_by_one()
     network.stop(*range(6))
