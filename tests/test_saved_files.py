@@ -1,6 +1,6 @@
 """Every kind of file that people save goes through one reader: saved again by any editor, it says the same.
 
-What is told of a file that cannot be read for certain: tests/primitives/test_saved_text.py.
+What is told of a file that cannot be read for certain: tests/primitives/test_text_decoding.py.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from p2pledger.engine.server.pruning import prune_directory
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command
-from tests.engine.server.grown import grown
+from tests.engine.server.aged_network import grown
 from tests.services.web.conftest import Web, key_file, served
 from tests.services.web.market import BOND, CASH, MEMBERS, play
 

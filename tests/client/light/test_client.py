@@ -11,8 +11,8 @@ from p2pledger.client.api.client import RequestFailed
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.votes import Certificate, vote_message
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, PeerFault
-from tests.engine.server.grown import FOUNDER, GENESIS, client_of, grown, started, trade
-from tests.engine.server.liar import flipped, lying
+from tests.engine.server.aged_network import FOUNDER, GENESIS, client_of, grown, started, trade
+from tests.engine.server.lying_node import flipped, lying
 from tests.engine.server.small_node import BANK, CASH, genesis_of, node_key
 
 

@@ -6,7 +6,7 @@ from p2pledger import Client, Ledger
 from p2pledger.client.api.client import Place
 from p2pledger.engine.network.peer import Peer
 from p2pledger.primitives.chain.parameters import Parameters
-from tests.engine.server.liar import lying
+from tests.engine.server.lying_node import lying
 from tests.engine.server.small_node import BANK_KEY, genesis_of, make_directory, node_key, running
 
 CHANNEL = {"owner": "bank", "channel": "store"}

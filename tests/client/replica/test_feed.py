@@ -14,7 +14,7 @@ from p2pledger.primitives.codec import decode_own, encode
 from p2pledger.replication import EntriesPruned, ReplicaStopped, TimedOut, account_id, replicate
 from tests.client.replica.channel_network import CHANNEL, LINES, network
 from tests.client.replica.journal import Journal
-from tests.engine.server.liar import flipped
+from tests.engine.server.lying_node import flipped
 
 REFUSED = "close_channel", {"owner": "bank", "channel": "missing"}
 

@@ -53,7 +53,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.errors import BadConfiguration, NodeStopped, P2PLedgerError
 from p2pledger.primitives.responses.storage import Pruned
-from tests.engine.server.grown import (
+from tests.engine.server.aged_network import (
     GENESIS,
     NEWCOMER,
     VALIDATOR,

@@ -36,7 +36,7 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.votes import Certificate, VoteKind, vote_message
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
-from tests.engine.server.grown import (
+from tests.engine.server.aged_network import (
     EPOCH_BLOCKS,
     FOUNDER,
     GENESIS,
@@ -52,7 +52,7 @@ from tests.engine.server.grown import (
     trade,
     until,
 )
-from tests.engine.server.liar import flipped, lying
+from tests.engine.server.lying_node import flipped, lying
 from tests.engine.server.small_node import BANK, make_directory, node_key
 from tests.sizes import sized
 

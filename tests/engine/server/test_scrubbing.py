@@ -18,7 +18,7 @@ from p2pledger.engine.storage.tables import BATCHES, RECEIPTS
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.text.parsers import parse_json
-from tests.engine.server.grown import GENESIS, client_of, events, grown, started, store_of, trade, until
+from tests.engine.server.aged_network import GENESIS, client_of, events, grown, started, store_of, trade, until
 
 FLIPPED = "CAST(substr({0}, 1, length({0}) - 1) || 'xx' AS BLOB)"
 

@@ -23,7 +23,7 @@ from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.state_sync import StateSync, _offers, _Source
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import NodeStopped
-from tests.engine.server.grown import (
+from tests.engine.server.aged_network import (
     FOUNDER,
     GENESIS,
     NEWCOMER,
@@ -39,7 +39,7 @@ from tests.engine.server.grown import (
     trade,
     until,
 )
-from tests.engine.server.liar import flipped, lying
+from tests.engine.server.lying_node import flipped, lying
 from tests.engine.server.small_node import BANK_KEY, make_directory, node_key, open_books
 from tests.released.history import RELEASED, environment_of, source_of
 

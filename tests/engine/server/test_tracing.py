@@ -13,7 +13,7 @@ from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server import write_config
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us, read_trace
 from p2pledger.primitives.errors import BadConfiguration
-from tests.engine.server.grown import caught_up
+from tests.engine.server.aged_network import caught_up
 from tests.engine.server.small_node import BANK_KEY, connect, genesis_of, make_directory, open_books, running
 
 KEY, BATCH, BLOCK = (bytes([number]) * 32 for number in (1, 2, 3))

@@ -14,7 +14,7 @@ from p2pledger.engine.directory.restore_detection import is_marked_original
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.engine.signers.passphrases import VARIABLE
 from tests.cluster.institutions.market import market_in, ok, p2pledger
-from tests.engine.server.grown import NEWCOMER, address_of, caught_up, events, grown, newcomer, started
+from tests.engine.server.aged_network import NEWCOMER, address_of, caught_up, events, grown, newcomer, started
 from tests.engine.server.small_node import node_key
 
 EXAMPLE = ("--", sys.executable, "-m", "p2pledger.engine.signers.example")
