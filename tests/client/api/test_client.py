@@ -49,7 +49,7 @@ from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
     CASH,
-    PATIENCE_S,
+    TIMEOUT_S,
     connect,
     genesis_of,
     make_directory,
@@ -225,12 +225,12 @@ async def settle_many(folder: Path, count: int, remembered: int, patience_s: flo
 
 @pytest.mark.slow
 async def test_outcomes_that_are_not_in_memory_are_read_from_the_blocks(tmp_path: Path) -> None:
-    await settle_many(tmp_path, 3_100, 1_000, 3 * PATIENCE_S)
+    await settle_many(tmp_path, 3_100, 1_000, 3 * TIMEOUT_S)
 
 
 @pytest.mark.slow
 async def test_an_index_returns_outcomes_without_reading_blocks(tmp_path: Path) -> None:
-    await settle_many(tmp_path, 1_100, 1_000, 3 * PATIENCE_S, index=True)
+    await settle_many(tmp_path, 1_100, 1_000, 3 * TIMEOUT_S, index=True)
 
 
 @pytest.mark.slow

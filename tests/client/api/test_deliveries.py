@@ -25,7 +25,7 @@ from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
     CASH,
-    PATIENCE_S,
+    TIMEOUT_S,
     connect,
     genesis_of,
     make_directory,
@@ -69,7 +69,7 @@ class Node:
 
 @asynccontextmanager
 async def one_node(folder: Path) -> AsyncIterator[Node]:
-    with trio.fail_after(PATIENCE_S):
+    with trio.fail_after(TIMEOUT_S):
         async with trio.open_nursery() as nursery:
             node = Node(make_directory(folder, GENESIS, 0), nursery)
             await node.start()

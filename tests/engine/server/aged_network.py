@@ -26,7 +26,7 @@ from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
     CASH,
-    PATIENCE_S,
+    TIMEOUT_S,
     genesis_of,
     log_of,
     make_directory,
@@ -52,7 +52,7 @@ _salts = count(100)
 @asynccontextmanager
 async def started(config: ServerConfig, **options: Any) -> AsyncIterator[RunningServer]:
     """One node with the peers of its configuration."""
-    with trio.fail_after(PATIENCE_S / 2):
+    with trio.fail_after(TIMEOUT_S / 2):
         async with trio.open_nursery() as nursery:
             server = await nursery.start(partial(serve, config, **options))
             try:
@@ -72,7 +72,7 @@ def address_of(server: RunningServer, index: int = VALIDATOR) -> PeerAddress:
 async def settle(client: Client, *operations: Operation) -> None:
     identifier, data = signed(GENESIS, next(_salts), *operations)
     assert (await client.submit([data])).codes == (0,)
-    assert (await client.wait_settled([identifier], PATIENCE_S))[identifier].code == 0
+    assert (await client.wait_settled([identifier], TIMEOUT_S))[identifier].code == 0
 
 
 async def trade(server: RunningServer, blocks: int) -> None:

@@ -23,7 +23,7 @@ from p2pledger.primitives.policies import Policy
 BANK_KEY = Keypair.from_seed(b"bank".ljust(32))
 BANK = account_named("bank")
 CASH = asset_id("CNY@BANK")
-PATIENCE_S = 120.0
+TIMEOUT_S = 120.0
 """Real time: only a test that fails waits so long."""
 COMMAND = [sys.executable, "-W", "error", "-m", "p2pledger.server"]
 
@@ -52,7 +52,7 @@ def make_directory(root: Path, genesis: Genesis, index: int, /, **settings: Any)
 
 @asynccontextmanager
 async def running(
-    *configs: ServerConfig, patience_s: float = PATIENCE_S, **options: Any
+    *configs: ServerConfig, patience_s: float = TIMEOUT_S, **options: Any
 ) -> AsyncIterator[list[RunningServer]]:
     """Nodes that know each other, stopped in good order at the end."""
     with trio.fail_after(patience_s):
@@ -91,7 +91,7 @@ async def open_books(client: Client, genesis: Genesis) -> None:
     for salt, operation in enumerate((define, Issue(CASH, BANK, 1_000_000))):
         identifier, data = signed(genesis, salt, operation)
         assert (await client.submit([data])).codes == (0,)
-        settled = await client.wait_settled([identifier], PATIENCE_S)
+        settled = await client.wait_settled([identifier], TIMEOUT_S)
         assert settled[identifier].code == 0
 
 

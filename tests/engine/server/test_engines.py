@@ -18,7 +18,7 @@ from p2pledger.primitives.names import account_of_key
 from tests.engine.server.small_node import (
     BANK,
     CASH,
-    PATIENCE_S,
+    TIMEOUT_S,
     connect,
     genesis_of,
     make_directory,
@@ -83,7 +83,7 @@ async def test_three_nodes_agree_and_continue_after_a_restart(tmp_path: Path, en
 async def settle(client: Client, genesis: Genesis, amount: int) -> None:
     identifier, data = signed(genesis, 99, Issue(CASH, BANK, amount))
     assert (await client.submit([data])).codes == (0,)
-    settled = await client.wait_settled([identifier], PATIENCE_S)
+    settled = await client.wait_settled([identifier], TIMEOUT_S)
     assert settled[identifier].code == 0
 
 

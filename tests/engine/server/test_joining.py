@@ -11,7 +11,7 @@ from p2pledger.primitives.chain.transactions import SetValidators, approval_mess
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.reasons import Reason
 from tests.engine.server.small_node import (
-    PATIENCE_S,
+    TIMEOUT_S,
     connect,
     genesis_of,
     log_of,
@@ -46,7 +46,7 @@ async def test_a_joiner_is_let_in_by_the_state_and_votes_from_the_boundary_on(tm
                 approvals = tuple(sorted((key.public_key, key.sign(message)) for key in keys[:3]))
                 identifier, data = signed(genesis, salt, SetValidators(epoch, seats, approvals))
                 assert (await client.submit([data])).codes == (0,)
-                code = (await client.wait_settled([identifier], PATIENCE_S))[identifier].code
+                code = (await client.wait_settled([identifier], TIMEOUT_S))[identifier].code
                 if code != Reason.BAD_EPOCH:
                     break
             assert code == 0

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.engine.server.small_node import COMMAND, PATIENCE_S, genesis_of, make_directory
+from tests.engine.server.small_node import COMMAND, TIMEOUT_S, genesis_of, make_directory
 from tests.engine.storage.power_cut import Disk, recorded, recording
 
 
@@ -25,7 +25,7 @@ def test_no_power_cut_brings_the_declaration_back_to_a_node_that_may_have_voted(
         told = [node.stdout.readline(), node.stdout.readline()]
     finally:
         node.terminate()
-        node.communicate(timeout=PATIENCE_S)
+        node.communicate(timeout=TIMEOUT_S)
     assert b'"port"' in told[0]
     assert b'"votes": true' in told[1]
     looks = 0

@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.engine.server.open_files import NEEDED_FILES
-from tests.engine.server.small_node import COMMAND, PATIENCE_S, genesis_of, make_directory
+from tests.engine.server.small_node import COMMAND, TIMEOUT_S, genesis_of, make_directory
 
 pytestmark = pytest.mark.slow
 
@@ -31,7 +31,7 @@ def test_a_node_raises_its_limit_as_far_as_it_may(tmp_path: Path, hard: int, exp
         assert resource.prlimit(node.pid, resource.RLIMIT_NOFILE) == (expected, hard)
     finally:
         node.terminate()
-        node.communicate(timeout=PATIENCE_S)
+        node.communicate(timeout=TIMEOUT_S)
 
 
 @pytest.mark.parametrize(("hard", "fits"), [(NEEDED_FILES, True), (NEEDED_FILES - 1, False)])

@@ -35,7 +35,7 @@ from p2pledger.primitives.keys import Keypair
 from tests.engine.server.small_node import (
     BANK,
     CASH,
-    PATIENCE_S,
+    TIMEOUT_S,
     connect,
     genesis_of,
     log_of,
@@ -185,7 +185,7 @@ async def test_a_failed_transfer_stops_the_node_and_loses_no_vote(
             await serve(config, task_status=task_status)
         nursery.cancel_scope.cancel()
 
-    with trio.fail_after(PATIENCE_S), monkeypatch.context() as patch:
+    with trio.fail_after(TIMEOUT_S), monkeypatch.context() as patch:
         async with trio.open_nursery() as nursery:
             server = await nursery.start(fail)
             patch.setattr(Connection, "end", full)
@@ -306,7 +306,7 @@ async def test_a_ledger_from_a_clock_that_was_ahead_goes_on_when_the_clock_is_ri
     async with running(config) as [server], connect(server, genesis) as client:
         identifier, data = signed(genesis, 7, Issue(CASH, BANK, 5))
         assert (await client.submit([data])).codes == (0,)
-        assert (await client.wait_settled([identifier], PATIENCE_S))[identifier].code == 0
+        assert (await client.wait_settled([identifier], TIMEOUT_S))[identifier].code == 0
         height = (await client.status()).final_height
         assert Block.decode((await client.block(height)).block).header.time_ms > before_ms
     [told] = [line for line in log_of(config) if line["event"] == "clock_behind_ledger"]

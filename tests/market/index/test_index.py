@@ -28,7 +28,7 @@ from p2pledger.primitives.responses.views import pack
 from tests.engine.server.small_node import (
     BANK,
     CASH,
-    PATIENCE_S,
+    TIMEOUT_S,
     connect,
     genesis_of,
     log_of,
@@ -47,7 +47,7 @@ async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path
     config = make_directory(tmp_path, genesis, 0, index=True, snapshot_every=3)
     count = 0
     for run in range(2):
-        async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
+        async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
             if not run:
                 await open_books(client, genesis)
                 count += 1
@@ -55,7 +55,7 @@ async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path
             for at in range(5):
                 identifier, data = signed(genesis, 100 * run + at + 10, Issue(CASH, BANK, 7))
                 await client.submit([data])
-                await client.wait_settled([identifier], PATIENCE_S)
+                await client.wait_settled([identifier], TIMEOUT_S)
                 ids.append(identifier)
             count += len(ids)
             index = await index_of(client)
@@ -80,13 +80,13 @@ async def test_a_waiting_reader_gets_a_block_without_the_timers_of_the_store(
     monkeypatch.setattr("p2pledger.engine.server.driver._LAZY_S", 3_600)
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
+    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         index = await index_of(client)
         for salt in range(10, 20):
             identifier, data = signed(genesis, salt, Issue(CASH, BANK, 7))
             await client.submit([data])
-            height = (await client.wait_settled([identifier], PATIENCE_S))[identifier].height
+            height = (await client.wait_settled([identifier], TIMEOUT_S))[identifier].height
             if salt % 2:
                 assert (await index.reach(height, wait_ms=20_000)).height >= height
             else:
@@ -98,13 +98,13 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
     """The node has replaced all snapshots that are old enough for it."""
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, snapshot_every=10)
-    async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
+    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         height = 0
         while height < 360:
             identifier, data = signed(genesis, height + 10, Issue(CASH, BANK, 7), valid_until=height + 100)
             await client.submit([data])
-            height = (await client.wait_settled([identifier], PATIENCE_S))[identifier].height
+            height = (await client.wait_settled([identifier], TIMEOUT_S))[identifier].height
 
     read: list[int] = []
 
@@ -147,7 +147,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
 async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
+    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         before = await (await index_of(client)).happened_to(BANK, Position(), wait_ms=20_000)
         [process] = indexes_of(config.directory)
@@ -181,13 +181,13 @@ async def test_a_node_without_one_says_what_to_do(tmp_path: Path) -> None:
 async def test_a_process_beside_the_node_reads_every_view_at_every_height(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
+    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
         held: dict[int, bytes] = {}
         for at in range(4):
             identifier, data = signed(genesis, at + 10, Issue(CASH, BANK, 7))
             await client.submit([data])
-            height = (await client.wait_settled([identifier], PATIENCE_S))[identifier].height
+            height = (await client.wait_settled([identifier], TIMEOUT_S))[identifier].height
             held[height] = pack((await client.positions(BANK)).statement)
         index = await index_of(client)
         await index.happened_to(BANK, Position(height, b"", 0), wait_ms=20_000)
@@ -207,7 +207,7 @@ async def test_a_process_beside_the_node_reads_every_view_at_every_height(tmp_pa
 async def test_an_index_answers_about_any_state_as_the_node_did(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
-    async with running(config, patience_s=3 * PATIENCE_S) as [server], connect(server, genesis) as client:
+    async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
 
         async def told(questions: Questions) -> list[Reply | Viewed[Any]]:
@@ -219,7 +219,7 @@ async def test_an_index_answers_about_any_state_as_the_node_did(tmp_path: Path) 
         for at in range(3):
             identifier, data = signed(genesis, at + 10, Issue(CASH, BANK, 7))
             await client.submit([data])
-            await client.wait_settled([identifier], PATIENCE_S)
+            await client.wait_settled([identifier], TIMEOUT_S)
             answers = await told(client)
             while len({answer.height for answer in answers}) > 1:  # An empty block came between.
                 answers = await told(client)
