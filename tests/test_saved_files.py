@@ -105,13 +105,10 @@ def test_a_file_says_the_same_whoever_saved_it(tmp_path: Path, kind: str) -> Non
 
 READ_THEMSELVES = {
     "cli/operating/manual.py": "the pages of its own manual",
-    "lab/bench/core.py": "/proc",
-    "lab/bench/index_lag.py": "/proc",
-    "lab/bench/machine.py": "/proc",
     "lab/bench/through/calls.py": "the log of its own child process",
     "lab/bench/through/fix.py": "the password of the gateway that it has just set up",
-    "client/access/directory.py": "/proc",
-    "engine/server/resources.py": "/proc and /sys",
+    "engine/system.py": "/proc",
+    "engine/server/resources.py": "the files of control groups",
     "services/web/launcher.py": "the address of the explorer, which only a cluster writes",
 }
 """Who reads texts in another way, and which."""

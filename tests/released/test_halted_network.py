@@ -1,4 +1,4 @@
-"""A network that a fault of rules version 4 has halted recovers as docs/operating/running-a-network.md describes.
+"""A network that a fault of rules version 4 has halted recovers as docs/operating/upgrading.md describes.
 
 Processes of the released program die at the reset date of a loan that names no rate. Today's program starts on
 their directories, executes that block, and activates the newest rules by vote.
