@@ -61,7 +61,7 @@ RESTING = [
 MEASURED = {
     "p2pledger.tx/1": ("id", "seconds"),
     "p2pledger.cluster.logs/1": ("lines",),
-    "p2pledger.cluster.ps/1": ("cpu_s", "rss_mib"),
+    "p2pledger.cluster.ps/1": ("cpu_s", "rss_mib", "time"),
 }
 """Schema -> fields whose values differ from one time to the next."""
 
