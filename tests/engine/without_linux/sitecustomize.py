@@ -14,7 +14,9 @@ import selectors
 import shutil
 import signal
 import socket
+import subprocess
 import sys
+import tempfile
 import time
 from types import SimpleNamespace
 
@@ -56,7 +58,8 @@ def remove_linux():
     for name in ("stat", "readlink"):  # They raise no audit event.
         real = getattr(os, name)
         setattr(os, name, lambda path, real=real, **options: hide_path(path) or real(path, **options))
-    # shutil has looked for these calls already.
+    # These modules have looked for the calls already.
+    tempfile._O_TMPFILE_WORKS = subprocess._CAN_USE_PIDFD_OPEN = False
     shutil._copyxattr, shutil._USE_CP_COPY_FILE_RANGE = lambda *arguments, **options: None, False
     sys.addaudithook(audit)
 
