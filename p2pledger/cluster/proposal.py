@@ -10,22 +10,19 @@ import re
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final
 
 from p2pledger.engine.directory.signed_files import (
+    SignedProposal,
     approvals_of,
-    approvals_text,
-    approved_by,
     bytes_of,
     number_within,
     read_proposal,
     rows_of,
-    write_proposal,
 )
 from p2pledger.primitives.chain.transactions import SetValidators, approval_message
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.text.saved_text import text_value
 
 __all__ = ["Proposal", "changed"]
@@ -35,7 +32,7 @@ _SCHEMA: Final = "p2pledger.validators.proposal/1"
 
 
 @dataclass(frozen=True, slots=True)
-class Proposal:
+class Proposal(SignedProposal):
     """A proposed validator set, its first epoch, and its approvals as (key, signature)."""
 
     network_id: bytes
@@ -43,29 +40,18 @@ class Proposal:
     seats: tuple[Validator, ...]
     approvals: tuple[tuple[bytes, bytes], ...] = ()
 
-    def approved_by(self, keypair: Keypair) -> Self:
-        """Return the proposal with this key's approval added. Approvals of an earlier version of it are dropped."""
-        message = approval_message(self.network_id, self.epoch, self.seats)
-        return replace(self, approvals=approved_by(keypair, message, self.approvals))
+    _schema = _SCHEMA
+
+    def _message(self) -> bytes:
+        return approval_message(self.network_id, self.epoch, self.seats)
+
+    def _terms(self) -> dict[str, Any]:
+        return {"epoch": self.epoch, "seats": [[seat.key.hex(), seat.weight, seat.name] for seat in self.seats]}
 
     def operation(self) -> SetValidators:
         """Return the operation that sets the validators. Raises InvalidInput if the proposal has no approvals."""
-        if not self.approvals:
-            raise InvalidInput(
-                "nobody has approved this proposal", hint="p2pledger network validators approve", code="usage"
-            )
+        self._require_approvals(hint="p2pledger network validators approve")
         return SetValidators(self.epoch, self.seats, self.approvals)
-
-    def save(self, path: Path, *, fresh: bool = False) -> None:
-        """Write the file. With ``fresh``, raise InvalidInput if it exists."""
-        values = {
-            "schema": _SCHEMA,
-            "network": self.network_id.hex(),
-            "epoch": self.epoch,
-            "seats": [[seat.key.hex(), seat.weight, seat.name] for seat in self.seats],
-            "approvals": approvals_text(self.approvals),
-        }
-        write_proposal(path, values, fresh=fresh)
 
     @staticmethod
     def load(path: Path) -> Proposal:

@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import json
 import re
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
+from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
-from typing import Any, Final, TypeVar
+from typing import Any, ClassVar, Final, Self, TypeVar
 
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -27,6 +29,37 @@ __all__ = [
 
 _MOST_BYTES: Final = 1_048_576
 ProposalT = TypeVar("ProposalT")
+
+
+class SignedProposal(ABC):
+    """The base of a dataclass that validators approve by signing its message."""
+
+    __slots__ = ()
+    __dataclass_fields__: ClassVar[dict[str, Any]]
+    _schema: ClassVar[str]
+    network_id: bytes
+    approvals: tuple[tuple[bytes, bytes], ...]
+
+    @abstractmethod
+    def _message(self) -> bytes:
+        """Return the bytes that an approval signs."""
+
+    @abstractmethod
+    def _terms(self) -> dict[str, Any]:
+        """Return the file's fields, other than its schema, network and approvals."""
+
+    def _require_approvals(self, hint: str) -> None:
+        if not self.approvals:
+            raise InvalidInput("nobody has approved this proposal", hint=hint, code="usage")
+
+    def approved_by(self, keypair: Keypair) -> Self:
+        """Return the proposal with this key's approval added. Approvals of an earlier version of it are dropped."""
+        return replace(self, approvals=approved_by(keypair, self._message(), self.approvals))
+
+    def save(self, path: Path, *, fresh: bool = False) -> None:
+        """Write the file. With ``fresh``, raise InvalidInput if it exists."""
+        head = {"schema": self._schema, "network": self.network_id.hex()}
+        write_proposal(path, {**head, **self._terms(), "approvals": approvals_text(self.approvals)}, fresh=fresh)
 
 
 def write_proposal(path: Path, values: Mapping[str, Any], *, fresh: bool = False) -> None:

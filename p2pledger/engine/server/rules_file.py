@@ -10,24 +10,21 @@ restart is needed. Later versions are activated on the ledger, by the same propo
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Any, Final, Self
+from typing import Any, Final
 
 import trio
 
 from p2pledger.engine.directory.signed_files import (
+    SignedProposal,
     approvals_of,
-    approvals_text,
-    approved_by,
     bytes_of,
     number_within,
     read_proposal,
-    write_proposal,
 )
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.keys import Keypair
 
 __all__ = ["RULES_FILE", "RulesProposal", "watch_rules_file"]
 
@@ -37,7 +34,7 @@ _LOOK_EVERY_S: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
-class RulesProposal:
+class RulesProposal(SignedProposal):
     """A rules version, the epoch with which it is to begin, and who has approved it: (key, signature)."""
 
     network_id: bytes
@@ -45,29 +42,18 @@ class RulesProposal:
     epoch: int
     approvals: tuple[tuple[bytes, bytes], ...] = ()
 
-    def approved_by(self, keypair: Keypair) -> Self:
-        """Return the proposal with this approval added, and without approvals of an earlier text."""
-        message = rules_message(self.network_id, self.version, self.epoch)
-        return replace(self, approvals=approved_by(keypair, message, self.approvals))
+    _schema = _SCHEMA
+
+    def _message(self) -> bytes:
+        return rules_message(self.network_id, self.version, self.epoch)
+
+    def _terms(self) -> dict[str, Any]:
+        return {"version": self.version, "epoch": self.epoch}
 
     def operation(self) -> ActivateRules:
         """Return the activating operation. Raises InvalidInput if the proposal has no approvals."""
-        if not self.approvals:
-            raise InvalidInput(
-                "nobody has approved this proposal", hint="p2pledger network rules approve", code="usage"
-            )
+        self._require_approvals(hint="p2pledger network rules approve")
         return ActivateRules(self.version, self.epoch, self.approvals)
-
-    def save(self, path: Path, *, fresh: bool = False) -> None:
-        """Write the file. With ``fresh``, raise InvalidInput if it exists."""
-        values = {
-            "schema": _SCHEMA,
-            "network": self.network_id.hex(),
-            "version": self.version,
-            "epoch": self.epoch,
-            "approvals": approvals_text(self.approvals),
-        }
-        write_proposal(path, values, fresh=fresh)
 
     @staticmethod
     def load(path: Path) -> RulesProposal:
