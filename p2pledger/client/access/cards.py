@@ -9,9 +9,8 @@ client      yes                     none
 
 from __future__ import annotations
 
-import json
 from collections.abc import Collection, Mapping
-from dataclasses import asdict, fields
+from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,6 +22,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.names import register_code, suggestion
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 
 __all__ = ["ANY_HOST", "KINDS", "Card", "cards_in", "read_small", "read_toml", "require_known", "toml_lines"]
 
@@ -30,6 +30,11 @@ KINDS: Final = ("validator", "regulator", "reader", "client")
 ANY_HOST: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 """Maps each wildcard listen address to the loopback address at which a local client reaches it."""
 _MOST_FILE_BYTES: Final = 48 * 2**20
+_CARD_TYPES: Final[Mapping[str, Any]] = {
+    **dict.fromkeys(("name", "kind", "member_key", "node_key", "address", "region"), str),
+    **dict.fromkeys(("roles", "registers"), list[str]),
+    "weight": int,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,16 +127,14 @@ class Card:
     @classmethod
     def of(cls, table: Mapping[str, Any]) -> Card:
         """Build a card from a TOML table. Raises BadConfiguration as ``check`` does."""
-        who, defaults = table.get("name", "a member"), asdict(cls())
-        require_known(table, [item.name for item in fields(cls)], f"{who}: field")
-        values: dict[str, Any] = {}
+        # A table that ``asdict`` made of a card has tuples.
+        parsed = {name: list(value) if isinstance(value, tuple) else value for name, value in table.items()}
+        TomlTable(parsed, label=str(table.get("name", "a member")), error=BadConfiguration).check_types(_CARD_TYPES)
+        values = dict(table)
         for name, value in table.items():
-            is_texts = isinstance(value, list) and all(isinstance(item, str) for item in value)
-            values[name] = tuple(sorted(value)) if is_texts else value
-            if type(values[name]) is not type(defaults[name]):
-                kinds: dict[type, str] = {str: "a string", int: "a whole number", tuple: "a list of strings"}
-                raise BadConfiguration(f"{name} of {who} must be {kinds[type(defaults[name])]}, not {value!r}")
-            if name.endswith("_key"):
+            if isinstance(value, list):
+                values[name] = tuple(sorted(value))
+            elif name.endswith("_key"):
                 values[name] = value.lower()
         return cls(**values).check()
 
@@ -157,8 +160,8 @@ def require_known(given: Collection[str], known: Collection[str], what: str) -> 
 
 
 def toml_lines(values: Mapping[str, object]) -> str:
-    """Format values as TOML lines. JSON and TOML write printable texts, integers and lists of them alike."""
-    return "".join(f"{name} = {json.dumps(value, ensure_ascii=False)}\n" for name, value in values.items())
+    """Format values as TOML lines."""
+    return "".join(f"{name} = {toml_value(value)}\n" for name, value in values.items())
 
 
 def read_small(path: Path, what: str) -> bytes:

@@ -16,7 +16,7 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.client.access.cards import Card, cards_in, read_small, read_toml, require_known, toml_lines
+from p2pledger.client.access.cards import Card, cards_in, read_small, read_toml, toml_lines
 from p2pledger.client.access.development import STAKED, chosen
 from p2pledger.engine.directory.signed_files import approvals_of, approvals_text
 from p2pledger.primitives.chain.activation import NEWEST_RULES
@@ -30,6 +30,7 @@ from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.names import account_named, account_of_key
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.saved_text import json_of, text_value, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 
 __all__ = ["Founding", "Signature", "agreed"]
 
@@ -71,18 +72,17 @@ class Founding:
         ``head`` has the file's top-level fields, of which ``name`` and ``time_ms`` are required. Raises
         BadConfiguration unless the genesis is valid.
         """
-        require_known(head, _HEAD, "field")
+        table = TomlTable(head, error=BadConfiguration).check_keys(_HEAD)
         for name, kind in _HEAD.items():
-            value = head.get(name, None if name in ("name", "time_ms") else kind())
-            fits = 0 <= value < 2**63 if isinstance(value, int) else str(value).isprintable()
-            if type(value) is not kind or not fits:
+            value = table.get(name, kind, None if name in ("name", "time_ms") else kind())
+            if not (0 <= value < 2**63 if isinstance(value, int) else str(value).isprintable()):
                 wanted = "a string of one line" if kind is str else "a whole number that is not negative"
-                raise BadConfiguration(f"{name} is missing" if value is None else f"{name} must be {wanted}")
+                table.refuse(f"{name} must be {wanted}")
         try:
             refuse_voted_only(parameters)
         except InvalidInput as error:
             raise BadConfiguration(error.what, hint=error.hint) from None
-        require_known(parameters, asdict(Parameters()), "parameter")
+        TomlTable(parameters, label="[parameters]", error=BadConfiguration).check_keys(asdict(Parameters()))
         profile, engine = chosen(head.get("profile", ""), head.get("engine", ""))
         usual = Parameters(least_fee=1, block_reward=1_000) if profile == "public" else Parameters()
         founding = cls(
@@ -125,9 +125,8 @@ class Founding:
             if values.get("schema") != _SCHEMA:
                 hint = "Write one with: p2pledger network genesis draft"
                 raise BadConfiguration("this is not a founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
-            if not isinstance(values.get("parameters", {}), dict):
-                raise BadConfiguration("parameters must be a table: [parameters]")
-            return cls.make(head, values.get("parameters", {}), cards_in(values, where))
+            parameters = TomlTable(values, error=BadConfiguration).get("parameters", dict, {})
+            return cls.make(head, parameters, cards_in(values, where))
         except InvalidInput as error:
             error.where = where
             raise

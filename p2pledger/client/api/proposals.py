@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
@@ -17,6 +17,7 @@ from p2pledger.primitives.schema.forms import Record, form_of
 from p2pledger.primitives.text.amounts import units_without_asset
 from p2pledger.primitives.text.display import visible
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.primitives.text.typed_text import narrow
 
 __all__ = ["ProposalFile", "change_plain", "change_text", "option_names", "ranking_of"]
@@ -47,7 +48,7 @@ class ProposalFile:
     def proposal(self, by: bytes, salt: bytes, names: Names) -> Propose:
         """Build the operation that submits the proposal. Raises InvalidInput, naming the option, change and field."""
         try:
-            _require_keys(self.tables, ("title", "height", "change", "option"))
+            TomlTable(self.tables, code=_CODE).check_keys(("title", "height", "change", "option"))
             if ("change" in self.tables) == ("option" in self.tables):
                 raise InvalidInput("a proposal has either [[change]] or [[option]] tables", code=_CODE)
             if "change" in self.tables:
@@ -73,13 +74,6 @@ def _within(where: str, error: InvalidInput) -> InvalidInput:
     return error
 
 
-def _require_keys(table: Mapping[str, Any], known: Collection[str]) -> None:
-    for key in table:
-        if key not in known:
-            hint = meant(key, list(known)) or f"The fields are {', '.join(known)}"
-            raise InvalidInput(f"there is no field {key!r}", hint=hint, code=_CODE)
-
-
 def _tables(around: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
     found = around.get(key)
     tables = [found] if isinstance(found, dict) else found
@@ -91,7 +85,7 @@ def _tables(around: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
 def _option(table: Mapping[str, Any], names: Names) -> dict[str, Plain]:
     name = table.get("name")
     try:
-        _require_keys(table, ("name", "change"))
+        TomlTable(table, code=_CODE).check_keys(("name", "change"))
         return {"changes": _changes(table, names), **({} if name is None else {"name": name})}
     except InvalidInput as error:
         raise _within(f"option {name!r}", error) from None

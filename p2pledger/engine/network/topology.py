@@ -24,8 +24,7 @@ are not shaped: a client is taken to be next to its node. Faults can be added wh
 
 from __future__ import annotations
 
-import json
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, field, replace
 from itertools import combinations_with_replacement
 from typing import Any, Final
@@ -36,6 +35,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.saved_text import toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 
 __all__ = ["NodeLinks", "Override", "Region", "Topology", "Trouble"]
 
@@ -162,11 +162,11 @@ class Topology:
         lines = ["[network]", *_written(asdict(self.default))]
         lines.append(f"bandwidth_mbit = {self.uplink_bytes_per_s / 125_000!r}")
         for region in self.regions:
-            lines += [f"[regions.{_quoted(region.name)}]", f"nodes = {_quoted(region.nodes)}"]
+            lines += [f"[regions.{toml_value(region.name)}]", f"nodes = {toml_value(region.nodes)}"]
             if region.uplink_bytes_per_s is not None:
                 lines.append(f"bandwidth_mbit = {region.uplink_bytes_per_s / 125_000!r}")
         for override in self.overrides:
-            lines += ["[[links]]", f"between = {_quoted(override.between)}", *_written(asdict(override))]
+            lines += ["[[links]]", f"between = {toml_value(override.between)}", *_written(asdict(override))]
             if override.bytes_per_s is not None:
                 lines.append(f"bandwidth_mbit = {override.bytes_per_s / 125_000!r}")
         return "\n".join(lines) + "\n"
@@ -182,10 +182,10 @@ class Topology:
 
 
 def _topology(values: Mapping[str, Any]) -> Topology:
-    _check_keys(values, ("network", "regions", "links"), "the network manifest")
-    network = _table(values.get("network", {}), "[network]", _LINK_KEYS)
-    default = Override(("", ""), **_link_settings(network, "[network]", is_link=False)).applied_to(UNSHAPED)
-    regions = tuple(_region(name, item) for name, item in _tables(values.get("regions", {}), "regions").items())
+    top = _table(values, "", ("network", "regions", "links"))
+    network = _table(top.get("network", dict, {}), "[network]", _LINK_KEYS)
+    default = Override(("", ""), **_link_settings(network, is_link=False)).applied_to(UNSHAPED)
+    regions = tuple(_region(name, item) for name, item in top.get("regions", dict[str, dict[str, Any]], {}).items())
     seen: dict[str, str] = {}
     for region in regions:
         for node in region.nodes:
@@ -194,11 +194,9 @@ def _topology(values: Mapping[str, Any]) -> Topology:
             if any(node == other.name for other in regions):
                 raise BadConfiguration(f"{node!r} is the name of a node and of a region")
             seen[node] = region.name
-    items = values.get("links", [])
-    if not isinstance(items, list):
-        raise BadConfiguration("links must be written as [[links]] tables")
+    items = top.get("links", list[dict[str, Any]], [])
     overrides = tuple(_override(item, number, regions) for number, item in enumerate(items, 1))
-    topology = Topology(default, _rate(network, "[network]") or 0, regions, overrides)
+    topology = Topology(default, _rate(network) or 0, regions, overrides)
     if "latency_ms" not in network:
         _check_distances(topology)
     return topology
@@ -218,23 +216,21 @@ def _check_distances(topology: Topology) -> None:
                 )
 
 
-def _region(name: str, values: Any) -> Region:
-    place = f"[regions.{name}]"
-    table = _table(values, place, ("nodes", "bandwidth_mbit"))
-    nodes = table.get("nodes", [])
-    if not isinstance(nodes, list) or not all(isinstance(node, str) and node for node in nodes):
-        raise BadConfiguration(f"'nodes' in {place} must be a list of names, not {nodes!r}")
-    return Region(name, tuple(nodes), _rate(table, place))
+def _region(name: str, values: Mapping[str, Any]) -> Region:
+    table = _table(values, f"[regions.{name}]", ("nodes", "bandwidth_mbit"))
+    if not all(nodes := table.get("nodes", list[str], [])):
+        table.refuse("nodes has an empty name")
+    return Region(name, tuple(nodes), _rate(table))
 
 
-def _override(values: Any, number: int, regions: Sequence[Region]) -> Override:
+def _override(values: Mapping[str, Any], number: int, regions: Sequence[Region]) -> Override:
     place = f"[[links]] number {number}"
     table = _table(values, place, ("between", *_LINK_KEYS, "cut"))
-    match table.get("between"):
+    match values.get("between"):
         case [str(one), str(other)] if one and other:
             between = one, other
         case wrong:
-            raise BadConfiguration(f"'between' in {place} must be two names, not {wrong!r}")
+            table.refuse(f"between must be two names, not {wrong!r}")
     known = [region.name for region in regions] + [node for region in regions for node in region.nodes]
     for name in between:
         if regions and name not in known:
@@ -246,62 +242,33 @@ def _override(values: Any, number: int, regions: Sequence[Region]) -> Override:
         raise BadConfiguration(f"{place} must be between two regions or between two nodes, not {' and '.join(between)}")
     if kinds == {False} and between[0] == between[1]:
         raise BadConfiguration(f"{place} links {between[0]!r} to itself")
-    return Override(between, **_link_settings(table, place, is_link=True))
+    return Override(between, **_link_settings(table, is_link=True))
 
 
-def _link_settings(table: Mapping[str, Any], place: str, *, is_link: bool) -> dict[str, Any]:
+def _link_settings(table: TomlTable, *, is_link: bool) -> dict[str, Any]:
     settings: dict[str, Any] = {}
     for key, name in (("latency_ms", "latency_us"), ("jitter_ms", "jitter_us")):
         if key in table:
-            settings[name] = round(1_000 * _number(table, key, place, _LONGEST_MS))
+            settings[name] = round(1_000 * table.number(key, None, 0.0, _LONGEST_MS))
     if "loss" in table:
-        settings["loss"] = _number(table, "loss", place, _MOST_LOSS)
-    if is_link and (rate := _rate(table, place)) is not None:
+        settings["loss"] = table.number("loss", None, 0.0, _MOST_LOSS)
+    if is_link and (rate := _rate(table)) is not None:
         settings["bytes_per_s"] = rate
     for key, name in (("congestion_window", "window"), ("cut", "cut")):
         if key in table:
-            if type(table[key]) is not bool:
-                raise BadConfiguration(f"{key} in {place} must be true or false, not {table[key]!r}")
-            settings[name] = table[key]
+            settings[name] = table.get(key, bool)
     return settings
 
 
-def _rate(table: Mapping[str, Any], place: str) -> int | None:
+def _rate(table: TomlTable) -> int | None:
     """Return a table's bandwidth in bytes per second; None if it gives none."""
     if "bandwidth_mbit" not in table:
         return None
-    return round(125_000 * _number(table, "bandwidth_mbit", place, _WIDEST_MBIT))
+    return round(125_000 * table.number("bandwidth_mbit", None, 0.0, _WIDEST_MBIT))
 
 
-def _number(table: Mapping[str, Any], key: str, place: str, most: float) -> float:
-    value = table[key]
-    # A comparison with a number that is none is false: so NaN is refused as well.
-    if type(value) not in (int, float) or not 0 <= value <= most:
-        raise BadConfiguration(f"{key} in {place} must be a number from 0 to {most:g}, not {value!r}")
-    return float(value)
-
-
-def _tables(values: Any, place: str) -> Mapping[str, Any]:
-    if not isinstance(values, dict):
-        raise BadConfiguration(f"{place} must be a table, not {values!r}")
-    return values
-
-
-def _table(values: Any, place: str, keys: Sequence[str]) -> Mapping[str, Any]:
-    table = _tables(values, place)
-    _check_keys(table, keys, place)
-    return table
-
-
-def _check_keys(values: Iterable[str], keys: Sequence[str], place: str) -> None:
-    for key in values:
-        if key not in keys:
-            raise BadConfiguration(f"{key!r} is unknown in {place}", hint=suggestion(key, keys))
-
-
-def _quoted(value: str | Sequence[str]) -> str:
-    """Format a string or a list of strings as TOML. JSON is valid TOML if non-ASCII letters are not escaped."""
-    return json.dumps(value, ensure_ascii=False)
+def _table(values: Mapping[str, Any], label: str, keys: Sequence[str]) -> TomlTable:
+    return TomlTable(values, label=label, error=BadConfiguration).check_keys(keys)
 
 
 def _written(said: Mapping[str, Any]) -> list[str]:

@@ -58,7 +58,7 @@ from __future__ import annotations
 
 import hashlib
 import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
@@ -74,6 +74,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import NO_OFFSET, WEEKDAYS, offset_text
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 
 __all__ = [
     "LOOKS",
@@ -323,10 +324,8 @@ class _Reader:
     def wrong(self, what: str, hint: str = "", code: str = "bad_scenario") -> NoReturn:
         raise InvalidInput(what, where=f"{self.path}{self.where}", hint=hint, code=code)
 
-    def only(self, table: Mapping[str, Any], known: Iterable[str], what: str) -> None:
-        for key in table:
-            if key not in known:
-                self.wrong(f"{what} has no key {key!r}", suggestion(key, list(known)), "unknown_key")
+    def only(self, table: Mapping[str, Any], known: Collection[str], label: str = "") -> None:
+        TomlTable(table, self.path + self.where, label, code="unknown_key").check_keys(known)
 
     def one_of(self, name: str, known: Iterable[str], what: str, code: str) -> str:
         if name not in known:
@@ -334,20 +333,17 @@ class _Reader:
         return name
 
     def value(self, table: Mapping[str, Any], key: str, kind: type[Any], default: Any = None) -> Any:
-        found = table.get(key, default)
-        if found is None:
-            self.wrong(f"{key} is missing")
-        if type(found) is not kind and not (kind is float and type(found) is int):
-            self.wrong(f"{key} is {found!r}, which is not a valid {_NAMES[kind]}")
-        return found
+        return TomlTable(table, self.path + self.where, code="bad_scenario").get(key, kind, default)
 
     def scenario(self, data: Mapping[str, Any]) -> Scenario:
-        self.only(data, _SCENARIO_KEYS, "a scenario")
+        self.only(data, _SCENARIO_KEYS)
         name = self.value(data, "scenario", str)
         members = []
-        for table in self.value(data, "members", list, []):
-            self.only(table, ("name", "roles", "register"), "a member")
-            roles = tuple(self.one_of(role, ROLES, "role", "unknown_role") for role in self.value(table, "roles", list))
+        for table in self.value(data, "members", list[dict[str, Any]], []):
+            self.only(table, ("name", "roles", "register"), "[[members]]")
+            roles = tuple(
+                self.one_of(role, ROLES, "role", "unknown_role") for role in self.value(table, "roles", list[str])
+            )
             members.append(MemberPlan(self.value(table, "name", str), roles, self.value(table, "register", str, "")))
         validators, brokers = self.value(data, "validators", int, 4), self.value(data, "brokers", int, 2)
         if not 0 <= brokers <= _MOST_BROKERS:
@@ -380,12 +376,12 @@ class _Reader:
             self.wrong("each step must be a TOML table")
         title, chapter = self.value(table, "title", str), self.value(table, "chapter", str, "")
         if "advance" in table:
-            self.only(table, _ADVANCE_KEYS, "an advance")
+            self.only(table, _ADVANCE_KEYS)
             return Step(number, title, chapter, self.advance(table))
         if "look" in table:
-            self.only(table, _LOOK_KEYS, "a look")
+            self.only(table, _LOOK_KEYS)
             return Step(number, title, chapter, self.look(table))
-        self.only(table, _ACT_KEYS, "a step")
+        self.only(table, _ACT_KEYS)
         return Step(number, title, chapter, self.act(table))
 
     def advance(self, table: Mapping[str, Any]) -> Advance:
@@ -407,11 +403,9 @@ class _Reader:
         if ("operation" in table) == ("operations" in table):
             self.wrong("a step must have exactly one of 'operation' and 'operations'")
         if "operations" in table:
-            rows = self.value(table, "operations", list)
+            rows = self.value(table, "operations", list[dict[str, Any]])
             for row in rows:
-                if not isinstance(row, dict):
-                    self.wrong("each entry of 'operations' must be a table")
-                self.only(row, ("operation", "fields", "save"), "an operation of a step")
+                self.only(row, ("operation", "fields", "save"), "operations")
             if not rows or "fields" in table or "save" in table:
                 self.wrong("'operations' must not be empty, and 'fields' and 'save' belong inside each of its entries")
         else:
@@ -466,6 +460,3 @@ class _Reader:
         elif isinstance(value, dict):
             for item in value.values():
                 self.known_names(item)
-
-
-_NAMES: Final = {str: "text", int: "integer", bool: "truth value", list: "list", dict: "table", float: "number"}

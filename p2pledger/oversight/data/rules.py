@@ -15,6 +15,7 @@ from p2pledger.oversight.data.sql import Result
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 
 __all__ = ["BUILT_IN", "Rule", "load_rules"]
 
@@ -76,19 +77,13 @@ def load_rules(files: Iterable[Path] = (), names: Iterable[str] = ()) -> list[Ru
 
 
 def _rule(name: str, fields: Any, path: Path) -> Rule:
-    def wrong(why: str, hint: str = _FORM) -> InvalidInput:
-        return InvalidInput(f"{name!r} is not a rule", where=str(path), why=why, hint=hint, code="bad_rule")
+    def wrong(why: str) -> InvalidInput:
+        return InvalidInput(f"{name!r} is not a rule", where=str(path), why=why, hint=_FORM, code="bad_rule")
 
     if not isinstance(fields, dict):
         raise wrong("it is not a TOML table")
     if not re.fullmatch(r"\w[\w-]{0,63}", name):
         raise wrong("a rule's name must have at most 64 letters, digits and hyphens")
-    for field in fields:
-        if field not in _FIELDS:
-            raise wrong(f"{field!r} is not a field of a rule", suggestion(field, _FIELDS))
-    sql, description, key = fields.get("sql"), fields.get("description", ""), fields.get("key", [])
-    if not isinstance(sql, str) or not isinstance(description, str):
-        raise wrong("field sql is required, and sql and description must be strings")
-    if not isinstance(key, list) or not all(isinstance(column, str) for column in key):
-        raise wrong("field key must be a list of column names", 'For example key = ["asset", "account"]')
-    return Rule(name, description, sql.strip(), tuple(key), path)
+    table = TomlTable(fields, str(path), f"rule {name}", code="bad_rule").check_keys(_FIELDS)
+    sql, description = table.get("sql", str), table.get("description", str, "")
+    return Rule(name, description, sql.strip(), tuple(table.get("key", list[str], [])), path)

@@ -9,8 +9,8 @@ from typing import Final
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.oversight.pfmi.principles import PRINCIPLES
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 
 QUESTIONS: Final[Mapping[str, str]] = {
     "institution": "The responding institution.",
@@ -38,13 +38,5 @@ def read_answers(path: Path) -> dict[str, str]:
     if not path.is_file():
         raise InvalidInput(f"there is no file {path}", hint="'report pfmi --template' prints one", code="no_file")
     found = toml_of(text_of(read_bounded(path), str(path)), str(path), "the operator's file")
-    for key, value in found.items():
-        if key not in QUESTIONS:
-            raise InvalidInput(
-                f"{key!r} is not a question of the PFMI template",
-                where=str(path),
-                hint=suggestion(key, list(QUESTIONS)),
-            )
-        if not isinstance(value, str):
-            raise InvalidInput(f"{key} must be a string in quotation marks", where=str(path))
+    TomlTable(found, str(path)).check_types(dict.fromkeys(QUESTIONS, str))
     return {key: value.strip() for key, value in found.items() if value.strip()}

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import codecs
-import json
 import os
 from collections.abc import Collection, Iterable, Mapping
 from dataclasses import field, fields
@@ -16,6 +15,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.report import Report
 
@@ -88,32 +88,25 @@ class Format:
                 "cannot read the mapping", where=where, why=error.strerror or "", hint=hint, code="usage"
             ) from None
         given = toml_of(text_of(data, where, code="usage"), where, "the mapping", code="usage")
+        TomlTable(given, where, code="usage").check_types(
+            {each.name: _TYPES.get(each.name, str) for each in fields(cls)}
+        )
         try:
-            _require("a mapping", given, [each.name for each in fields(cls)])
-            for key, value in given.items():
-                kinds, form = _TYPES.get(key, ((str,), "a string in quotes"))
-                if not _is_of(value, *kinds):
-                    raise InvalidInput(f"{key} must be {form}", code="usage")
             return cls(**given)
         except InvalidInput as error:
             error.where = where
             raise
 
 
-_TYPES: Final[Mapping[str, tuple[tuple[type, ...], str]]] = {
-    "ignore": ((list, str), "a list of strings"),
-    "signed": ((bool,), "true or false"),
-    "price_per": ((int,), "a whole number"),
-    "columns": ((dict, str), "a table of texts"),
-    "defaults": ((dict, str), "a table of texts"),
-    "values": ((dict, dict, str), "tables of texts, such as [values.party]"),
-    "scale": ((dict, int), "a table of whole numbers"),
+_TYPES: Final[Mapping[str, Any]] = {
+    "ignore": list[str],
+    "signed": bool,
+    "price_per": int,
+    "columns": dict[str, str],
+    "defaults": dict[str, str],
+    "values": dict[str, dict[str, str]],
+    "scale": dict[str, int],
 }
-
-
-def _is_of(value: Any, kind: type, *inner: type) -> bool:
-    items: Any = value.values() if isinstance(value, dict) else value
-    return type(value) is kind and (not inner or all(_is_of(each, *inner) for each in items))
 
 
 def _require(key: str, given: Iterable[object], known: Collection[object]) -> None:
@@ -143,7 +136,7 @@ def draft_mapping(report: Report, format: Format | None = None) -> str:
     lines = [f'# How to read these files. Replace each "{UNDECIDED}", and remove the # of the settings that apply.', ""]
     for key, example, meaning in _SETTINGS:
         value = list(format.ignore) if key == "ignore" else getattr(format, key)
-        lines.append(f"{key} = {_toml(value)}" if value else f"# {key} = {example}  # {meaning}")
+        lines.append(f"{key} = {toml_value(value)}" if value else f"# {key} = {example}  # {meaning}")
     columns, missing = dict(format.columns), dict[str, str]()
     lines += ["", "[columns]", f'# A header, and its column or "{IGNORE}".']
     lines += [f"# {table}: {', '.join(names)}" for table, names in COLUMNS.items()]
@@ -151,7 +144,7 @@ def draft_mapping(report: Report, format: Format | None = None) -> str:
         columns = {header: UNDECIDED for header, meaning in sheet.columns.items() if meaning == UNDECIDED} | columns
         missing |= dict.fromkeys(sheet.missing, UNDECIDED)
     known = {header: meaning for sheet in report.sheets for header, meaning in sheet.columns.items()}
-    lines += [f"# {_toml(header)}: {meaning}" for header, meaning in known.items() if header not in columns]
+    lines += [f"# {toml_value(header)}: {meaning}" for header, meaning in known.items() if header not in columns]
     lines += _pairs(columns)
     lines += ["", "[defaults]", "# The value of a column that the files lack.", *_pairs(format.defaults)]
     lines += [f"# {line}" for line in _pairs(missing)]
@@ -163,9 +156,4 @@ def draft_mapping(report: Report, format: Format | None = None) -> str:
 
 
 def _pairs(table: Mapping[str, object]) -> list[str]:
-    return [f"{_toml(key)} = {_toml(value)}" for key, value in table.items()]
-
-
-def _toml(value: object) -> str:
-    """Format a value as TOML. JSON writes these values alike, except for one control character."""
-    return json.dumps(value, ensure_ascii=False).replace("\x7f", "\\u007f")
+    return [f"{toml_value(key)} = {toml_value(value)}" for key, value in table.items()]

@@ -11,8 +11,8 @@ from typing import Final
 
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.iso20022.inbox import FOLDER
 from p2pledger.services.iso20022.versions import WRITTEN, family
 
@@ -20,6 +20,7 @@ __all__ = ["SETTINGS_FILE", "Settings"]
 
 SETTINGS_FILE: Final = f"{FOLDER}/settings.toml"
 _TABLES: Final = ("accounts", "registers", "face_values", "securities")
+_TYPES: Final = {**dict.fromkeys(_TABLES, dict[str, str | int]), "calendar": str, "versions": list[str], "schemas": str}
 _BIC: Final = re.compile("[A-Z]{6}[A-Z2-9][A-NP-Z0-9]([A-Z0-9]{3})?")
 """Matches a BIC. It is stricter than the schemas' pattern, which many account numbers fit too."""
 
@@ -51,24 +52,19 @@ class Settings:
             return cls()
         where = str(path)
         given = toml_of(text_of(read_bounded(path), where, error=BadConfiguration), where, "it", error=BadConfiguration)
-        calendar, versions, schemas = given.pop("calendar", None), given.pop("versions", []), given.pop("schemas", None)
-        if calendar is not None and not (isinstance(calendar, str) and len(calendar.encode()) <= 16):
-            raise BadConfiguration("calendar must be a name in quotes, of at most 16 bytes", where=where)
-        if not isinstance(versions, list) or not all(each in WRITTEN for each in versions):
-            raise BadConfiguration(f"versions must be a list of some of {', '.join(WRITTEN)}", where=where)
-        if schemas is not None and not (isinstance(schemas, str) and any((path.parent / schemas).glob("*.xsd"))):
-            raise BadConfiguration("schemas must name a folder of .xsd files", where=where)
-        for name, table in given.items():
-            if name not in _TABLES:
-                hint = suggestion(name, (*_TABLES, "calendar", "versions", "schemas"))
-                raise BadConfiguration(f"there is no setting {name!r}", where=where, hint=hint)
-            if not isinstance(table, dict) or not all(type(each) in (str, int) for each in table.values()):
-                raise BadConfiguration(f'[{name}] must be a table of lines such as NAME = "value"', where=where)
+        top = TomlTable(given, where, error=BadConfiguration).check_types(_TYPES)
+        calendar, versions, schemas = given.get("calendar"), given.get("versions", []), given.get("schemas")
+        if calendar is not None and len(calendar.encode()) > 16:
+            top.refuse("calendar must be a name of at most 16 bytes")
+        if not all(each in WRITTEN for each in versions):
+            top.refuse(f"versions must be a list of some of {', '.join(WRITTEN)}")
+        if schemas is not None and not any((path.parent / schemas).glob("*.xsd")):
+            top.refuse("schemas must name a folder of .xsd files")
         tables = ({key: str(each) for key, each in given.get(name, {}).items()} for name in _TABLES)
         accounts, registers, faces, securities = tables
         for isin, face in faces.items():
             if not re.fullmatch(r"[0-9]{1,12}(\.[0-9]{1,5})?", face) or not Decimal(face):
-                raise BadConfiguration(f"the face value of {isin} is {face!r}, not a positive number", where=where)
+                top.refuse(f"the face value of {isin} is {face!r}, not a positive number")
         face_values = {isin: Decimal(face) for isin, face in faces.items()}
         folder = None if schemas is None else path.parent / schemas
         return cls(accounts, registers, face_values, calendar, securities, tuple(versions), folder)

@@ -17,14 +17,14 @@ from p2pledger.primitives.market.parties import country_is_valid, lei_is_valid
 from p2pledger.primitives.names import suggestion
 from p2pledger.primitives.text.display import visible
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 
 _FILE_KEYS: Final = {"calendars": dict, "defaults": dict, "gateway": dict, "venues": dict}
 _VENUE_KEYS: Final = {
     **dict.fromkeys(("public_key", "lei", "country", "sponsor", "mic"), str),
-    **dict.fromkeys(("securities", "members", "accounts"), list),
+    **dict.fromkeys(("securities", "members", "accounts"), list[str]),
     **dict.fromkeys(("terms", "books", "fix"), dict),
 }
-_KINDS: Final[Mapping[type, str]] = {str: "a string", list: "a list of strings", dict: "a table"}
 _MAX_NAME_BYTES: Final = 200
 
 
@@ -125,11 +125,10 @@ class _Reader:
         """Return a table's known keys whose values have the right type, and record a problem for each other key."""
         good = {}
         for key, value in table.items():
-            if key not in kinds:
-                hint = suggestion(key, list(kinds)) or f"Known: {', '.join(kinds)}"
-                self.problems.append(Problem(venue, prefix + key, f"there is no such key. {hint}"))
-            elif type(value) is not kinds[key] or (type(value) is list and any(type(x) is not str for x in value)):
-                self.problems.append(Problem(venue, prefix + key, f"it must be {_KINDS[kinds[key]]}"))
+            try:
+                TomlTable({key: value}).check_types(kinds)
+            except InvalidInput as error:
+                self.problems.append(Problem(venue, prefix + key, str(error)))
             else:
                 good[key] = value
         return good

@@ -96,7 +96,7 @@ def test_bad_founding_files_are_refused_by_field(drafted: Market) -> None:
     for old, new, said in (
         ("epoch_blocks", "epoch_block", "Did you mean epoch_blocks?"),
         ("epoch_blocks = 20", "epoch_blocks = 0", "epoch_blocks must be a positive integer"),
-        ("weight = 1", 'weight = "1"', "weight of Alpha must be a whole number"),
+        ("weight = 1", 'weight = "1"', "Alpha: weight must be a whole number"),
         ('["bank"]', '["banks"]', "Did you mean bank?"),
         ("中央结算", "Alpha", "2 founders have the same name Alpha"),
         (bank.node_key, alpha.node_key, 'Alpha and Bank "B" have the same key'),

@@ -397,3 +397,11 @@ def test_the_joint_bond_ledger_of_two_depositories() -> None:
     assert 0 < report["measured_ms"]["cross_register_sale"] < 60_000
     assert report["world_before_s"] > 16 * 3_600
     assert "VERDICT: GREEN" in talk
+
+
+@pytest.mark.parametrize("members", ["[1]", '["PBOC"]', '[{ name = "PBOC", roles = [1] }]'])
+def test_members_of_the_wrong_type_are_refused(tmp_path, members):
+    (path := tmp_path / "own.toml").write_text(f'scenario = "own"\nmembers = {members}')
+    with pytest.raises(InvalidInput, match="must be a list of") as caught:
+        read_scenario(path, {})
+    assert caught.value.code == "bad_scenario"

@@ -75,7 +75,7 @@ def test_an_exception_that_comes_back_is_open_again(tmp_path: Path) -> None:
         ("select 1", "line 1"),
         ('sql = "select 1"', "[its-name]"),
         ('[a]\nsqll = "select 1"', "Did you mean sql?"),
-        ('[a]\nsql = "select 1"\nkey = 1', "list of column names"),
+        ('[a]\nsql = "select 1"\nkey = 1', "key must be a list of strings"),
         ('[round-trip]\nsql = "select 1"', "another name"),
     ],
 )

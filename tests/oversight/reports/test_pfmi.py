@@ -184,7 +184,7 @@ def test_the_page_keeps_names_as_text_and_marks_the_operators_part(story, tmp_pa
 
 @pytest.mark.parametrize(
     ("text", "error"),
-    [("principle_25 = 'x'", "not a question"), ("contact = 1", "must be a string"), ("=", "not TOML")],
+    [("principle_25 = 'x'", "no setting"), ("contact = 1", "must be a string"), ("=", "not TOML")],
 )
 def test_a_wrong_operator_file_is_refused(tmp_path: Path, text: str, error: str) -> None:
     (tmp_path / "own.toml").write_text(text)

@@ -197,7 +197,7 @@ def test_a_mapping_decides(tmp_path: Path, changes: dict, format: dict, expected
         ('[columns]\nMenge = "quantiy"', "Did you mean quantity"),
         ("signed = 1", "signed must be true or false"),
         ('ignore = "Notes"', "a list of strings"),
-        ('[values]\nparty = "Ann"', r"\[values.party\]"),
+        ('[values]\nparty = "Ann"', r"\[values.NAME\]"),
         ("[scale]\namount = 250", "scale cannot have 250"),
         ('references = "weekly"', "references cannot have 'weekly'"),
         ('zone = "Mars"', "there is no time zone"),

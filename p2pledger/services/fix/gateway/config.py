@@ -10,14 +10,14 @@ from enum import StrEnum
 from functools import cache
 from ipaddress import ip_address
 from pathlib import Path
-from typing import Any, Final, NoReturn, TypeVar
+from typing import Any, Final, TypeVar
 from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.fix.dictionary import FIX44, FIXT11, Dictionary
 from p2pledger.services.fix.quickfix import read_dictionary
 from p2pledger.services.fix.settings import DEFAULT_QUOTA_BYTES, Settings
@@ -31,13 +31,6 @@ _MIB: Final = 2**20
 _MAX_QUOTA_MIB: Final = 2**30
 _REQUEST_QUOTA_MIB: Final = 4_096
 _PASSWORD_HASH: Final = re.compile(r"\$argon2id\$v=19\$m=\d{1,7},t=\d{1,2},p=1\$[A-Za-z0-9+/]{22}\$[A-Za-z0-9+/]{43}")
-_KINDS: Final = {
-    str: "a string in quotes",
-    int: "a whole number",
-    bool: "true or false",
-    list: "a list",
-    dict: "a table",
-}
 _T = TypeVar("_T")
 
 
@@ -127,47 +120,17 @@ class Config:
     max_order_age_s: int = 300
 
 
-class _Table:
-    """One table of the file. Its errors name the table."""
+@dataclass(frozen=True, slots=True)
+class _Table(TomlTable):
+    """One table of the file. Its strings are printable, and its paths are relative to ``folder``."""
 
-    def __init__(self, values: Mapping[str, Any], file: Path, place: str, known: str) -> None:
-        self._values, self._file, self._place = values, file, place
-        for name in values:
-            if name not in known.split():
-                self.refuse(f"there is no setting {name!r}", suggestion(name, known.split()))
+    error: type[InvalidInput] = BadConfiguration
+    folder: Path = Path()
 
-    @property
-    def where(self) -> str:
-        return f"{self._file}{self._place}"
-
-    def refuse(self, what: str, hint: str = "") -> NoReturn:
-        raise BadConfiguration(what, where=self.where, hint=hint)
-
-    def __contains__(self, name: str) -> bool:
-        return name in self._values
-
-    def is_table(self, name: str) -> bool:
-        return isinstance(self._values.get(name), dict)
-
-    def get(self, name: str, kind: type[_T], default: _T | None = None) -> _T:
-        value = self._values.get(name, default)
-        if value is None:
-            self.refuse(f"{name} is missing")
-        if type(value) is not kind:
-            self.refuse(f"{name} must be {_KINDS[kind]}")
+    def get(self, key: str, kind: type[_T], default: _T | None = None) -> _T:
+        value = TomlTable.get(self, key, kind, default)
         if isinstance(value, str) and (not value.isprintable() or (default is None and not value)):
-            self.refuse(f"{name} is empty, or has a control character")
-        return value
-
-    def items(self, name: str, kind: type[_T]) -> list[_T]:
-        values = self.get(name, list, [])
-        if any(type(each) is not kind for each in values):
-            self.refuse(f"each entry of {name} must be {_KINDS[kind]}")
-        return values
-
-    def number(self, name: str, default: int | None, least: int, most: int) -> int:
-        if not least <= (value := self.get(name, int, default)) <= most:
-            self.refuse(f"{name} must be from {least} to {most}")
+            self.refuse(f"{key} is empty, or has a control character")
         return value
 
     def digest(self, name: str) -> bytes:
@@ -177,19 +140,22 @@ class _Table:
         return bytes.fromhex(text)
 
     def path(self, name: str, default: str | None = None) -> Path:
-        return self._file.parent / self.get(name, str, default)
+        return self.folder / self.get(name, str, default)
 
     def optional_path(self, name: str) -> Path | None:
         return self.path(name) if name in self else None
 
     def table(self, name: str, known: str) -> _Table:
-        return _Table(self.get(name, dict), self._file, f"{self._place}, [{name}]", known)
+        return self._child(self.get(name, dict), f"[{name}]", known)
 
     def tables(self, name: str, known: str) -> Iterator[_Table]:
-        if not (found := self.items(name, dict)):
+        if not (found := self.get(name, list[dict[str, Any]], [])):
             self.refuse(f"there are no {name}")
         for number, values in enumerate(found, 1):
-            yield _Table(values, self._file, f"{self._place}, {name.removesuffix('s')} {number}", known)
+            yield self._child(values, f"{name.removesuffix('s')} {number}", known)
+
+    def _child(self, values: Mapping[str, Any], name: str, known: str) -> _Table:
+        return _Table(values, f"{self.where}, {name}", folder=self.folder).check_keys(known.split())
 
 
 def load_config(path: Path) -> Config:
@@ -204,7 +170,8 @@ def load_config(path: Path) -> Config:
 
 def config_of(values: Mapping[str, Any], path: Path) -> Config:
     """Check the tables of the file at ``path``. Raises BadConfiguration."""
-    top = _Table(values, path, "", "host port store max_order_age_s tls ledger tenants")
+    top = _Table(values, str(path), folder=path.parent)
+    top.check_keys(("host", "port", "store", "max_order_age_s", "tls", "ledger", "tenants"))
     host, tls = top.get("host", str, "127.0.0.1"), None
     if "tls" in top:
         table = top.table("tls", "certificate key client_authority")
@@ -247,7 +214,7 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
         session = _session(each, comp_id, tls, dictionaries)
         if sessions.setdefault(session.settings.name, session) is not session:
             each.refuse(f"the session {session.settings.name} is defined twice")
-    venue, assets = table.get("venue", str, ""), tuple(table.items("assets", str))
+    venue, assets = table.get("venue", str, ""), tuple(table.get("assets", list[str], []))
     key, mic = table.path("key"), table.get("mic", str, "")
     return TenantConfig(party, key, comp_id, tuple(sessions.values()), venue, assets, mic)
 
@@ -257,13 +224,13 @@ def _session(
 ) -> SessionConfig:
     if (version := VERSIONS.get(table.get("version", str).replace(" ", "").upper())) is None:
         table.refuse('version must be "4.4" or "5.0SP2"')
-    rights = table.items("rights", str)
+    rights = table.get("rights", list[str], [])
     if not rights or not set(rights) <= set(Right):
         table.refuse(f"rights must list some of {', '.join(Right)}")
-    if table.is_table("accounts"):
+    if isinstance(table.values.get("accounts"), dict):
         accounts = table.get("accounts", dict)
     else:
-        accounts = {name: name for name in table.items("accounts", str)}
+        accounts = {name: name for name in table.get("accounts", list[str], [])}
     needs_accounts = set(rights) != {Right.MARKET_DATA}
     if (needs_accounts and not accounts) or not all(type(name) is str and name for name in accounts.values()):
         table.refuse("accounts must name at least one account", 'Write ["broker-1"], or { "A1" = "broker-1" }')
@@ -290,7 +257,7 @@ def _session(
         error.where = error.where or table.where
         raise
     login = table.get("username", str, ""), password_hash, certificate
-    ignored = frozenset(table.items("ignored_tags", int))
+    ignored = frozenset(table.get("ignored_tags", list[int], []))
     cancels, reuses = table.get("cancel_on_disconnect", bool, False), table.get("reuse_order_ids", bool, False)
     if (cancels or reuses) and Right.ORDERS not in rights:
         table.refuse(

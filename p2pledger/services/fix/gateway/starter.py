@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import secrets
 from collections.abc import Sequence
 from pathlib import Path
@@ -15,6 +14,7 @@ from p2pledger.client.access.keyfiles import KeyFile, key_path
 from p2pledger.client.access.remote import Remote, load_consortium
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.text.toml_tables import toml_value
 from p2pledger.services.fix.gateway.config import ALL, load_config
 from p2pledger.services.fix.gateway.credentials import hash_password, self_signed
 
@@ -62,14 +62,14 @@ def write_starter(
         port=port,
         certificate=CERTIFICATE_FILE,
         tls_key=_KEY_FILE,
-        directory=_toml(str(directory.absolute())),
-        party=_toml(party),
-        key=_toml(str(key.absolute())),
-        venue=f"venue = {_toml(venue)}\n" if venue else "",
-        client=_toml(client),
-        version=_toml(version),
+        directory=toml_value(str(directory.absolute())),
+        party=toml_value(party),
+        key=toml_value(str(key.absolute())),
+        venue=f"venue = {toml_value(venue)}\n" if venue else "",
+        client=toml_value(client),
+        version=toml_value(version),
         password_hash=hash_password(password),
-        accounts=_toml(list(accounts)),
+        accounts=toml_value(list(accounts)),
     )
     certificate, tls_key = self_signed("localhost", "127.0.0.1")
     files = {CONFIG_FILE: text.encode(), CERTIFICATE_FILE: certificate, _KEY_FILE: tls_key}
@@ -118,7 +118,3 @@ def _is_venue(directory: Path, party: str) -> bool:
             return "venue" in (await client.party(account)).roles
 
     return trio.run(ask)
-
-
-def _toml(value: str | list[str]) -> str:
-    return json.dumps(value, ensure_ascii=False)

@@ -45,7 +45,7 @@ ONE = session("ONE", ["broker-1"])
         ({}, [ONE | {"password_hash": ""}], "password_hash is missing"),
         ({}, [ONE | {"password_hash": "secret"}], "not an Argon2id hash"),
         ({}, [ONE | {"certificate_sha256": "ab" * 32}], "needs client_authority"),
-        ({}, [ONE | {"ignored_tags": ["5001"]}], "must be a whole number"),
+        ({}, [ONE | {"ignored_tags": ["5001"]}], "must be a list of whole numbers"),
         ({}, [ONE | {"cancel_on_disconnect": "yes"}], "must be true or false"),
         ({}, [ONE | {"cancel_on_disconnect": True, "rights": ["drop_copy"]}], 'needs "orders" in the session'),
         ({}, [ONE | {"time_zone": "Asia/Shanghai"}], "needs reuse_order_ids"),
