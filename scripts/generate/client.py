@@ -131,14 +131,17 @@ def wrapper_class(name: str, nodes: Collection[ast.ClassDef], wrap: str) -> list
         lines += ["    else:", *[f'        {key} = forward("{key}")' for key in attributes]]
     wrap += "_with_client" * (name == "LightClient")
     load = IMPORTED_ON_USE.get(name)
-    for key in public(key for node in nodes for key in methods_of(node)):
-        method = f"on_use(lambda: {wrap}({load}().{key}))" if load else f"{wrap}({name}.{key})"
+    is_async = {key: value for node in nodes for key, value in methods_of(node).items()}
+    for key in public(is_async):
+        call = wrap if is_async[key] else f"{wrap}_plain"
+        method = f"on_use(lambda: {call}({load}().{key}))" if load else f"{call}({name}.{key})"
         lines.append(f"    {key} = {method}")
     return lines
 
 
 def wrapped_file(wrap: str) -> str:
     """Return the base classes of sync (``wrap`` is ``blocking``) or aio (``awaited``)."""
+    helpers = f"{wrap}, {wrap}_plain, {wrap}_with_client, forward, like, on_use"
     imports, type_imports, body = [], [], []
     for name, places in WRAPPED.items():
         nodes = {key: node for place in places for key, node in classes_at(place).items()}
@@ -152,7 +155,7 @@ def wrapped_file(wrap: str) -> str:
     lines = [
         HEAD + "from typing import TYPE_CHECKING, Any, cast\n",
         *sorted(imports),
-        f"from p2pledger.services.wrappers.methods import {wrap}, {wrap}_with_client, forward, like, on_use",
+        f"from p2pledger.services.wrappers.methods import {helpers}",
         "\nif TYPE_CHECKING:",
         *sorted(type_imports),
         *body,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Coroutine
 from functools import cache, update_wrapper
 from inspect import iscoroutine
-from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast, overload
+from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast
 
 from p2pledger.client.api.client import Client
 
@@ -36,12 +36,8 @@ def as_task(function: Callable[..., Any], /, *arguments: Any, **named: Any) -> C
     return call
 
 
-@overload
-def blocking(method: Method[_P, Awaitable[_T]]) -> Method[_P, _T]: ...
-@overload
-def blocking(method: Method[_P, _T]) -> Method[_P, _T]: ...
 @cache
-def blocking(method: Any) -> Any:
+def _make_blocking(method: Any) -> Callable[..., Any]:
     """Return a blocking version of a Trio method. It runs the method in the Trio thread and waits for the result."""
 
     def wait(self: Any, /, *arguments: Any, **named: Any) -> Any:
@@ -50,18 +46,31 @@ def blocking(method: Any) -> Any:
     return update_wrapper(wait, method)
 
 
-@overload
-def awaited(method: Method[_P, Awaitable[_T]]) -> Method[_P, Coroutine[Any, Any, _T]]: ...
-@overload
-def awaited(method: Method[_P, _T]) -> Method[_P, Coroutine[Any, Any, _T]]: ...
 @cache
-def awaited(method: Any) -> Any:
+def _make_awaited(method: Any) -> Callable[..., Any]:
     """Return an asyncio version of a Trio method. It runs in the Trio thread, and cancellation is passed on."""
 
     async def wait(self: Any, /, *arguments: Any, **named: Any) -> Any:
         return await self.run_trio(as_task(method, self.inner, *arguments, **named))
 
     return update_wrapper(wait, method)
+
+
+# The ``_plain`` variants take methods that are not asynchronous. Overloads would be ambiguous, and lose the types.
+def blocking(method: Method[_P, Awaitable[_T]]) -> Method[_P, _T]:
+    return _make_blocking(method)
+
+
+def blocking_plain(method: Method[_P, _T]) -> Method[_P, _T]:
+    return _make_blocking(method)
+
+
+def awaited(method: Method[_P, Awaitable[_T]]) -> Method[_P, Coroutine[Any, Any, _T]]:
+    return _make_awaited(method)
+
+
+def awaited_plain(method: Method[_P, _T]) -> Method[_P, Coroutine[Any, Any, _T]]:
+    return _make_awaited(method)
 
 
 def blocking_with_client(
