@@ -137,7 +137,7 @@ async def test_snapshots_are_written_and_read_and_a_damaged_one_is_passed_over(t
     assert "snapshot_damaged" in events_of(config)
 
 
-async def test_a_directory_in_use_is_refused_by_name(tmp_path: Path) -> None:
+async def test_a_directory_in_use_is_refused_with_a_reason(tmp_path: Path) -> None:
     config = make_directory(tmp_path, genesis_of(1), 0)
     async with running(config):
         with pytest.raises(InvalidInput, match=f"node-0 \\(process {os.getpid()}\\)") as caught:
@@ -145,7 +145,7 @@ async def test_a_directory_in_use_is_refused_by_name(tmp_path: Path) -> None:
         assert caught.value.code == "directory_in_use"
 
 
-async def test_a_node_that_lost_its_vote_log_says_so(tmp_path: Path) -> None:
+async def test_a_node_that_lost_its_vote_log_reports_it(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0)
     async with running(config) as [server]:
@@ -263,7 +263,7 @@ async def test_a_bug_is_not_hidden(tmp_path: Path) -> None:
     assert "a bug" in crash["traceback"]
 
 
-async def test_a_bug_in_an_answer_costs_the_answer(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+async def test_a_bug_in_a_query_fails_only_that_query(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def broken(*_: object, **__: object) -> None:
         raise ZeroDivisionError
 
@@ -294,7 +294,7 @@ async def test_without_its_block_log_a_node_syncs_again(tmp_path: Path) -> None:
         assert await servers[0].wait_ready() >= 1
 
 
-async def test_a_ledger_from_a_clock_that_was_ahead_goes_on_when_the_clock_is_right(tmp_path: Path) -> None:
+async def test_a_ledger_from_a_clock_that_was_ahead_continues_when_the_clock_is_right(tmp_path: Path) -> None:
     """Otherwise the validators take each other's blocks for ones of the future for an hour."""
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0)

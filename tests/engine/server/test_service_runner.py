@@ -78,7 +78,7 @@ def test_the_endpoints_follow_the_status(port: int, capsys: pytest.CaptureFixtur
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
-def test_systemd_hears_of_the_start_and_the_stop(number: signal.Signals, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_systemd_is_notified_of_start_and_stop(number: signal.Signals, monkeypatch: pytest.MonkeyPatch) -> None:
     runner, heard, name = Runner("sample"), [], f"p2pledger-test-{os.getpid()}"
     before = signal.getsignal(signal.SIGHUP), signal.getsignal(number), list(logging.root.handlers)
 
@@ -119,7 +119,7 @@ def test_an_unusable_address_is_refused_before_the_work(address: str, code: str)
     assert [each.code for each in leaves(caught.value)] == [code]
 
 
-async def test_a_ledger_that_fails_hangs_or_is_stale_is_named(autojump_clock) -> None:
+async def test_a_ledger_that_fails_hangs_or_is_stale_is_reported(autojump_clock) -> None:
     async def fails() -> None:
         raise P2PLedgerError("the session has ended")
 
