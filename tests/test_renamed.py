@@ -12,7 +12,7 @@ import pytest
 
 from p2pledger._compat.aliases import alias_members
 from p2pledger._compat.renamed import RENAMED
-from tests.test_layers import PACKAGE, modules, parsed
+from tests.source.modules import PACKAGE, modules, parsed
 
 ENTRIES = [(module, *key.rpartition(".")[::2], new) for module in RENAMED for key, new in RENAMED[module].items()]
 GLOBALS = {(module, old): new for module, owner, old, new in ENTRIES if not owner}
