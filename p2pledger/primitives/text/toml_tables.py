@@ -95,7 +95,7 @@ def _type_name(kind: Any, *, plural: bool = False) -> str:
 
 def _header_hint(key: str, kind: Any) -> str:
     """Return how to write a list or a table of tables; empty for other types."""
-    if dict not in map(get_origin, get_args(kind)):
+    if not any(get_origin(each) is dict for each in get_args(kind)):
         return ""
     return "Begin each with a header " + ("in [[double brackets]]" if get_origin(kind) is list else f"[{key}.NAME]")
 
