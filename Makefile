@@ -1,4 +1,4 @@
-# Everything here prepares its own virtual environment: Python 3.11 or newer, gcc, make and git are enough.
+# Everything here prepares its own virtual environment: Python 3.11 or newer, gcc or clang, make and git are enough.
 #
 #   make demo    the main job: a consortium that settles trades     DEMO_ARGS='--seconds 60 --kill'
 #   make test    every test but the long ones, on all cores         PYTEST_ARGS='tests/engine/ledger -x'
@@ -17,6 +17,7 @@
 #   make campaign  100 simulated networks with faults and all features   CAMPAIGN_ARGS='--seeds 1..5000 --jobs 2'
 #   make model   every state of a small model of Simplex: some three minutes of one core
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
+#   make clang   builds the core with clang, where a warning is an error, and runs its tests at each CPU level
 #   make aarch64  the core for aarch64: built by a cross compiler, tested under qemu; Debian only
 #   make lowest  a smoke test of the command line and the web server at the lowest declared versions
 #   make docs    the manual as a site with search, in build/site; needs npm, but no compiler
@@ -25,6 +26,7 @@
 #   make lock    refreshes constraints.txt with the newest versions   LOCK_ARGS='--upgrade-package trio'
 #   make clean   removes what was built here, with the environment
 #
+# The sanitizers, aarch64, dist and test-dist need Linux.
 # Packages are installed at the versions in constraints.txt. LOCKED=0 recreates the environment with the newest ones.
 # PYTHON=/path/to/python chooses an interpreter other than the system's. P2PLEDGER_REQUIRE_CORE=0 lets the environment
 # be made where there is no C compiler; the package then runs its reference core in plain Python.
@@ -75,7 +77,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan aarch64 lowest dist test-dist lock clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan clang aarch64 lowest dist test-dist lock clean environment again
 again:
 
 help:
@@ -127,23 +129,33 @@ generate: $(TOOLS_STAMP)
 	@$(BIN)/python -m scripts.generate
 	@$(MAKE) --no-print-directory environment
 
-# A copy of what is tested, so that the core in use stays what it is. Python itself is not built with sanitizers: their
-# library has to be there before it. What Python does not free at its end is no leak of ours.
-SANITIZED = mkdir -p build/$(1) && rm -rf build/$(1)/tree && mkdir build/$(1)/tree && \
+# Builds another core in a copy of the sources, so that the one in use stays. Arguments: a folder, and settings.
+BUILD_COPY = mkdir -p build/$(1) && rm -rf build/$(1)/tree && mkdir build/$(1)/tree && \
   bash tests/core/copy_sources.sh build/$(1)/tree && \
-  cd build/$(1)/tree && P2PLEDGER_SANITIZE=$(2) P2PLEDGER_REQUIRE_CORE=1 $(CURDIR)/$(BIN)/python setup.py -q build_ext --inplace
-PRELOAD = LD_PRELOAD=$$($${CC:-gcc} -print-file-name=$(1)) PYTHONMALLOC=malloc P2PLEDGER_CORE=compiled \
-  P2PLEDGER_DATA=$${P2PLEDGER_DATA:-$(CURDIR)/../shared/data}
+  cd build/$(1)/tree && $(2) P2PLEDGER_REQUIRE_CORE=1 $(CURDIR)/$(BIN)/python setup.py -q build_ext --inplace
+IN_COPY = P2PLEDGER_CORE=compiled P2PLEDGER_DATA=$${P2PLEDGER_DATA:-$(CURDIR)/../shared/data}
+# Python itself is not built with sanitizers, so their library must be loaded first. Its leaks at exit are not ours.
+PRELOAD = LD_PRELOAD=$$($${CC:-gcc} -print-file-name=$(1)) PYTHONMALLOC=malloc $(IN_COPY)
+CORE_TESTS = tests/core tests/market/execution/test_bulk_*.py \
+  tests/market/features/{settlement/test_credit,indexes/test_indexes,retention/test_retired_instructions}.py \
+  tests/market/features/netting/test_{cycles,on_credit}.py tests/market/history/test_in_core.py
+
+# The fixture `core` repeats its tests at each CPU level of this machine. CPPFLAGS adds to Python's flags; CFLAGS would
+# replace them.
+clang: $(TOOLS_STAMP)
+	@command -v clang >/dev/null || { echo "make: no clang; install it (Debian, Ubuntu: apt-get install clang)" >&2; exit 1; }
+	@$(call BUILD_COPY,clang,CC=clang CPPFLAGS='-Wall -Werror' P2PLEDGER_WITHOUT_AVX512=0)
+	cd build/clang/tree && export $(IN_COPY) && \
+	  $(CURDIR)/$(BIN)/python -c 'from p2pledger import _core; print(_core.compiler(), *_core.levels())' | grep ^clang && \
+	  $(CURDIR)/$(BIN)/python -m pytest $(CORE_TESTS) -q -p no:cacheprovider $(PARALLEL) -m 'not reference_core' $(PYTEST_ARGS)
 
 sanitized-core: $(TOOLS_STAMP)
-	@$(call SANITIZED,sanitize,address$(comma)undefined)
+	@$(call BUILD_COPY,sanitize,P2PLEDGER_SANITIZE=address$(comma)undefined)
 
 # Left out: the reference core and the emulated kernels (slow), which are not built with sanitizers. PYTEST_ARGS="-m ''" runs them.
 sanitize: sanitized-core
 	cd build/sanitize/tree && export ASAN_OPTIONS=detect_leaks=0:allocator_may_return_null=1 UBSAN_OPTIONS=print_stacktrace=1 && \
-	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest tests/core tests/market/execution/test_bulk_*.py -q \
-	    tests/market/features/{settlement/test_credit,indexes/test_indexes,retention/test_retired_instructions}.py \
-	    tests/market/features/netting/test_{cycles,on_credit}.py tests/market/history/test_in_core.py \
+	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m pytest $(CORE_TESTS) -q \
 	    -p no:cacheprovider $(PARALLEL) -m 'not reference_core and not slow' $(PYTEST_ARGS) && \
 	  $(call PRELOAD,libasan.so) $(CURDIR)/$(BIN)/python -m tests.core.fuzz --seconds $(FUZZ_SECONDS)
 
@@ -165,7 +177,7 @@ model: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger sim model
 
 tsan: $(TOOLS_STAMP)
-	@$(call SANITIZED,tsan,thread)
+	@$(call BUILD_COPY,tsan,P2PLEDGER_SANITIZE=thread)
 	cd build/tsan/tree && TSAN_OPTIONS=halt_on_error=1:report_signal_unsafe=0 $(call PRELOAD,libtsan.so) \
 	  setarch -R $(CURDIR)/$(BIN)/python -m pytest tests/core/test_threads.py -q -p no:cacheprovider -k 'not reference'
 
@@ -230,7 +242,7 @@ $(PIP_STAMP): $(HOME_STAMP) constraints.txt
 # Without build isolation, so that the compiled core is made by the Cython that the environment keeps.
 $(INSTALL_STAMP): $(PIP_STAMP) pyproject.toml setup.py $(CORE_SOURCES)
 	@if [ "$(P2PLEDGER_REQUIRE_CORE)" = 1 ] && ! command -v "$${CC:-gcc}" >/dev/null 2>&1; then \
-	  echo "make: no C compiler ($${CC:-gcc}); install gcc, or go on without: make P2PLEDGER_REQUIRE_CORE=0 ..." >&2; exit 1; \
+	  echo "make: no C compiler ($${CC:-gcc}); install one (CC=clang selects clang), or go on without: make P2PLEDGER_REQUIRE_CORE=0 ..." >&2; exit 1; \
 	fi
 	@echo "make: installing p2pledger, building the core"
 	@$(PIP) 'setuptools>=77' 'Cython>=3.1'

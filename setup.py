@@ -37,8 +37,9 @@ without_avx512 = os.environ.get("P2PLEDGER_WITHOUT_AVX512", "0") not in ("", "0"
 
 def core_extension() -> Extension:
     """The extension with all C files of the native folder; headers count as dependencies only."""
-    # Whatever CFLAGS says: ed25519_fma.h counts on how doubles are rounded.
-    compile_args = ["-std=c11", "-O3", "-fno-fast-math", "-fvisibility=hidden"]
+    # Whatever CFLAGS says: ed25519_fma.h counts on how doubles are rounded. Clang contracts by default.
+    compile_args = ["-std=c11", "-O3", "-fno-fast-math", "-ffp-contract=off", "-fvisibility=hidden"]
+    compile_args.append("-Wno-unreachable-code")  # Python asks clang for this warning, which flags constant conditions
     link_args = []
     if "-g" not in os.environ.get("CFLAGS", ""):
         compile_args.append("-g0")  # Python hands on the flags of its own build, -g among them

@@ -1,4 +1,4 @@
-# The checks that need only Python and gcc. Tests that need other programs or public data skip, and the run lists them.
+# The checks that need only Python, gcc and clang. Tests that need other programs or public data skip, and the run lists them.
 name: checks
 
 on:
@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        target: [lint, lowest, test, test-slow, sanitize]
+        target: [lint, lowest, test, test-slow, sanitize, clang]
     steps:
       - uses: actions/checkout@v5
         with:

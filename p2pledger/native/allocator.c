@@ -1,7 +1,7 @@
 /* The slabs behind the stores of allocator.h, which all states share. */
 
 #ifndef _DEFAULT_SOURCE
-#define _DEFAULT_SOURCE /* madvise */
+#define _DEFAULT_SOURCE /* madvise, posix_memalign */
 #endif
 
 #include "allocator.h"
@@ -84,7 +84,8 @@ static void *slab_new(size_t so_far, size_t *size)
 #endif
     (void)so_far;
     *size = SLAB_BYTES;
-    return aligned_alloc(P2L_LINE, SLAB_BYTES);
+    /* Python may build for a version of macOS that has no aligned_alloc. */
+    return posix_memalign(&slab, P2L_LINE, SLAB_BYTES) == 0 ? slab : NULL;
 }
 
 /* Gets a magazine with free nodes; NULL if there is no memory. New nodes are taken in the order of their addresses: a

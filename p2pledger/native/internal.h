@@ -26,6 +26,19 @@ enum { P2L_PORTABLE, P2L_AVX2, P2L_AVX512 };
 #define P2L_AARCH64 1
 #endif
 
+/* The functions between P2L_TARGET_BEGIN and P2L_TARGET_END may use the named CPU features. GCC's setting lasts to the end
+ * of the file, so no code may follow. P2L_GCC_OPTIMIZE sets options that only GCC has. */
+#define P2L_PRAGMA(...) _Pragma(#__VA_ARGS__)
+#ifdef __clang__
+#define P2L_TARGET_BEGIN(features) P2L_PRAGMA(clang attribute push(__attribute__((target(features))), apply_to = function))
+#define P2L_TARGET_END P2L_PRAGMA(clang attribute pop)
+#define P2L_GCC_OPTIMIZE(...)
+#else
+#define P2L_TARGET_BEGIN(features) P2L_PRAGMA(GCC target(features))
+#define P2L_TARGET_END
+#define P2L_GCC_OPTIMIZE(...) P2L_PRAGMA(GCC optimize(__VA_ARGS__))
+#endif
+
 /* SHA-256 ------------------------------------------------------------------------------------------------------- */
 
 extern const uint32_t P2L_SHA256_ROUND[64], P2L_SHA256_START[8];

@@ -3,4 +3,4 @@
 # so it is safe while tests run and write their bytecode.
 set -euo pipefail
 find setup.py pyproject.toml README.md LICENSE p2pledger scripts tests benchmarks/bench_business.py -name __pycache__ -prune -o \
-  -type f ! -name '_core.*.so' ! -name _core.c -print0 | xargs -0 cp --parents --target-directory "$1"
+  -type f ! -name '_core.*.so' ! -name _core.c -print0 | tar -c -f - --null -T - | tar -x -f - -C "$1"

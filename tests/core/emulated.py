@@ -91,7 +91,7 @@ def emulated(name: str) -> Emulated:
         folder, kernels = Path(made), KERNELS[name]
         (folder / "crypto").mkdir()
         for file in (f"crypto/ed25519_{kernels}.c", "crypto/ed25519_avx512_common.h"):
-            source = re.sub(r"#pragma GCC target\(.*\)", "", (NATIVE / file).read_text())
+            source = re.sub(r"P2L_TARGET_.*", "", (NATIVE / file).read_text())
             source = source.replace("#include <immintrin.h>", '#include "emulated_avx512.h"')
             source = source.replace("_mm512_", "emulated_")
             # A register of AVX-512, named so that the compiler does not see the constant in it.

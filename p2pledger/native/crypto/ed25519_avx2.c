@@ -4,9 +4,9 @@
 
 #ifdef P2L_X86_64
 
-#pragma GCC target("avx2,bmi2,fma")
+P2L_TARGET_BEGIN("avx2,bmi2,fma")
 /* Without it GCC moves single operations so far that the sixteen registers do not do: SHA-512 takes a third longer. */
-#pragma GCC optimize("no-tree-ter")
+P2L_GCC_OPTIMIZE("no-tree-ter")
 #include <immintrin.h>
 
 #define LANES 4
@@ -171,6 +171,8 @@ INLINE void add_to_state(uint64_t (*state)[P2L_LANES_MAX], const word s[8], unsi
 
 #define ONE_IN_RECORDS 0x3ff0000000000000 /* 1.0 */
 #include "crypto/ed25519_lanes.h"
+
+P2L_TARGET_END
 
 #else
 typedef int p2l_nothing_here; /* An empty file is not C. */

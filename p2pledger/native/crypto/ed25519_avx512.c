@@ -15,7 +15,7 @@
 
 #ifdef P2L_X86_64
 
-#pragma GCC target("avx512f,avx512bw,avx512dq,avx512vl,avx512ifma,bmi2")
+P2L_TARGET_BEGIN("avx512f,avx512bw,avx512dq,avx512vl,avx512ifma,bmi2")
 #include <immintrin.h>
 
 #define LANES 8
@@ -332,6 +332,8 @@ static inline void fe_words_from_radix_51(uint64_t *words, int count)
 #include "crypto/sha512_lanes.h"
 
 #include "crypto/ed25519_lanes.h"
+
+P2L_TARGET_END
 
 #else
 typedef int p2l_nothing_here; /* An empty file is not C. */

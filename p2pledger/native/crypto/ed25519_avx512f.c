@@ -5,9 +5,9 @@
 
 #ifdef P2L_X86_64
 
-#pragma GCC target("avx512f,avx512bw,bmi2")
+P2L_TARGET_BEGIN("avx512f,avx512bw,bmi2")
 /* Without it GCC moves single operations so far that not even 32 registers do. */
-#pragma GCC optimize("no-tree-ter")
+P2L_GCC_OPTIMIZE("no-tree-ter")
 #include <immintrin.h>
 
 #define LANES 8
@@ -61,6 +61,8 @@ INLINE void fe_from_bytes(fe *r, const uint8_t *const *bytes)
 
 #define ONE_IN_RECORDS 0x3ff0000000000000 /* 1.0 */
 #include "crypto/ed25519_lanes.h"
+
+P2L_TARGET_END
 
 #else
 typedef int p2l_nothing_here; /* An empty file is not C. */

@@ -10,9 +10,9 @@
 
 #ifdef P2L_X86_64
 
-#pragma GCC target("avx2,bmi,bmi2")
+P2L_TARGET_BEGIN("avx2,bmi,bmi2")
 /* Without it GCC moves single operations so far that the sixteen registers do not do. */
-#pragma GCC optimize("no-tree-ter")
+P2L_GCC_OPTIMIZE("no-tree-ter")
 #include <immintrin.h>
 
 enum { LANES = 8 };
@@ -227,6 +227,8 @@ void p2l_sha256_compress_avx2(uint32_t state[8], const uint8_t *blocks, size_t c
         count -= some;
     }
 }
+
+P2L_TARGET_END
 
 #else
 typedef int p2l_nothing_here; /* An empty file is not C. */

@@ -11,7 +11,7 @@
 
 #ifdef P2L_X86_64
 
-#pragma GCC target("avx512f,avx512bw,avx512vl")
+P2L_TARGET_BEGIN("avx512f,avx512bw,avx512vl")
 #include <immintrin.h>
 
 enum { LANES = 16 };
@@ -242,6 +242,8 @@ void p2l_sha256_nodes_avx512(const struct p2l_pair *pairs, int tag_size)
     else
         nodes(pairs, 3);
 }
+
+P2L_TARGET_END
 
 #else
 typedef int p2l_nothing_here; /* An empty file is not C. */

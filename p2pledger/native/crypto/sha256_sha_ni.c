@@ -6,7 +6,7 @@
 
 #ifdef P2L_X86_64
 
-#pragma GCC target("sha,sse4.1,ssse3")
+P2L_TARGET_BEGIN("sha,sse4.1,ssse3")
 #include <immintrin.h>
 
 #define LEVEL(name) name##_sha_ni
@@ -60,6 +60,8 @@ static inline struct halves sum_of(struct halves one, struct halves other)
 }
 
 #include "crypto/sha256_halves.h"
+
+P2L_TARGET_END
 
 #else
 typedef int p2l_nothing_here; /* An empty file is not C. */
