@@ -81,7 +81,7 @@ if checker.wrong_calls or run["committed"] != run["submitted"]:
     run["faults"] += ("a check was answered wrongly, or a trade did not settle",)
 print(json.dumps({"run": {**run, "checks_s": checker.latencies_s}}))
 """
-"""The load of bench_pretrade.py, written with released names so that both sides can run it."""
+"""Pre-trade checks under load, written with released names so that both sides can run it."""
 
 Figures = dict[str, float]
 
