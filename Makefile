@@ -202,7 +202,7 @@ test-dist: dist
 
 # One resolution for all platforms and every Python from 3.11 on. The extra `dev` repeats the build requirements.
 lock: $(PIP_STAMP)
-	@$(PIP) --group lock
+	@$(PIP) uv
 	$(BIN)/uv pip compile --quiet --universal --python $(BIN)/python --python-version 3.11 --annotation-style line \
 	  --custom-compile-command 'make lock' --output-file constraints.txt $(LOCK_ARGS) \
 	  pyproject.toml --all-extras --group docs --group dist --group lock
@@ -255,5 +255,5 @@ $(TOOLS_STAMP): $(INSTALL_STAMP)
 	@echo "make: installing the tools for tests"
 	@$(BIN)/python -c 'import tomllib; extras = tomllib.load(open("pyproject.toml", "rb"))["project"]["optional-dependencies"]; \
 	  print(*(one for extra in extras.values() for one in extra if not one.startswith("p2pledger")), sep="\n")' > $(VENV)/tools.txt
-	@$(PIP) --requirement $(VENV)/tools.txt
+	@$(PIP) --build-constraint $(CONSTRAINTS) --requirement $(VENV)/tools.txt
 	@touch $@

@@ -1,7 +1,7 @@
 """The generators behind ``make generate``.
 
 Each module in ``GENERATORS`` has a function ``files``, which returns the text of its files by path. ``None`` marks an
-obsolete file. The output is committed, and tests/test_generated_files.py fails when it is stale.
+obsolete file. The output is committed, and a test fails when it is stale.
 """
 
 from importlib import import_module

@@ -2,6 +2,7 @@
 
 import ctypes
 import platform
+import re
 import shutil
 import subprocess
 from pathlib import Path
@@ -54,7 +55,7 @@ def test_kernels_are_chosen_by_the_features_that_they_need(tmp_path: Path, proce
     subprocess.run([*compile_it, "-c", "dispatch.c", "-o", "dispatch.o"], cwd=tmp_path, check=True)
     # The kernels are names alone here.
     needed = subprocess.run(["nm", "-u", "dispatch.o"], cwd=tmp_path, check=True, capture_output=True, text=True)
-    names = [name for name in needed.stdout.split() if name.startswith("p2l_")]
+    names = re.findall(r"p2l_\w+", needed.stdout)  # without the underscore that macOS adds
     (tmp_path / "kernels.c").write_text("".join(f"char {name}[8];\n" for name in names))
     subprocess.run([*compile_it, "-shared", "dispatch.o", "kernels.c", "-o", "dispatch.so"], cwd=tmp_path, check=True)
 

@@ -174,6 +174,7 @@ print(resident() - before)
 
 
 @pytest.mark.skipif("libasan" in os.environ.get("LD_PRELOAD", ""), reason="sanitizers need memory of their own")
+@pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 def test_a_million_holdings_with_their_accounts_fit_in_340_mb(compiled: ModuleType) -> None:
     """Measured over a tenth of them, in a fresh process."""
     count = 100_000

@@ -8,7 +8,7 @@ import pytest
 from packaging.requirements import Requirement
 from packaging.utils import canonicalize_name
 
-REPOSITORY = Path(__file__).resolve().parent.parent
+REPOSITORY = Path(__file__).resolve().parents[2]
 PYPROJECT = tomllib.loads((REPOSITORY / "pyproject.toml").read_text(encoding="utf-8"))
 PROJECT = PYPROJECT["project"]
 PYTHONS = re.findall(r"Python :: (3\.\d+)", "\n".join(PROJECT["classifiers"]))
@@ -38,10 +38,15 @@ def test_the_lock_has_only_exact_versions_and_names_no_index():
     assert "://" not in LOCK
 
 
-@pytest.mark.parametrize("system", ["linux", "darwin"])
+@pytest.mark.parametrize(("system", "machine"), [("linux", "x86_64"), ("darwin", "x86_64"), ("darwin", "arm64")])
 @pytest.mark.parametrize("python", PYTHONS)
-def test_the_lock_satisfies_every_declared_requirement(python, system):
-    environment = {"python_version": python, "python_full_version": f"{python}.0", "sys_platform": system}
+def test_the_lock_satisfies_every_declared_requirement(python, system, machine):
+    environment = {
+        "python_version": python,
+        "python_full_version": f"{python}.0",
+        "sys_platform": system,
+        "platform_machine": machine,
+    }
     pins = select(PINS, environment)
     versions = {name: pin.version for name, [pin] in pins}
     assert len(versions) == len(pins), "a package is pinned twice"
