@@ -55,14 +55,14 @@ from p2pledger.primitives.market.trading import (
     SetBookPhase,
     Side,
 )
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 
 FEN = 10**6
 SHARE, CASH = asset_id("CNE0000018R8@CSDC"), asset_id("CNY@ICBC")
 OFFICES = {"csdc": ("depository",), "icbc": ("bank",), "sse": ("venue",), "issuer": ("issuer",)}
-CSDC, ICBC, SSE, ISSUER = map(account_named, OFFICES)
+CSDC, ICBC, SSE, ISSUER = map(genesis_account_id, OFFICES)
 TERMS = SetBook(SSE, "600519", SHARE, CASH, FEN, 1)
 BOOK = TERMS.id
 LIMITS = core.Limits(100_000, 256, 16, 65_536, 100_000)
@@ -80,14 +80,15 @@ class Ledger:
 
     def __init__(self, accounts: int) -> None:
         roles = OFFICES | {f"trader{number}": ("investor",) for number in range(accounts)}
-        self.keys = {account_named(name): Keypair.from_seed(sha256(name.encode()).digest()) for name in roles}
+        self.keys = {genesis_account_id(name): Keypair.from_seed(sha256(name.encode()).digest()) for name in roles}
         self.traders = list(self.keys)[len(OFFICES) :]
         genesis = Genesis(
             name="bench",
             time_ms=START_MS,
             validators=(Validator(self.keys[CSDC].public_key, 1, "csdc"),),
             members=tuple(
-                Member(name, Policy.of(self.keys[account_named(name)].public_key), of) for name, of in roles.items()
+                Member(name, Policy.of(self.keys[genesis_account_id(name)].public_key), of)
+                for name, of in roles.items()
             ),
             registers=(Register("CSDC", "csdc", "securities"), Register("ICBC", "icbc", "cash")),
         ).check()

@@ -29,7 +29,7 @@ from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.trial import Sample, Setup, Silent, Trial
 from p2pledger.lab.sim.timed import Costs
 from p2pledger.primitives.chain.messages import Piece, decode_message
-from p2pledger.primitives.chain.validators import faulty_of
+from p2pledger.primitives.chain.validators import max_faulty_weight
 from p2pledger.primitives.errors import P2PLedgerError
 
 ROWS: Final = (
@@ -77,7 +77,7 @@ def measure(kind: str, rate: int, *, validators: int, mbit: int, seconds: float,
     if kind == "whole":
         setup = replace(setup, wire_version=DISPERSING_WIRE_VERSION - 1)
     trial = Trial(setup, Costs(), Silent(), meter_ns=lambda: 0)
-    for faulty in trial.network.validators[validators - faulty_of(validators) :]:
+    for faulty in trial.network.validators[validators - max_faulty_weight(validators) :]:
         faulty.tamper = KINDS[kind]
     correct = [(each, each.usage.sent_bytes) for each in trial.network.validators if each.tamper is None]
     sample = trial.offer(rate, seconds, seconds / 4, slot_us=_SLOT_US, limit_s=_LIMIT_S, origins=1)

@@ -35,7 +35,7 @@ from p2pledger.cli.output import say, table
 from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
-from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 
 ROWS: Final = ("trade", "each_of", "postgres", "first-trade")
@@ -133,7 +133,7 @@ async def register_investors(cluster: p2pledger.Cluster, numbers: range) -> None
     async with cluster.connect() as client:
         for at in range(0, len(numbers), _REGISTERED_AT_ONCE):
             salts = {f"Investor {number}": number.to_bytes(16) for number in numbers[at : at + _REGISTERED_AT_ONCE]}
-            accounts = {name: account_opened(sponsor, salt, policy.values()) for name, salt in salts.items()}
+            accounts = {name: opened_account_id(sponsor, salt, policy.values()) for name, salt in salts.items()}
             roles = (RoleNumber.INVESTOR,)
             for operations in (
                 [Open(sponsor, salt, policy) for salt in salts.values()],

@@ -78,13 +78,13 @@ def measure(groups: list[list[Record]], *, is_logged: bool) -> Counter[str]:
         for number, group in enumerate(groups, 1):
             assert isinstance(group[0], BatchRecord)
             timed("look up a new batch", archive.batch, group[0].digest)
-            timed("hold and release", archive.hold, group)
+            timed("hold and release", archive.add_pending, group)
             timed("append", store.append, group)
-            timed("hold and release", archive.release, group)
+            timed("hold and release", archive.mark_durable, group)
             if number % max(
                 1, min(BLOCKS_PER_TRANSFER, BYTES_PER_TRANSFER // len(group[0].data))
             ) == 0 or number == len(groups):
-                timed("transfer", store.transfer)
+                timed("transfer", store.transfer_log)
     return spent
 
 

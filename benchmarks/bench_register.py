@@ -50,7 +50,7 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operati
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
-from p2pledger.primitives.names import AssetKind, account_opened
+from p2pledger.primitives.names import AssetKind, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History
 
@@ -124,7 +124,7 @@ def fill(do: Callable[[Iterable[Operation]], int], holders: int) -> dict[str, in
     keeper, policy, bond = KEEPER.account, KEEPER.policy, asset_id(BOND)
 
     def account(holder: int) -> bytes:
-        return account_opened(keeper, holder.to_bytes(16, "big"), policy.values())
+        return opened_account_id(keeper, holder.to_bytes(16, "big"), policy.values())
 
     do([Define(bond, AssetKind.SECURITY, 2, keeper, "A widely held bond")])
     heights = {}

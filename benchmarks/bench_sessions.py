@@ -15,7 +15,7 @@ import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import Event, Received, SessionOpened
-from p2pledger.engine.network.transport import VALIDATOR, LocalEnd, Sessions
+from p2pledger.engine.network.transport import VALIDATOR, LocalIdentity, Sessions
 from p2pledger.primitives.keys import Keypair
 
 # Nodes, bytes asked, bytes answered, questions in a run.
@@ -32,7 +32,7 @@ class Node:
         self.changed = trio.Event()
         self.hears: Callable[[int], object] = lambda session: None
         self.sessions = Sessions(
-            LocalEnd(bytes(32), self.keypair, VALIDATOR, f"node-{number}"),
+            LocalIdentity(bytes(32), self.keypair, VALIDATOR, f"node-{number}"),
             NodeCertificate.fresh(),
             admit=lambda identity: None,
             deliver=self.deliver,

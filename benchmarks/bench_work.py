@@ -48,10 +48,17 @@ from p2pledger.market.execution.due_budget import DueBudget
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS, Issue, Transfer, read_operation
-from p2pledger.primitives.chain.work import COSTS, DUE_WORK, LEGS_INCLUDED, MATCH_WORK, SIMPLE_DEALINGS, simple_marks
+from p2pledger.primitives.chain.work import (
+    COSTS,
+    LEGS_IN_BASE_COST,
+    MATCH_WORK,
+    SCHEDULED_TASK_WORK,
+    SIMPLE_DEALINGS,
+    simple_flag_tables,
+)
 from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.market.instructions import (
-    MOST_LEGS,
+    MAX_LEGS,
     AddLegs,
     AuthoriseVenue,
     Instruct,
@@ -63,15 +70,15 @@ from p2pledger.primitives.market.instructions import (
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
-from p2pledger.primitives.market.orders import Order, Power, StopMarket
+from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
-    Effect,
+    CustodyTier,
+    PermissionEffect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
-    Tier,
 )
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.names import register_code
@@ -138,7 +145,7 @@ def timed(stage: Stage, operations: Sequence[Operation], *, must_succeed: bool =
         name, data = operation_name(type(operation)), encode(operation.values())
         fixed, by_byte = struct.unpack_from(">II", COSTS, 8 * operation.code)
         large = DueBudget(1).take(Books(version), operation, 0, place.rules_version)
-        charged = fixed + by_byte * len(data) + DUE_WORK * large
+        charged = fixed + by_byte * len(data) + SCHEDULED_TASK_WORK * large
         run = partial(executed, version, place, data)
         cases.append(Case(name, fastest_us(run), charged, len(data)))
         before, version = version, run()
@@ -168,12 +175,12 @@ def instruction(stage: Stage, count: int, number: int = 0) -> Instruct:
 def at_the_limits() -> list[Case]:
     stage = founded("pos").again()
     stories: list[list[Operation]] = []
-    for count in (LEGS_INCLUDED, MOST_LEGS):
+    for count in (LEGS_IN_BASE_COST, MAX_LEGS):
         made = instruction(stage, count)
         more = [AddLegs(made.id, ALICE, first, made.legs) for first in range(512, count, 512)]
         stories += [[made, *more, last(made.id, ALICE)] for last in (Settle, LockInstruction)]
     stories.append([calendar("LONG", holidays=tuple(range(30_000, 34_096)))])
-    freeze = Order(account("regulator"), account("court"), bytes(16), Power.FREEZE, account("giant"))
+    freeze = Order(account("regulator"), account("court"), bytes(16), RegulatoryPower.FREEZE, account("giant"))
     stories.append([*(Transfer(ALICE, opened(name), CASH, 1) for name in crowd()), freeze])
     cases = [case for story in stories for case in timed(stage, story, must_succeed=True)]
     with stage.version.branch() as branch:
@@ -204,7 +211,9 @@ def with_permissions(world: World) -> World:
     """The most permissions that a ledger may have. All cover every bulk operation, and all must be weighed."""
     codes, operator = (1, 2, 34, 50, 52, 56, 57, 58, 74, 165), account("operator")
     for number in range(MOST_PERMISSIONS - 1):
-        world.do(SetPermission(operator, f"rule {number}", Effect.DENY, RoleNumber.AUDITOR, b"", codes), "operator")
+        world.do(
+            SetPermission(operator, f"rule {number}", PermissionEffect.DENY, RoleNumber.AUDITOR, b"", codes), "operator"
+        )
     return world
 
 
@@ -274,7 +283,7 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     world.do([SetVenue(csdc, RULED, SSE, True), replace(TERMS, security=RULED)], "sse", "csdc")
     world.do([SetHolderRules(csdc, RULED, most_holders=9), AgreeLink(b"CSDC", ccdc, BOND[:12], 10**9)], "csdc", "ccdc")
     world.do(
-        [RegisterAccount(broker, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS), Issue(RULED, broker, 10**6)],
+        [RegisterAccount(broker, broker, csdc, CustodyTier.BROKER, AccountKind.OMNIBUS), Issue(RULED, broker, 10**6)],
         "broker",
         "csdc",
         "issuer",
@@ -282,7 +291,9 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     world.do([AuthoriseVenue(each, SSE, True) for each in (ALICE, CAROL)], "alice", "carol")
     for holder, asset in (BOB, CASH), (ALICE, PERMISSIONED):
         world.do(
-            by_authority(power=Power.PARTIAL_FREEZE, account=holder, asset=asset, quantity=1), "regulator", "court"
+            by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=holder, asset=asset, quantity=1),
+            "regulator",
+            "court",
         )
 
     def buy(by: bytes, quantity: int, price: int = FEN) -> Operation:
@@ -329,8 +340,8 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
         yield what, full_block(world, template_of(world, operations))
     page = (Leg(ALICE, CAROL, BOND, 300),) * 512
     for _ in range(32):
-        large = instructed("alice", page, "broker", trade_day=day, settle_day=day + 1, leg_count=MOST_LEGS)
-        for each in large, *(AddLegs(large.id, ALICE, first, page) for first in range(512, MOST_LEGS, 512)):
+        large = instructed("alice", page, "broker", trade_day=day, settle_day=day + 1, leg_count=MAX_LEGS)
+        for each in large, *(AddLegs(large.id, ALICE, first, page) for first in range(512, MAX_LEGS, 512)):
             world.do(each, "alice")
     small = instructed("broker", page[:1], "alice", trade_day=day, settle_day=day + 1)
     yield "instructions with large neighbours", full_block(world, template_of(world, [small]))
@@ -378,7 +389,7 @@ def slowest_together(world: World, blocks: Sequence[tuple[int, int, list[core.Co
     They are the slowest block without surcharges, the slowest flood of small surcharges, and twice, from makers with
     unused shares, the slowest transaction that exceeds the budget.
     """
-    marks, by_time = simple_marks(world.rules_version), sorted(blocks, key=lambda block: -block[0])
+    marks, by_time = simple_flag_tables(world.rules_version), sorted(blocks, key=lambda block: -block[0])
     surcharged = [(count, batches) for _, count, batches in by_time if count and batches[0].work(marks)[0]]
     paid = next(batches for _, count, batches in by_time if not count or not batches[0].work(marks)[0])
     flood = next(batches for count, batches in surcharged if count > 8)
@@ -415,7 +426,7 @@ def due_settlements() -> Case:
     entered = execute_block(stage.version, batches, header=header, spec=spec).version
     later = replace(header, height=header.height + 1, view=header.view + 1, time_ms=header.time_ms + DAY_MS)
     due = partial(execute_block_in_python, entered, [], header=later, spec=spec)
-    return Case("a block of due settlements in Python", fastest_us(due), due().due.cost * DUE_WORK)
+    return Case("a block of due settlements in Python", fastest_us(due), due().due.cost * SCHEDULED_TASK_WORK)
 
 
 def exchange_blocks() -> Iterator[Case]:
@@ -434,7 +445,9 @@ def exchange_blocks() -> Iterator[Case]:
         run = partial(execute_block_in_python, world.version, batches, header=next_header(world), spec=world.spec)
         outcome = run()
         assert not any(outcome.codes), what
-        charged = sum(batches[0].work(COSTS[:_TABLE_BYTES])) + outcome.due.cost * DUE_WORK + matches * MATCH_WORK
+        charged = (
+            sum(batches[0].work(COSTS[:_TABLE_BYTES])) + outcome.due.cost * SCHEDULED_TASK_WORK + matches * MATCH_WORK
+        )
         return Case(what, fastest_us(run), charged, sum(map(len, signed)))
 
     yield timed_block("256 orders with two fills each", [[each] for each in takers[0]])

@@ -27,11 +27,11 @@ import trio
 
 from p2pledger import Cluster, core
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.client.api.block_contents import transactions_of
+from p2pledger.client.api.block_contents import fetch_transactions
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.legs import prove_leg
 from p2pledger.client.confidential.notes import (
-    Contents,
+    NoteContents,
     SignedTicket,
     new_ticket,
     note_keypair,
@@ -42,7 +42,7 @@ from p2pledger.client.confidential.notes import (
 from p2pledger.lab.bench.machine import cpu_model
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.confidential import EnterPool, NoteLeg, OpenPool, TransferNotes, note_id
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys, PoolLine
 
 PACKAGE = Path(__file__).parent / "peers" / "solana_zk"
@@ -84,31 +84,33 @@ async def settle_trades(count: int) -> tuple[list[tuple[NoteLeg, ...]], list[byt
         seeds = {name: wallet_seed(keypair, network_id) for name, keypair in keypairs.items()}
         viewers = {asset: ViewingKey.derive(seeds[REGULATOR], 1, asset) for asset in KEEPERS}
         keys: dict[bytes, PoolKeys] = {}
-        held: dict[bytes, dict[bytes, Contents]] = {}
+        held: dict[bytes, dict[bytes, NoteContents]] = {}
 
         def ticket(name: str) -> SignedTicket:
-            return new_ticket(seeds[name], account_named(name)).signed(network_id, [keypairs[name]])
+            return new_ticket(seeds[name], genesis_account_id(name)).with_signatures(network_id, [keypairs[name]])
 
         async def send(operations: Sequence[Operation], *signing: object) -> bytes:
-            outcome = await client.transact(operations, account_named("CSDC"), [keypairs["CSDC"], *signing])
+            outcome = await client.transact(operations, genesis_account_id("CSDC"), [keypairs["CSDC"], *signing])
             return outcome.check().id
 
         sides = ((SECURITY, SELLER, BUYER, 5), (MONEY, BUYER, SELLER, 5_000))
         for asset, deliverer, _, most in sides:
             keeper = ViewingKey.derive(seeds[KEEPERS[asset]], 1, asset)
-            opening = OpenPool(asset, account_named(REGULATOR), viewers[asset].pool_key(), keeper.pool_key())
+            opening = OpenPool(asset, genesis_account_id(REGULATOR), viewers[asset].pool_key(), keeper.pool_key())
             await send([opening], *keypairs.values())
             keys[asset] = (await client.view(PoolLine, "pool", asset)).statement.keys
-            made = Contents.new(ticket(deliverer), most * count), Contents.new(ticket(deliverer), 0)
+            made = NoteContents.new(ticket(deliverer), most * count), NoteContents.new(ticket(deliverer), 0)
             leg = prove_leg({}, made, keys[asset], entering=most * count)
-            entry = await send([EnterPool(account_named(deliverer), asset, most * count, leg)], *keypairs.values())
+            entry = await send([EnterPool(genesis_account_id(deliverer), asset, most * count, leg)], *keypairs.values())
             held[asset] = {note_id(entry, 0): made[0]}
         for _ in range(count):
             operations, signing, change = [], [keypairs["ICBC"]], []
             for asset, deliverer, receiver, most in sides:
                 (note,) = held[asset].values()
-                paid = Contents.paid(ticket(receiver), generator.randint(1, most), seeds[deliverer], held[asset])
-                change.append(Contents.new(ticket(deliverer), note.amount - paid.amount))
+                paid = NoteContents.for_payment(
+                    ticket(receiver), generator.randint(1, most), seeds[deliverer], held[asset]
+                )
+                change.append(NoteContents.new(ticket(deliverer), note.amount - paid.amount))
                 operations.append(TransferNotes(asset, prove_leg(held[asset], (change[-1], paid), keys[asset])))
                 signing.append(note_keypair(seeds[deliverer], note.ticket))
             trade = await send(operations, *signing)
@@ -116,7 +118,7 @@ async def settle_trades(count: int) -> tuple[list[tuple[NoteLeg, ...]], list[byt
 
         trades, others = [], []
         for height in range(1, await client.final_height() + 1):
-            for signed, code in await transactions_of(client, cluster.genesis, await client.block(height)):
+            for signed, code in await fetch_transactions(client, cluster.genesis, await client.block(height)):
                 first, *_ = operations = (None,) if code else signed.transaction.operations
                 if isinstance(first, OpenPool):
                     others += [key.key + key.proof for key in (first.regulator_key, first.keeper_key)]
@@ -180,7 +182,7 @@ def main() -> None:
     amounts = [(generator.getrandbits(64), generator.getrandbits(64)) for _ in range(arguments.rounds + 1)]
 
     def we_prove(number: int) -> bool:
-        outputs = [Contents.new(ticket, amount) for amount in amounts[number]]
+        outputs = [NoteContents.new(ticket, amount) for amount in amounts[number]]
         return bool(prove_leg({}, outputs, keys, entering=sum(amounts[number])))
 
     def crate_proves(number: int) -> bool:

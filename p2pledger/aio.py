@@ -26,9 +26,10 @@ from anyio.from_thread import BlockingPortal
 
 import p2pledger.client.api
 from p2pledger import sync
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
-from p2pledger.client.api.client import News, Outcome
+from p2pledger.client.api.client import Outcome, ProgressUpdate
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
@@ -169,7 +170,7 @@ class Stream(sync.Buffered[_T]):
         await _finished(self._close)
 
 
-def _awaited_entry(
+def _to_async_context(
     opening: Callable[_P, _Opened], wrap: Callable[[_Opened], _T]
 ) -> Callable[_P, AbstractAsyncContextManager[_T]]:
     """Turn a blocking ``opening`` function into an async context manager that does not block the event loop."""
@@ -193,17 +194,17 @@ class Client(WrappedClient, _Awaited[low.Client]):
     """The asyncio version of ``p2pledger.Client``. All its methods are awaited."""
 
     blocking: sync.Client
-    connect = staticmethod(_awaited_entry(sync.Client.connect, lambda blocking: Client(blocking)))
+    connect = staticmethod(_to_async_context(sync.Client.connect, lambda blocking: Client(blocking)))
 
     def at(self, at: str | int) -> AbstractAsyncContextManager[Earlier]:
         """Query an earlier state: ``async with client.at("2026-03-02") as past``."""
-        return _awaited_entry(self.blocking.at, Earlier)(at)
+        return _to_async_context(self.blocking.at, Earlier)(at)
 
     async def settlements(self) -> Stream[tuple[Outcome, ...]]:
         """Return a stream of the final outcomes of this client's transactions, from now on."""
         return Stream(self.blocking.portal, await self.run_trio(as_task(self.inner.settlements)))
 
-    async def follow(self) -> Stream[tuple[News, ...]]:
+    async def follow(self) -> Stream[tuple[ProgressUpdate, ...]]:
         """Return a stream of the progress of this client's transactions from now on, also before they are final."""
         return Stream(self.blocking.portal, await self.run_trio(self.inner.follow))
 
@@ -236,7 +237,7 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
         return Stream(self.blocking.portal, self.inner.executions(account, after=after, until=until))
 
 
-connect = _awaited_entry(sync.connect, Ledger)
+connect = _to_async_context(sync.connect, Ledger)
 """The asyncio version of ``p2pledger.connect``, with the same arguments. Use it in ``async with``."""
 
 
@@ -299,7 +300,7 @@ class Cluster(WrappedCluster, _Awaited["local.Cluster"]):
         self, member: str = "", node: str = "", *, oversees: bool = False
     ) -> AbstractAsyncContextManager[Client]:
         """Open a low-level client as a party: ``async with cluster.connect("broker-1") as client``."""
-        return _awaited_entry(self.blocking.client, Client)(member, node, oversees=oversees)
+        return _to_async_context(self.blocking.client, Client)(member, node, oversees=oversees)
 
 
 class Relayer(WrappedRelayer, _Awaited["relayer.Relayer"]):
@@ -324,7 +325,7 @@ class LinkedLedgers(WrappedLinkedLedgers, _Awaited["linked.LinkedLedgers"]):
         return Relayer(await _opened(partial(self.blocking.relayer, by)))
 
 
-connect_linked = _awaited_entry(sync.connect_linked, LinkedLedgers)
+connect_linked = _to_async_context(sync.connect_linked, LinkedLedgers)
 """``p2pledger.connect_linked`` for ``async with`` in asyncio, with the same arguments."""
 
 
@@ -373,3 +374,6 @@ def run_node(
 
     host = partial(hosted_node.HostedNode, directory, member, outbox, ready_within_s)
     return embedded.run_in_asyncio(host, sync.Ledger.opened, Ledger)
+
+
+add_released_names(__name__)

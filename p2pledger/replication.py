@@ -19,8 +19,8 @@ from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Diverged, EntriesPruned, Entry, MachineFailed, ReplicaStopped
-from p2pledger.client.replica.link import Payment, proved_account
-from p2pledger.client.replica.replica import Bridge, MachineT, Replica, Settings, open_replica
+from p2pledger.client.replica.link import Payment, resolve_verified_account
+from p2pledger.client.replica.replica import LoopBridge, MachineT, Replica, Settings, open_replica
 from p2pledger.client.replica.state import Disagreement, StateMachine
 from p2pledger.primitives.errors import InvalidInput
 
@@ -83,10 +83,10 @@ async def account_id(ledger: Ledger | aio.Ledger, name: str) -> bytes:
     Raises InvalidInput ``unknown_account``.
     """
     inner, bridge = _bridged(ledger)
-    return await bridge(lambda: proved_account(inner.client, LightClient(inner.client.genesis), name))
+    return await bridge(lambda: resolve_verified_account(inner.client, LightClient(inner.client.genesis), name))
 
 
-def _bridged(ledger: Ledger | aio.Ledger) -> tuple[Ledger, Bridge]:
+def _bridged(ledger: Ledger | aio.Ledger) -> tuple[Ledger, LoopBridge]:
     if isinstance(ledger, Ledger):
 
         def directly(call: Callable[[], Awaitable[_T]]) -> Awaitable[_T]:

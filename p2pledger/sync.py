@@ -29,10 +29,11 @@ import trio
 from anyio.from_thread import BlockingPortal, start_blocking_portal
 
 import p2pledger.client.api
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access import connecting
 from p2pledger.client.api import client as low
 from p2pledger.client.api import ledger as api
-from p2pledger.client.api.client import News, Outcome
+from p2pledger.client.api.client import Outcome, ProgressUpdate
 from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import defer
@@ -255,7 +256,7 @@ class Client(WrappedClient, Blocking[low.Client]):
         """Return a stream of the final outcomes of this client's transactions, from now on."""
         return Stream(self.portal, self.run_trio(as_task(self.inner.settlements)))
 
-    def follow(self) -> Stream[tuple[News, ...]]:
+    def follow(self) -> Stream[tuple[ProgressUpdate, ...]]:
         """Return a stream of the progress of this client's transactions from now on, also before they are final."""
         return Stream(self.portal, self.run_trio(self.inner.follow))
 
@@ -465,3 +466,6 @@ def run_node(directory: str | Path, *, member: str = "", outbox: str | Path = ""
     from p2pledger.cluster import embedded, hosted_node
 
     return embedded.BlockingNode(hosted_node.HostedNode(directory, member, outbox, ready_within_s), Ledger.opened)
+
+
+add_released_names(__name__)

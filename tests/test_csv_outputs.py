@@ -9,7 +9,7 @@ from decimal import Decimal
 
 import pytest
 
-from p2pledger.primitives.text.csv_writer import compact_csv, csv_lines, original_text
+from p2pledger.primitives.text.csv_writer import compact_csv, csv_lines, unescape_cell
 from tests.source.modules import PACKAGE, modules, parsed
 
 EXEMPT = {
@@ -107,7 +107,7 @@ def test_text_stays_text_and_numbers_stay_numbers(write) -> None:
     titles, *rows, last = csv.reader(io.StringIO(text.removeprefix("\ufeff"), newline=""))
     assert (text[0], titles, last) == ("\ufeff", ["'=title", "value"], ["", "7"])
     assert rows == [[each, "-1.50"] for each in (*(f"'{each}" for each in converted), *kept)]
-    assert [original_text(cell) for cell, _ in rows] == [*converted, *kept]
+    assert [unescape_cell(cell) for cell, _ in rows] == [*converted, *kept]
     assert '"x;=1"' in text
 
 

@@ -301,7 +301,7 @@ async def test_leaving_the_block_waits_for_a_slow_peer_that_keeps_reading(monkey
             for _ in range(400):
                 await origin.publish("t", bytes(1_500))
 
-    monkeypatch.setattr("p2pledger.engine.gossip.driver._CONFIRM_PATIENCE_MS", 2_000)
+    monkeypatch.setattr("p2pledger.engine.gossip.driver._CONFIRM_TIMEOUT_MS", 2_000)
     async with gossip.listen(validate=validate) as receiver:
         await anyio.to_thread.run_sync(anyio.run, publish, receiver.address)
         assert (receiver.counters.received, caplog.text) == (400, "")
@@ -478,8 +478,8 @@ async def test_a_frozen_peer_is_left_behind_and_its_loss_reported(caplog):
 @pytest.mark.slow
 @pytest.mark.usefixtures("new_interpreters")
 async def test_frozen_peers_are_awaited_together_and_reported_at_the_end(monkeypatch, caplog):
-    monkeypatch.setattr("p2pledger.engine.gossip.driver._CONFIRM_PATIENCE_MS", 500)
-    monkeypatch.setattr("p2pledger.engine.gossip.transport._PUBLISHER_PATIENCE_S", 1.0)
+    monkeypatch.setattr("p2pledger.engine.gossip.driver._CONFIRM_TIMEOUT_MS", 500)
+    monkeypatch.setattr("p2pledger.engine.gossip.transport._PUBLISHER_TIMEOUT_S", 1.0)
     async with AsyncExitStack() as processes, gossip.listen() as node:
         for _ in range(2):
             await processes.enter_async_context(frozen_receiver(node.address))

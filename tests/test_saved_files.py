@@ -177,7 +177,7 @@ def test_no_reader_bypasses_the_limits_of_the_parsers() -> None:
 
 
 def test_no_file_is_read_whole_before_its_size_is_checked() -> None:
-    readers = {"text_of", "json_of", "toml_of", "parse_json", "parse_toml", "contracts_in"}
+    readers = {"decode_text", "parse_json_file", "parse_toml_file", "parse_json", "parse_toml", "contracts_in"}
     for path in mentioning("read_bytes"):
         for function in ast.walk(parsed(path)):
             if isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):

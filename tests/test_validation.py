@@ -282,8 +282,8 @@ def test_a_validator_gives_the_same_verdict(code):
         pool.add(HeldBatch(data, checked, 0, 0))
     outcome = Outcome(chain.state, b"", b"", chain.state_root, Block.decode(good.block).header.parent_receipts_root)
     proposals = Proposals(genesis, bytes(32), node_chain.Chain(parent, outcome), pool, EmptyArchive())
-    proposals.ask(Block.decode(full.block), b"")
-    assert [verdict.reason for verdict in proposals.verdicts(chain.time_ms, 0)] == [code]
+    proposals.request_verdict(Block.decode(full.block), b"")
+    assert [verdict.reason for verdict in proposals.collect_verdicts(chain.time_ms, 0)] == [code]
 
 
 # Real clusters, and the reference core

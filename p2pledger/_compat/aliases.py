@@ -12,7 +12,7 @@ or a name that is sent, stored or printed. Do not rename those, or the names tha
 """
 
 import sys
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from types import FunctionType
 from typing import Any
 
@@ -51,6 +51,11 @@ def alias_members(base: type[Any], names: Mapping[str, str]) -> None:
 
     link_all(base)
     base.__init_subclass__ = classmethod(init_subclass)  # type: ignore[assignment]
+
+
+def find_poll(peer: object) -> Callable[[int], Any] | None:
+    """Return a peer's ``poll`` method. A user's peer that inherits from none of our classes has no alias for it."""
+    return getattr(peer, "poll", None) or getattr(peer, "look_around", None)
 
 
 def _link(cls: type[Any], old: str, new: str) -> None:

@@ -395,7 +395,7 @@ DISSOLVED: Final = frozenset({"p2pledger.ledger.market.dealings"})
 NAMES: Final[Mapping[str, Mapping[str, str]]] = MappingProxyType(
     {
         "p2pledger.cli.governance.validators": {"validator_sets": "p2pledger.cluster.validator_sets:validator_sets"},
-        "p2pledger.cli.trading.market": {"object_of": "p2pledger.client.api.outcomes:object_of"},
+        "p2pledger.cli.trading.market": {"object_of": "p2pledger.client.api.outcomes:created_record_id"},
         "p2pledger.cli.proofs.certificate": {
             "export_finality": "p2pledger.oversight.verification.finality:export_finality"
         },

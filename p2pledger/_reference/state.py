@@ -385,7 +385,7 @@ class Branch:
         answers `block_full` where the rules would.
 
         `matches` is what is left of the block's budget for trading orders (`MatchBudget` in ledger/rule.py).
-        With `gas` (`GasBudget.for_core` in ledger/gas.py) the compiled core also executes plain calls of programs.
+        With `gas` (`GasBudget.to_core_tuple` in ledger/gas.py) the compiled core also executes plain calls of programs.
         """
         with self._owned() as tables:
             if not isinstance(columns, Columns):

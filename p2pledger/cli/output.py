@@ -24,8 +24,8 @@ from unicodedata import combining, east_asian_width
 from p2pledger.cli.layout import AFTER_REFUSAL
 from p2pledger.cli.marks import marking, stale_field
 from p2pledger.cli.options import CsvOption, with_groups_expanded, with_signature
-from p2pledger.client.api.references import TYPED
-from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, leaves
+from p2pledger.client.api.references import TYPED_ARGUMENTS
+from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, leaf_exceptions
 
 if TYPE_CHECKING:
     from p2pledger.primitives.responses.views import ShortLine
@@ -119,10 +119,10 @@ def lacks_text(line: ShortLine) -> str:
 
 def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] = ()) -> None:
     """Explain a refusal: its reason, the shortfalls in ``lacks``, the rule, and the next step."""
-    from p2pledger.primitives.notation.operations import NAMES
-    from p2pledger.primitives.reasons import Reason, sentence_of
+    from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
+    from p2pledger.primitives.reasons import Reason, reason_message
 
-    say(sentence_of(code))
+    say(reason_message(code))
     for each in lacks:
         say(f"  who:   {each}")
         rule = re.sub(r"^leg \d+$", "", rule)  # the number of a leg says nothing beside that
@@ -130,7 +130,7 @@ def say_refusal(code: int, rule: str, operation: str = "", lacks: Iterable[str] 
         say(f"  rule:  {rule}")
     if code in (Reason.PROGRAM_REVERTED, Reason.OUT_OF_GAS, Reason.PROGRAM_FAULT, Reason.PROGRAM_LIMIT):
         return  # The program's source explains it, and the reference does not.
-    page = f"operations {operation}" if operation.replace("-", "_") in NAMES else "operations"
+    page = f"operations {operation}" if operation.replace("-", "_") in OPERATIONS_BY_NAME else "operations"
     otherwise = f"'p2pledger docs {page}' lists the preconditions and refusals"
     say(f"  next:  {AFTER_REFUSAL.get(Reason(code).title, otherwise)}")
 
@@ -265,7 +265,7 @@ def command(function: Callable[..., Result]) -> Callable[..., Result]:
 
     @wraps(function)
     def run(*args: Any, **kwargs: Any) -> Result:
-        token = TYPED.set(kwargs)
+        token = TYPED_ARGUMENTS.set(kwargs)
         with marking(kwargs):
             try:
                 for name, value in kwargs.items():
@@ -275,7 +275,7 @@ def command(function: Callable[..., Result]) -> Callable[..., Result]:
             except BaseException as error:
                 _leave(error, as_json=bool(kwargs.get("as_json")))
             finally:
-                TYPED.reset(token)
+                TYPED_ARGUMENTS.reset(token)
 
     return run
 
@@ -293,7 +293,7 @@ def _check_number(name: str, value: object) -> None:
 
 def root_cause(error: BaseException) -> BaseException:
     """Return the error to report from a group: an interruption, else the first of our own, else the first."""
-    causes = leaves(error)
+    causes = leaf_exceptions(error)
     for kind in (KeyboardInterrupt, P2PLedgerError):
         for leaf in causes:
             if isinstance(leaf, kind):

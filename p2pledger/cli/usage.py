@@ -72,10 +72,10 @@ def narrowed(app: typer.Typer, arguments: Sequence[str]) -> typer.Typer:
 def native_money(text: str) -> int:
     """Parse an amount of native money, which has no decimals: 5000, 5,000 or 5 000."""
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.text.amounts import units_of
+    from p2pledger.primitives.text.amounts import parse_amount
 
     try:
-        amount = units_of(text, 0, "native money")
+        amount = parse_amount(text, 0, "native money")
     except InvalidInput as error:
         raise typer.BadParameter(str(error)) from None
     if not amount:

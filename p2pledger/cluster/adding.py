@@ -21,9 +21,9 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.access.added_nodes import AddedNode, spare_directory
-from p2pledger.client.access.consortium import MAX_VALIDATORS, node_directory, suggestion
-from p2pledger.client.access.directory import trouble_of
+from p2pledger.client.access.added_nodes import AddedNode, inactive_node_directory
+from p2pledger.client.access.consortium import MAX_VALIDATORS, node_directory, suggest_name
+from p2pledger.client.access.directory import describe_node_faults
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
 from p2pledger.client.access.node_selection import health_of
 from p2pledger.client.access.remote import TableReader, table_rows
@@ -47,9 +47,9 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, Change, SeatValidator
 from p2pledger.primitives.market.governance import Propose
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import RoleNumber
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 
 _POLL_S: Final = 0.1
 _REPORT_EVERY_S: Final = 3.0
@@ -104,7 +104,7 @@ class Addition:
 
     def _check(self) -> None:
         nodes, name = self.nodes, self.name
-        is_plain = name_is_clean(name) and name == name.strip() and not {"/", ","} & set(name)
+        is_plain = is_valid_name(name) and name == name.strip() and not {"/", ","} & set(name)
         if not is_plain or not 0 < len(name.encode()) <= 64 or name.startswith("."):
             hint = "Use up to 64 bytes of printable characters, without a slash, a comma or a leading dot"
             raise InvalidInput(f"a node cannot be called {name[:80]!r}", hint=hint, code="bad_name")
@@ -129,9 +129,9 @@ class Addition:
     @asynccontextmanager
     async def _voters(self) -> AsyncIterator[tuple[Ledger, Voters]]:
         nodes, seats = self.nodes, self.nodes.validators()
-        able = [node.name for node in nodes.in_quorum() if seats.signer_of(node.key) is not None]
+        able = [node.name for node in nodes.in_quorum() if seats.signer_index(node.key) is not None]
         if not able:
-            why, hint = trouble_of(nodes.states()), "Restart nodes or heal the network first"
+            why, hint = describe_node_faults(nodes.states()), "Restart nodes or heal the network first"
             raise InvalidInput("no vote can be held without a quorum", why=why, hint=hint, code="no_quorum")
         async with self.connect(able[0]) as client:
             keypairs = [*load_keys(nodes.directory).values(), *nodes.consortium.node_keys.values()]
@@ -140,7 +140,7 @@ class Addition:
 
     async def _admit(self, roles: tuple[RoleNumber, ...]) -> None:
         directory, name = self.nodes.directory, self.name
-        spare = spare_directory(directory, name)
+        spare = inactive_node_directory(directory, name)
         is_known = (spare / KEY_FILE).exists()
         node_key = load_keypair(spare) if is_known else self._new_key("node")
         reader = AdmitReader(name, node_key.public_key)
@@ -176,7 +176,7 @@ class Addition:
             if proposal:
                 await voters.enact(proposal)
             self._check_roles(await _roles_of(client, name) or ())  # An earlier call may have proposed others.
-            await _fund(ledger, account_named(voters.proposer), account_named(name))
+            await _fund(ledger, genesis_account_id(voters.proposer), genesis_account_id(name))
 
     def _new_key(self, purpose: str) -> Keypair:
         seed = self.nodes.consortium.seed
@@ -185,7 +185,7 @@ class Addition:
     async def _enter(self) -> None:
         """Complete the node's folder, and move it into the cluster."""
         nodes, name = self.nodes, self.name
-        spare, folder = spare_directory(nodes.directory, name), node_directory(nodes.directory, name)
+        spare, folder = inactive_node_directory(nodes.directory, name), node_directory(nodes.directory, name)
         sources = [node.directory for node in nodes if node.is_running]
 
         def fill() -> None:
@@ -259,7 +259,7 @@ def _role_numbers(roles: Sequence[str]) -> tuple[RoleNumber, ...]:
     known = {role.name.lower(): role for role in RoleNumber if role}
     for role in roles:
         if role not in known:
-            raise InvalidInput(f"there is no role {role[:80]!r}", hint=suggestion(role, list(known)), code="usage")
+            raise InvalidInput(f"there is no role {role[:80]!r}", hint=suggest_name(role, list(known)), code="usage")
     return tuple(sorted({known[role] for role in roles}))
 
 
@@ -295,7 +295,7 @@ async def _is_admitted(client: Client, reader: AdmitReader) -> bool:
 async def _roles_of(client: Client, name: str) -> tuple[str, ...] | None:
     """Return a member's roles, or None if there is no such member."""
     try:
-        return (await client.party(account_named(name))).roles
+        return (await client.party(genesis_account_id(name))).roles
     except RequestFailed as error:
         if error.code != "unknown_account":
             raise

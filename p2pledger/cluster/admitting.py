@@ -6,14 +6,14 @@ from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.access.cards import Card, toml_lines
+from p2pledger.client.access.cards import InstitutionCard, toml_lines
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.development import STAKED
+from p2pledger.client.access.development import STAKED_ENGINES
 from p2pledger.client.access.institution import Institution
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.market.changes import OpenRegister
-from p2pledger.primitives.text.typed_text import Say, silent
+from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note
 
 __all__ = ["write_admission"]
 
@@ -21,7 +21,9 @@ _FILE: Final = "admission.toml"
 _REGISTERS_FILE: Final = "registers.toml"
 
 
-def write_admission(institution: Institution, *, is_new_key: bool = False, say: Say = silent) -> Path | None:
+def write_admission(
+    institution: Institution, *, is_new_key: bool = False, say: NoteCallback = ignore_note
+) -> Path | None:
     """Write an institution's admission proposal for ``p2pledger network proposal make``, and return its path.
 
     Return None if the genesis already admits the institution, or admits anybody.
@@ -32,7 +34,7 @@ def write_admission(institution: Institution, *, is_new_key: bool = False, say: 
     card, genesis = institution.card, load_genesis(institution.directory)
     is_public = genesis.profile == "public"
     changes: list[dict[str, object]] = []
-    has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None
+    has_seat = genesis.validator_set.signer_index(bytes.fromhex(card.node_key)) is not None
     needs_seat = card.is_validator and genesis.engine == "simplex" and not has_seat
     is_member = is_new_key or any(member.name == card.name for member in genesis.members)
     registers = [] if is_new_key or not card.is_member else _new_registers(card, genesis)
@@ -47,7 +49,7 @@ def write_admission(institution: Institution, *, is_new_key: bool = False, say: 
     elif registers:  # Older rules would refuse the whole admission.
         path = _write(institution.directory / _REGISTERS_FILE, f"Registers for {card.name}", registers, say)
         say(f"a register needs rules version {OpenRegister.rules_version}: once that is in force, propose {path}")
-    produces_by_stake = card.is_validator and not has_seat and genesis.engine in STAKED
+    produces_by_stake = card.is_validator and not has_seat and genesis.engine in STAKED_ENGINES
     if card.weight != 1 and not (has_seat or needs_seat or is_new_key):
         say(f"warning: the weight of {card.name} has no effect, since it gets no seat")
     if produces_by_stake and not is_new_key:
@@ -70,14 +72,16 @@ def write_admission(institution: Institution, *, is_new_key: bool = False, say: 
     return _write(institution.directory / _FILE, title, changes, say, replaces=is_new_key)
 
 
-def _new_registers(card: Card, genesis: Genesis) -> list[dict[str, object]]:
+def _new_registers(card: InstitutionCard, genesis: Genesis) -> list[dict[str, object]]:
     founded = {register.code for register in genesis.registers}
     return [
         {"do": "open_register", "register": code, "keeper": card.name} for code in card.registers if code not in founded
     ]
 
 
-def _write(path: Path, title: str, changes: Sequence[dict[str, object]], say: Say, *, replaces: bool = False) -> Path:
+def _write(
+    path: Path, title: str, changes: Sequence[dict[str, object]], say: NoteCallback, *, replaces: bool = False
+) -> Path:
     text = toml_lines({"title": title}) + "".join(f"\n[[change]]\n{toml_lines(change)}" for change in changes)
     if replaces or not path.exists():  # Who joins again for newer addresses keeps the file that it has.
         write_durably(path, text.encode())

@@ -9,7 +9,7 @@ from p2pledger.client.access.consortium import Consortium, load_node_key
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import suggest_name
 
 __all__ = ["approve", "require_network"]
 
@@ -32,7 +32,7 @@ def approve(proposal: ProposalT, file: Path, validator: str, directory: Path) ->
     consortium = Consortium.load(directory)
     seats = stored_nodes(directory)
     if validator not in seats:
-        hint = suggestion(validator, list(seats))
+        hint = suggest_name(validator, list(seats))
         raise InvalidInput(f"there is no node {validator!r}", hint=hint, code="unknown_node")
     require_network(proposal, file, consortium)
     proposal = proposal.approved_by(load_node_key(directory, seats[validator]))

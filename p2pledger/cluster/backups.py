@@ -22,7 +22,7 @@ from tempfile import TemporaryDirectory, mkdtemp
 from typing import IO, Final
 
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.institution import Institution, filling
+from p2pledger.client.access.institution import Institution, populate_empty_directory
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine import system
 from p2pledger.engine.directory.config import (
@@ -39,13 +39,13 @@ from p2pledger.engine.server.scrubbing import Progress
 from p2pledger.engine.server.store_copies import copy_chain
 from p2pledger.engine.signers.files import PROTECTED_SCHEMA
 from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
-from p2pledger.engine.signers.passphrases import for_new_key
+from p2pledger.engine.signers.passphrases import passphrase_for_new_key
 from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
-from p2pledger.engine.storage.copies import anchor_of, checked_height, copy_database, hand_over
+from p2pledger.engine.storage.copies import copy_database, read_anchor_height, reassign_store, verify_block_log
 from p2pledger.engine.storage.damage_reports import report_damage
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import remove_durably, sync_directory
-from p2pledger.engine.storage.log_recovery import complete_chain, logged_entries
+from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -66,7 +66,7 @@ _KEPT: Final = re.compile(
 
 def back_up(institution: Institution, path: Path) -> int:
     """Write a backup to a new file atomically, whether or not the node is running. Return the backup's final height."""
-    directory, folder = institution.directory, institution.folder
+    directory, folder = institution.directory, institution.node_folder
     network_id, height = load_genesis(directory).network_id, 0
     if path.exists():
         raise InvalidInput(
@@ -78,7 +78,7 @@ def back_up(institution: Institution, path: Path) -> int:
         scratch = Path(stack.enter_context(TemporaryDirectory(prefix=f"{path.name}.partial-", dir=path.parent)))
         files = copy_chain(folder, scratch, stack)
         if (scratch / CHAIN_FILE).exists():
-            height = checked_height(scratch, partial(_is_beyond_repair, folder))
+            height = verify_block_log(scratch, partial(_is_beyond_repair, folder))
             _require_anchor(scratch, network_id)
             files[folder / CHAIN_FILE] = stack.enter_context((scratch / CHAIN_FILE).open("rb"))
         with (scratch / "backup").open("wb") as out:
@@ -115,7 +115,7 @@ def _is_beyond_repair(folder: Path, item: int | bytes) -> bool:
 
 def _require_anchor(scratch: Path, network_id: bytes) -> None:
     """Raise DamagedStore if the copied block log is pruned, and its anchor snapshot is missing or damaged."""
-    if anchor := anchor_of(scratch):
+    if anchor := read_anchor_height(scratch):
         snapshot, _ = Snapshots(scratch / SNAPSHOTS_FOLDER, network_id=network_id).newest(at_most_height=anchor)
         if snapshot is None or snapshot.height != anchor:
             why, hint = (
@@ -151,7 +151,7 @@ def restore(
 
     Raises BadConfiguration ``bad_backup`` or DamagedStore, and then leaves the directory empty.
     """
-    with filling(directory):
+    with populate_empty_directory(directory):
         try:
             _unpack(path, directory)
         except (zipfile.BadZipFile, zlib.error, EOFError, KeyError, TypeError, ValueError, RuntimeError) as error:
@@ -159,8 +159,8 @@ def restore(
             raise BadConfiguration(what, where=str(path), why=str(error), hint=hint, code="bad_backup") from None
         institution = Institution.load(directory)
         institution.network()
-        folder, config = institution.folder, load_config(institution.folder)
-        height = checked_height(folder, bool) if (folder / CHAIN_FILE).exists() else 0
+        folder, config = institution.node_folder, load_config(institution.node_folder)
+        height = verify_block_log(folder, bool) if (folder / CHAIN_FILE).exists() else 0
         if address or listen:
             host, port = host_and_port(listen or address)
             config = replace(config, address=address or config.address, listen_host=host, listen_port=port)
@@ -168,7 +168,7 @@ def restore(
         institution = replace(institution, card=replace(institution.card, address=config.address).check())
         institution.member_key_file.parent.mkdir(mode=0o700)
         if member_key is not None:
-            institution.take_member_key(member_key)
+            institution.import_member_key(member_key)
         return rekey(institution, encrypt=encrypt, token=token), height
 
 
@@ -204,18 +204,18 @@ def rekey(
     The new key is encrypted, generated in a ``token``, or an unused external ``key``; by default it is protected like
     the old one. If the call is interrupted, the node cannot vote with the old key, and a second call finishes the work.
     """
-    folder, network_id = institution.folder, load_genesis(institution.directory).network_id
+    folder, network_id = institution.node_folder, load_genesis(institution.directory).network_id
     old_key = institution.card.node_key
-    with institution.stopped():
+    with institution.lock_node_directory():
         if key is not None:
             _require_unused(institution, key)
         elif not encrypt and token is None:
             encrypt, token = _protection_of(folder)
         keypair = key or (token.generate_for(folder.name, "node") if token else Keypair.from_seed(os.urandom(32)))
-        passphrase = for_new_key(folder / KEY_FILE) if encrypt else None
+        passphrase = passphrase_for_new_key(folder / KEY_FILE) if encrypt else None
         contacts = Contacts.load(folder) or Contacts()
-        with suppress(DamagedStore, UnknownFormat):  # hand_over reports a chain.db that it cannot use.
-            complete_chain(folder, logged_entries(folder))
+        with suppress(DamagedStore, UnknownFormat):  # reassign_store reports a chain.db that it cannot use.
+            apply_log_entries(folder, logged_entries(folder))
         if old := [*folder.glob(KEY_FILE), *folder.glob(f"{VOTES_FILE}*"), *folder.glob(VIEW_FILE)]:
             retired = Path(mkdtemp(prefix=f"retired-{old_key[:8]}-", dir=folder))
             for file in old:
@@ -226,7 +226,7 @@ def rekey(
         remove_durably(folder / SESSION_KEY_FILE)
         contacts.by_key.pop(bytes.fromhex(old_key), None)
         contacts.save(folder)
-        hand_over(folder, network_id, keypair.public_key)
+        reassign_store(folder, network_id, keypair.public_key)
         institution = replace(institution, card=replace(institution.card, node_key=keypair.public_key.hex()))
         institution.save_card()
         if encrypt or keypair.is_external:
@@ -267,7 +267,7 @@ def _require_unused(institution: Institution, key: Keypair) -> None:
     card, public_key = institution.card, key.public_key.hex()
     known = {card.node_key, card.member_key, *(one.key.hex() for one in institution.contacts())}
     known |= {seat.key.hex() for seat in load_genesis(institution.directory).validator_set.members}
-    if public_key in known or any(institution.folder.glob(f"retired-{public_key[:8]}-*")):
+    if public_key in known or any(institution.node_folder.glob(f"retired-{public_key[:8]}-*")):
         why, hint = "with a new vote log, the key could contradict its earlier votes", "Make a new key in the signer"
         raise InvalidInput("this node key is in use, or was used before", why=why, hint=hint, code="key_in_use")
     key.unlock()

@@ -30,7 +30,7 @@ from p2pledger.cluster.snapshots import (
     unnamed,
     world_of,
 )
-from p2pledger.engine.server.running import Standing
+from p2pledger.engine.server.running import ChainStatus
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
@@ -147,17 +147,17 @@ class Worlds:
         if (nodes.ahead_ms, nodes.faults) != (world.ahead_ms, world.faults) or not all(node.is_ready for node in nodes):
             return False
         with suppress(NodeFailed):
-            return _one_of(await _of_all(nodes, Node.standing)) == Standing(world.height, world.block, at_rest=True)
+            return _one_of(await _of_all(nodes, Node.standing)) == ChainStatus(world.height, world.block, at_rest=True)
         return False
 
-    async def _close_at_rest(self) -> Standing:
+    async def _close_at_rest(self) -> ChainStatus:
         """Close all validators at the same final height, with no transactions in flight.
 
         An engine that always produces blocks is never idle. Its nodes are closed together, and the lowest height
         counts. A node without a seat may be behind or down, since it has cast no votes that others could contradict.
         """
         seats = self._nodes.validators()
-        nodes = [node for node in self._nodes if seats.signer_of(node.key) is not None]
+        nodes = [node for node in self._nodes if seats.signer_index(node.key) is not None]
         for node in self._nodes:
             if (node.is_paused and node.is_running) or (node in nodes and not node.is_ready):
                 raise InvalidInput(
@@ -186,12 +186,12 @@ class Worlds:
         common = self._common_heights.get(name, 0)
         self._common_heights = {one: min(common, height) for one, height in self._common_heights.items()}
         for client in tuple(self._clients):
-            await client.go_back(common)
+            await client.roll_back(common)
 
     async def _open(self, nodes: Iterable[Node]) -> None:
         """Start the closed or ended nodes. Clients reconnect on demand, since there may be many."""
         for client in self._clients:
-            client.rest()
+            client.suspend_session()
         was_closed = {node: node.is_closed for node in nodes}
         await self._nodes.start([node.name for node in was_closed])
         for node, is_followed in was_closed.items():
@@ -199,7 +199,7 @@ class Worlds:
                 self._follow(node)
 
 
-def _one_of(standings: Sequence[Standing]) -> Standing | None:
+def _one_of(standings: Sequence[ChainStatus]) -> ChainStatus | None:
     """Return the nodes' common final block if all are idle at the same one, else None."""
     return standings[0] if standings[0].at_rest and len(set(standings)) == 1 else None
 

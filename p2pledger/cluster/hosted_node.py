@@ -40,7 +40,7 @@ from p2pledger.engine.rpc.health import Health
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.primitives.errors import InvalidInput, NodeStopped, leaves
+from p2pledger.primitives.errors import InvalidInput, NodeStopped, leaf_exceptions
 
 
 class HostedNode:
@@ -57,7 +57,7 @@ class HostedNode:
         self._cluster, self._ahead_ms = _lone_validator(directory), 0
         if self._cluster is None:
             institution = Institution.load(directory)
-            self.genesis, self.config = institution.node_genesis(), load_config(institution.folder)
+            self.genesis, self.config = institution.node_genesis(), load_config(institution.node_folder)
         else:
             self.genesis, self._ahead_ms = self._cluster.genesis, clocks_ahead_ms(directory)
             self.config = replace(load_config(node_directory(directory, self._cluster.validators[0])), peers=())
@@ -151,7 +151,7 @@ class HostedNode:
                     finish(self._directory, [self.config.name])  # A restore may have been interrupted.
                 trio.run(self._run, held)
         except BaseException as error:
-            first, *others = leaves(error)
+            first, *others = leaf_exceptions(error)
             self.ended.set_exception(error if others else first)
         else:
             self.ended.set_result(None)

@@ -8,7 +8,7 @@ from pathlib import Path
 from p2pledger.client.access.directory import ClusterState, is_institution
 from p2pledger.engine.directory.config import CONFIG_FILE, ServerConfig, load_config
 from p2pledger.engine.network.transport.listening import local_host
-from p2pledger.engine.rpc.connection import Place
+from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.primitives.errors import InvalidInput
 
 
@@ -31,7 +31,7 @@ def folder_of(directory: Path, node: str = "") -> Path:
     raise InvalidInput(what, where=str(directory), why=why, hint=hint, code="no_index")
 
 
-def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
+def places_of(config: ServerConfig, key: bytes) -> Sequence[Endpoint]:
     """Return a local node's current address in a list, which is empty if its port is unknown.
 
     A cluster's node gets a new port at each start, so its configuration does not have the port.
@@ -39,4 +39,4 @@ def places_of(config: ServerConfig, key: bytes) -> Sequence[Place]:
     port, state = config.listen_port, ClusterState.load(config.directory.parent.parent)
     if state is not None:
         port = next((node.port for node in state.nodes if node.name == config.name and node.is_alive), port)
-    return [Place(local_host(config.listen_host), port, key)] if port else []
+    return [Endpoint(local_host(config.listen_host), port, key)] if port else []

@@ -18,14 +18,20 @@ from typing import Self
 import trio
 
 from p2pledger.client.access.added_nodes import added_nodes
-from p2pledger.client.access.consortium import BROKERS, NETWORK_NAME, Consortium, MemberPlan
+from p2pledger.client.access.consortium import BROKER_COUNT, NETWORK_NAME, Consortium, MemberPlan
 from p2pledger.client.access.development import finality_s
-from p2pledger.client.access.directory import ClusterState, NodeState, is_cluster, refuse_foreign, trouble_of
+from p2pledger.client.access.directory import (
+    ClusterState,
+    NodeState,
+    describe_node_faults,
+    is_cluster,
+    require_no_foreign_files,
+)
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.access.keyfiles import load_keys
 from p2pledger.client.access.remote import open_wallet, refuse_submissions_to_observer
-from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Place, TimedOut
-from p2pledger.client.api.ledger import Ledger, all_names
+from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, TimedOut
+from p2pledger.client.api.ledger import Ledger, fetch_all_names
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.cluster.adding import Addition
 from p2pledger.cluster.checkpoints import Worlds
@@ -104,7 +110,7 @@ class Cluster:
         *,
         seed: int | None = None,
         directory: str | Path | None = None,
-        brokers: int = BROKERS,
+        brokers: int = BROKER_COUNT,
         members: Sequence[MemberPlan] = (),
         parameters: Parameters | None = None,
         profile: str = "",
@@ -162,7 +168,7 @@ class Cluster:
         await self._end(keep=False)
 
     async def _start(self) -> None:
-        refuse_foreign(self.directory)
+        require_no_foreign_files(self.directory)
         self.directory.mkdir(mode=0o700, parents=True, exist_ok=True)
         try:
             self._lock = DirectoryLock(self.directory, "a running cluster")
@@ -171,7 +177,7 @@ class Cluster:
                 error.hint = "Stop it with 'p2pledger cluster down', or choose another directory"
             raise
         before = ClusterState.load(self.directory)
-        if before is not None and (leftovers := before.leftovers):
+        if before is not None and (leftovers := before.orphaned_nodes):
             named = ", ".join(f"{node.name} (process {node.process.pid})" for node in leftovers if node.process)
             raise InvalidInput(
                 "node processes of an earlier run are still there",
@@ -486,7 +492,7 @@ class Cluster:
         if not nodes:
             hint = "Restart nodes or heal the network first"
             what = "scheduled tasks cannot run without a quorum"
-            raise InvalidInput(what, why=trouble_of(self.ps()), hint=hint, code="no_quorum")
+            raise InvalidInput(what, why=describe_node_faults(self.ps()), hint=hint, code="no_quorum")
         self._nodes.advance(time_ms - now_ms)
         with trio.move_on_after(timeout_s), allow_stale():  # An old answer only prolongs the wait.
             for node in nodes:
@@ -609,7 +615,7 @@ class Cluster:
     async def _session_of_party(self, party: str, place: str, node: str) -> AsyncIterator[Client]:
         """Open a client as a party that was registered after the genesis, with its key from ``keys/``."""
         async with self.connect(node=place, oversees=True) as client:
-            names = await all_names(client)
+            names = await fetch_all_names(client)
             known = replace(self.consortium, member_keys=load_keys(self.directory), resolver=lambda text: names)
             keys = await policy_keys(client, known.account(party))
         keypair = replace(known, policy_keys=lambda account: keys).keypairs(party)[0]
@@ -621,10 +627,10 @@ class Cluster:
     ) -> AbstractAsyncContextManager[Client]:
         host, port = self.address(place)
 
-        def places() -> list[Place]:
+        def places() -> list[Endpoint]:
             running = [one for one in self._nodes if one.is_running and one.port and node in ("", one.name)]
             keys = self.consortium.node_keys if oversees else {}
-            return [Place(HOST, one.port, one.key, keys.get(one.name)) for one in running]
+            return [Endpoint(HOST, one.port, one.key, keys.get(one.name)) for one in running]
 
         key = self.node(place).key
         return self._known(
@@ -636,7 +642,7 @@ class Cluster:
                 name=owner,
                 node_key=key,
                 places=places,
-                trouble=lambda: trouble_of(self.ps()),
+                trouble=lambda: describe_node_faults(self.ps()),
             ),
             node,
         )

@@ -19,12 +19,12 @@ from math import inf
 from pathlib import Path
 from typing import Any, BinaryIO, Final, Self
 
-from p2pledger.client.access.consortium import node_directory, suggestion
+from p2pledger.client.access.consortium import node_directory, suggest_name
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.cluster.times import duration_ms, moment_ms
 from p2pledger.engine.directory.config import LOG_FILE
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
 
 POLL_S: Final = 0.1
@@ -61,7 +61,9 @@ class LogEntry:
     def text(self, name_width: int = 0) -> str:
         """Return the entry as one line for people."""
         values = (f"{name}={json.dumps(value, ensure_ascii=False)}" for name, value in self.fields.items())
-        return visible(" ".join([self.time, self.node.ljust(name_width), self.level.ljust(8), self.event, *values]))
+        return escape_invisible(
+            " ".join([self.time, self.node.ljust(name_width), self.level.ljust(8), self.event, *values])
+        )
 
     def __str__(self) -> str:
         return self.text()
@@ -111,7 +113,7 @@ class MergedLog:
         known = list(stored_nodes(directory))
         for name in names:
             if name not in known:
-                raise InvalidInput(f"there is no node {name!r}", hint=suggestion(name, known), code="unknown_node")
+                raise InvalidInput(f"there is no node {name!r}", hint=suggest_name(name, known), code="unknown_node")
         self._logs: dict[str, _NodeLog] = {}
         self._watch(names or known)
 

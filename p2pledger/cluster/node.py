@@ -21,7 +21,7 @@ import trio
 
 from p2pledger.client.access.directory import NodeState, ProcessIdentity
 from p2pledger.engine.directory.config import LOG_FILE
-from p2pledger.engine.server.running import Standing
+from p2pledger.engine.server.running import ChainStatus
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
 
@@ -257,20 +257,20 @@ class Node(ABC):
         values = await self._ask("stats")
         return NodeStats(float(values["cpu_s"]), int(values["bytes_in"]), int(values["bytes_out"]), values["height"])
 
-    async def standing(self) -> Standing:
+    async def standing(self) -> ChainStatus:
         """Return the node's final block, and whether it is idle. Raises NodeFailed if it is not running."""
-        return Standing(**await self._ask("standing"))
+        return ChainStatus(**await self._ask("standing"))
 
     async def sessions(self) -> dict[bytes, str]:
         """Return the names of the nodes that are connected to it, by key. NodeFailed if it is not running."""
         return {bytes.fromhex(key): name for key, name in (await self._ask("sessions")).items()}
 
-    async def close(self) -> Standing:
+    async def close(self) -> ChainStatus:
         """Make the node close its sockets and files until the next ``spawn``, and return its final block.
 
         The node must be running, and have reported that it is ready. Raises NodeFailed if it ends instead.
         """
-        standing = Standing(**await self._ask("close", "closed"))
+        standing = ChainStatus(**await self._ask("close", "closed"))
         self.is_closed = True
         return standing
 

@@ -11,7 +11,7 @@ import trio
 from p2pledger.client.access.directory import ClusterState, is_institution
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.node_selection import health_of
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import CannotConnect, RequestFailed
 from p2pledger.cluster.status import status_of
 from p2pledger.engine.rpc.health import Health
@@ -39,7 +39,7 @@ async def healths_of(directory: Path) -> dict[str, Health | None]:
     """Return the health of each node that runs, by name; None for one that hangs."""
     states: dict[str, Health | None] = {}
 
-    async def ask(remote: Remote, name: str) -> None:
+    async def ask(remote: RemoteNetwork, name: str) -> None:
         states[name] = None
         with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
             async with remote.connect(node=name) as client:
@@ -58,7 +58,7 @@ async def healths_of(directory: Path) -> dict[str, Health | None]:
             except CannotConnect:
                 return {}
     elif (state := ClusterState.load(directory)) is not None and state.supervisor.is_alive:
-        remote = Remote(directory)
+        remote = RemoteNetwork(directory)
         async with trio.open_nursery() as nursery:
             for node in state.nodes:
                 if node.is_alive and node.port:

@@ -19,8 +19,8 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.added_nodes import AddedNode, added_nodes
-from p2pledger.client.access.consortium import Consortium, load_node_key, node_directory, suggestion
-from p2pledger.client.access.development import needed_weight
+from p2pledger.client.access.consortium import Consortium, load_node_key, node_directory, suggest_name
+from p2pledger.client.access.development import weight_for_finality
 from p2pledger.client.access.directory import ClusterState, NodeState, ProcessIdentity
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.node import Node, NodeFailed
@@ -37,7 +37,7 @@ from p2pledger.engine.directory.config import (
     write_config,
 )
 from p2pledger.engine.network.neighbours import neighbours_of
-from p2pledger.engine.server.resources import processors
+from p2pledger.engine.server.resources import processor_count
 from p2pledger.engine.server.safety_stop import require_no_stop
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -106,7 +106,7 @@ class Nodes:
             stored = Consortium.load(self.directory)
             member_keys = {**self.consortium.member_keys, **stored.member_keys}
             self.consortium = replace(self.consortium, node_keys=stored.node_keys, member_keys=member_keys)
-        keys = self.consortium.node_keys_by_genesis | {name: node.key for name, node in added.items()}
+        keys = self.consortium.genesis_node_keys | {name: node.key for name, node in added.items()}
         self._by_name = {name: self._by_name.get(name) or self._new_node(name, key) for name, key in keys.items()}
         self.added = added
 
@@ -127,7 +127,7 @@ class Nodes:
             return self._by_name[name]
         except KeyError:
             raise InvalidInput(
-                f"there is no node {name!r}", hint=suggestion(name, self.names), code="unknown_node"
+                f"there is no node {name!r}", hint=suggest_name(name, self.names), code="unknown_node"
             ) from None
 
     def states(self) -> tuple[NodeState, ...]:
@@ -187,7 +187,7 @@ class Nodes:
         def too_many() -> bool:
             return bool(failures) and (len(failures) == len(nodes) or not self.can_be_a_quorum())
 
-        crowding = max(1.0, len(nodes) / (_NODES_PER_CORE * processors()))
+        crowding = max(1.0, len(nodes) / (_NODES_PER_CORE * processor_count()))
         within_s = within_s or self._ready_within_s * crowding
         with trio.move_on_after(within_s) as patience:
             if await side_by_side(self._spawn) and await side_by_side(Node.wait_listening):
@@ -215,7 +215,7 @@ class Nodes:
         """End the wait for nodes that cannot become ready, because others were killed, paused or cut off meanwhile."""
         while True:
             seats = self.validators()
-            seated = {node for node in nodes if seats.signer_of(node.key) is not None}
+            seated = {node for node in nodes if seats.signer_index(node.key) is not None}
             late = {node for node in nodes if node.state != "running" and node.name not in failed}
             late = {node for node in late if not self.waits_for(node, seats)}
             if not late:
@@ -252,7 +252,7 @@ class Nodes:
     def waits_for(self, node: Node, validators: Validators | None = None) -> str:
         """Return why a node cannot become ready, or "" if it can. External validators count as running."""
         validators, strangers = validators or self.validators(), self.faults.strangers_of(node.name)
-        if validators.signer_of(node.key) is None and node.name not in self.added:  # Added nodes are readers.
+        if validators.signer_index(node.key) is None and node.name not in self.added:  # Added nodes are readers.
             return f"{node.name} was voted out: it runs, but gets blocks only if the network admits it as a reader"
         own, absent = {other.key: other for other in self}, {}
         for seat in validators.members:
@@ -285,7 +285,7 @@ class Nodes:
         validators = self.validators()
         down = {node.key for node in self if node.state not in ("starting", "running") or node.has_ended}
         left = sum(seat.weight for seat in validators.members if seat.key not in down)
-        return left >= needed_weight(self.consortium.genesis, validators)
+        return left >= weight_for_finality(self.consortium.genesis, validators)
 
     def _too_many(self, failures: Mapping[str, P2PLedgerError]) -> P2PLedgerError:
         if len(failures) == 1:
@@ -311,7 +311,7 @@ class Nodes:
 
         An added node's peers are founders, because it admits no other node until it has caught up.
         """
-        founders = list(self.consortium.node_keys_by_genesis.values())
+        founders = list(self.consortium.genesis_node_keys.values())
         rings = neighbours_of(founders, self._degree, self.consortium.genesis.network_id)
         known = {key: set(others) for key, others in rings.items()}
         for number, node in enumerate(self.added.values()):

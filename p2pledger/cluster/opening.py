@@ -13,13 +13,13 @@ from hashlib import sha256
 from itertools import islice, permutations
 from typing import Final
 
-from p2pledger.client.access.consortium import Consortium, suggestion
+from p2pledger.client.access.consortium import Consortium, suggest_name
 from p2pledger.client.api.client import Client
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import AssetKind, asset_id, register_code
-from p2pledger.primitives.reasons import sentence_of
+from p2pledger.primitives.reasons import reason_message
 
 __all__ = [
     "AssetPlan",
@@ -56,7 +56,7 @@ async def carry_out(client: Client, transactions: Sequence[bytes], failure: str,
     """
     for outcome in await client.submit_and_wait(transactions, timeout_s=timeout_s):
         if outcome.code:
-            why = f"{sentence_of(outcome.code)} (operation {outcome.operation})"
+            why = f"{reason_message(outcome.code)} (operation {outcome.operation})"
             raise P2PLedgerError(failure, why=why, code="not_opened")
 
 
@@ -178,7 +178,7 @@ def keeper_of(consortium: Consortium, asset: str) -> str:
         if register.code == code:
             return register.depository
     known = [register.code for register in consortium.genesis.registers]
-    raise InvalidInput(f"there is no register {code!r}", hint=suggestion(code, known), code="unknown_register")
+    raise InvalidInput(f"there is no register {code!r}", hint=suggest_name(code, known), code="unknown_register")
 
 
 def _signed(

@@ -10,9 +10,9 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.engine.ledger.finality import FinalityProof, Turn
+from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.rpc.fetch import fetch_turns
+from p2pledger.engine.rpc.fetch import fetch_validator_proofs
 from p2pledger.market.proofs.holding_proof import HoldingProof, check_holding, proved_owner, rows_to_prove
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -31,7 +31,7 @@ async def fetch_holding_proof(
     genesis: Genesis,
     account: bytes,
     asset: bytes,
-    turns: tuple[Turn, ...] = (),
+    turns: tuple[ValidatorSetProof, ...] = (),
     *,
     least_height: int = 0,
 ) -> bytes:
@@ -75,10 +75,10 @@ async def fetch_holding_proof(
     )
 
 
-async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[Turn, ...]:
-    turns: list[Turn] = []
+async def _turns_of(client: Client, genesis: Genesis, epoch: int) -> tuple[ValidatorSetProof, ...]:
+    turns: list[ValidatorSetProof] = []
     try:
-        await fetch_turns(client, ValidatorChain(genesis), epoch, turns.append)
+        await fetch_validator_proofs(client, ValidatorChain(genesis), epoch, turns.append)
     except RequestFailed as error:
         raise InvalidInput(
             f"the proof needs the validator set of epoch {epoch}",

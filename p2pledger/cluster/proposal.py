@@ -14,16 +14,16 @@ from typing import Any, Final
 
 from p2pledger.engine.directory.signed_files import (
     SignedProposal,
-    approvals_of,
-    bytes_of,
-    number_within,
+    parse_approvals,
+    parse_hex,
+    parse_rows,
     read_proposal,
-    rows_of,
+    require_number_within,
 )
 from p2pledger.primitives.chain.transactions import SetValidators, approval_message
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.saved_text import text_value
+from p2pledger.primitives.text.saved_text import require_text
 
 __all__ = ["Proposal", "changed"]
 
@@ -60,14 +60,14 @@ class Proposal(SignedProposal):
         def make(values: Any) -> Proposal:
             seats = tuple(
                 Validator(
-                    bytes_of(key, 32),
-                    number_within(weight, f"the weight of {name}", 1, _MOST_WEIGHT),
-                    text_value(name, "a name"),
+                    parse_hex(key, 32),
+                    require_number_within(weight, f"the weight of {name}", 1, _MOST_WEIGHT),
+                    require_text(name, "a name"),
                 )
-                for key, weight, name in rows_of(values["seats"], "its seats", 3)
+                for key, weight, name in parse_rows(values["seats"], "its seats", 3)
             )
-            epoch = number_within(values["epoch"], "the epoch", 0, 2**64 - 1)
-            return Proposal(bytes_of(values["network"], 8), epoch, seats, approvals_of(values["approvals"]))
+            epoch = require_number_within(values["epoch"], "the epoch", 0, 2**64 - 1)
+            return Proposal(parse_hex(values["network"], 8), epoch, seats, parse_approvals(values["approvals"]))
 
         return read_proposal(path, _SCHEMA, make)
 

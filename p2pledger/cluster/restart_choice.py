@@ -13,7 +13,7 @@ from typing import Final
 from p2pledger import core
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.ledger.rules_in_force import rules_after
+from p2pledger.engine.ledger.rules_in_force import rules_version_after
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -101,7 +101,7 @@ def report_of(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, r
         if archive.finalisation(height) is not None or genesis.restart_at(height) is not None:
             break
     final, first_view = finals[0].header, len(genesis.restarts) * VIEWS_PER_RESTART
-    epoch = Epochs(genesis).after(final.height)
+    epoch = Epochs(genesis).epoch_after(final.height)
     claims = [((final.epoch, final.view), final.id)] + [
         ((vote.epoch, vote.view), vote.block)
         for vote in map(Vote.decode, recovery.votes)
@@ -180,10 +180,10 @@ def choose(genesis: Genesis, base: Header, reports: Sequence[Report], sets: Mapp
         hint = "Propose the restart from another surviving node"
         raise PeerFault(f"no restart report proves that block {base.height} is final", hint=hint, code="no_certificate")
     epochs = Epochs(genesis)
-    path = [block for block in path if block.header.epoch == epochs.after(block.height - 1)]  # No closing blocks.
+    path = [block for block in path if block.header.epoch == epochs.epoch_after(block.height - 1)]  # No closing blocks.
     last = path[-1].header if path else base
     risks = ["a later block is final, and no report links it with its batches"] if finalised > reach else []
-    for epoch in sorted({epochs.after(last.height), *([last.epoch] if path else [])}):
+    for epoch in sorted({epochs.epoch_after(last.height), *([last.epoch] if path else [])}):
         risks += _too_few(epoch, sets.get(epoch), reports, reach)
     return Choice(tuple(path), tuple(risks))
 
@@ -201,7 +201,7 @@ def _too_few(epoch: int, validators: Validators | None, reports: Sequence[Report
     for report in reports:
         if report.position > reach:
             sentence += f"; {report.name} is further than the chosen block, so try proposing there"
-        elif not report.knows_votes and validators.signer_of(report.key) is not None:
+        elif not report.knows_votes and validators.signer_index(report.key) is not None:
             sentence += f"; {report.name} has lost its vote log"
     return [sentence]
 
@@ -218,7 +218,7 @@ def restart_after(
 
     ``last`` is the final block of ``path``, or the base block if the path is empty.
     """
-    validators = Validators.of(Epochs(genesis).after(last.height), seats)
+    validators = Validators.of(Epochs(genesis).epoch_after(last.height), seats)
     view = (len(genesis.restarts) + 1) * VIEWS_PER_RESTART
     header = Header(
         network_id=genesis.network_id,
@@ -232,7 +232,7 @@ def restart_after(
         parent_state_root=outcome.state_root,
         parent_receipts_root=outcome.receipts_root,
         validators_hash=validators.hash,
-        protocol_version=rules_after(last, outcome.version, Chainspec.of(genesis)),
+        protocol_version=rules_version_after(last, outcome.version, Chainspec.of(genesis)),
         proof=restart_commitment(genesis.hash, last.height - len(path), validators, record_hash),
     )
     return Restart((*path, Block(header, ())), validators, record_hash)

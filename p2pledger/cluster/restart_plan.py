@@ -21,7 +21,7 @@ from p2pledger.engine.ledger.tables import ValidatorsRow
 from p2pledger.engine.node.archive import Archive
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.server.anchor import scanned
+from p2pledger.engine.server.anchor import scan_stored_batch
 from p2pledger.market.execution.restarts import members_of, require_approved, require_seatable
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.primitives.chain.blocks import Block
@@ -130,7 +130,7 @@ class Plan:
         try:
             require_approved(self.restart, genesis, self.record.members, seated)
         except PeerFault as error:
-            missing = sorted(self.record.members.keys() - set(self.restart.approving(self.record.members)))
+            missing = sorted(self.record.members.keys() - set(self.restart.approving_members(self.record.members)))
             error.why = f"not signed: {', '.join(missing[:_MAX_NAMES])}{', ...' * (len(missing) > _MAX_NAMES)}"
             error.hint = "Collect more signatures, and accept the file that 'p2pledger network restart assemble' writes"
             raise
@@ -198,7 +198,7 @@ def propose(
         )
     _require_reports_of(genesis, reports)
     epochs = Epochs(genesis)
-    known = range(base.header.epoch, epochs.after(final.block.height) + 2)
+    known = range(base.header.epoch, epochs.epoch_after(final.block.height) + 2)
     sets = {epoch: epochs.validators(final.outcome.version, epoch) for epoch in known}
     path = choose(genesis, base.header, reports, sets).path
     last = path[-1] if path else base
@@ -207,7 +207,7 @@ def propose(
         hint = "Propose the restart from another surviving node"
         raise InvalidInput("no restart report proves this node's newest final block", hint=hint, code="no_certificate")
     contacts = tuple(contact for _, contact in seats)
-    seated = epochs.validators(outcome.version, epochs.after(last.height))
+    seated = epochs.validators(outcome.version, epochs.epoch_after(last.height))
     record = Record(base, tuple(reports), sets, members_of(outcome.version, genesis, seated), contacts)
     restart = restart_after(genesis, path, last.header, outcome, [seat for seat, _ in seats], record.hash)
     require_seatable(outcome.version, restart.validators)
@@ -242,6 +242,6 @@ def _outcome_of(
             return None
         if (block.header.parent_state_root, block.header.parent_receipts_root) != outcome.roots:
             raise PeerFault(f"block {block.height} cannot be executed on this node's state", code="foreign_state_root")
-        columns = [scanned(genesis, digest, data) for digest, data in batches.items()]
+        columns = [scan_stored_batch(genesis, digest, data) for digest, data in batches.items()]
         outcome = execute_block(outcome.version, columns, header=block.header, spec=Chainspec.of(genesis))
     return outcome

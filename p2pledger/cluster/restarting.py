@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger import core
-from p2pledger.client.access.cards import Card, read_small
+from p2pledger.client.access.cards import InstitutionCard, read_small_file
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.institution import NETWORK_JSON, Institution
 from p2pledger.cluster.restart_choice import Report, report_of
@@ -17,14 +17,14 @@ from p2pledger.cluster.restart_plan import Plan, propose
 from p2pledger.engine.directory.config import GENESIS_FILE, LOG_FILE, SNAPSHOTS_FOLDER, load_keypair
 from p2pledger.engine.directory.contacts import Contacts
 from p2pledger.engine.directory.restore_detection import has_later_vote, require_newest_votes, require_original
-from p2pledger.engine.directory.signed_files import approvals_of, approvals_text, read_proposal, write_proposal
+from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals, read_proposal, write_proposal
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.replay import replay
-from p2pledger.engine.server.anchor import scanned
-from p2pledger.engine.server.archive import StoreArchive, recovery_of
+from p2pledger.engine.server.anchor import scan_stored_batch
+from p2pledger.engine.server.archive import StoreArchive, load_recovery
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.safety_stop import end_chain, require_no_stop
-from p2pledger.engine.server.snapshots import with_snapshot
+from p2pledger.engine.server.safety_stop import mark_chain_ended, require_no_stop
+from p2pledger.engine.server.snapshots import load_newest_snapshot
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
@@ -53,7 +53,7 @@ def restartable_genesis(directory: Path) -> Genesis:
 
 @contextmanager
 def _stopped_store(institution: Institution, genesis: Genesis) -> Iterator[Store]:
-    folder, key = institution.folder, bytes.fromhex(institution.card.node_key)
+    folder, key = institution.node_folder, bytes.fromhex(institution.card.node_key)
     if not (folder / CHAIN_FILE).exists():
         raise InvalidInput("this node has no blocks", where=str(folder), code="no_store")
     with _hinting():
@@ -77,22 +77,22 @@ def _hinting() -> Iterator[None]:
 def _final_entry(genesis: Genesis, store: Store) -> Entry:
     snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     with closing(Journal(store.directory / LOG_FILE, level="warning")) as journal:
-        recovery = with_snapshot(store, snapshots, recovery_of(store), journal)
+        recovery = load_newest_snapshot(store, snapshots, load_recovery(store), journal)
     return replay(genesis, StoreArchive(store), recovery)[0].root
 
 
 def _own_report(institution: Institution, genesis: Genesis, store: Store) -> Report:
-    folder, keypair = institution.folder, load_keypair(institution.folder)
+    folder, keypair = institution.node_folder, load_keypair(institution.node_folder)
     require_no_stop(folder)  # After a fork, no argument about quorums holds.
     knows_votes = store.may_vote and not has_later_vote(folder, keypair.public_key)
     try:
         require_original(folder)
-        require_newest_votes(folder, store.voted_view())
+        require_newest_votes(folder, store.highest_voted_view())
     except BadConfiguration:
         knows_votes = False
-    recovery = replace(recovery_of(store), may_vote=knows_votes)
+    recovery = replace(load_recovery(store), may_vote=knows_votes)
     report = report_of(genesis, keypair, institution.card.name, StoreArchive(store), recovery)
-    end_chain(folder, genesis)
+    mark_chain_ended(folder, genesis)
     return report
 
 
@@ -119,7 +119,9 @@ def load_report(path: Path, genesis: Genesis) -> Report:
         if report.genesis_hash != genesis.hash:
             raise PeerFault("it is about another network, or another restart of this one")
         batches = dict(zip(report.digests, fields.binaries("batches", most=len(report.digests)), strict=True))
-        if not all(each.valid for each in core.verify_all(scanned(genesis, *batch) for batch in batches.items())):
+        if not all(
+            each.valid for each in core.verify_all(scan_stored_batch(genesis, *batch) for batch in batches.items())
+        ):
             raise PeerFault("a batch has a bad signature")
     except (OSError, ValueError, PeerFault) as error:
         why = getattr(error, "strerror", "") or str(error)
@@ -130,7 +132,7 @@ def load_report(path: Path, genesis: Genesis) -> Report:
 
 def load_plan(path: Path) -> Plan:
     """Read a restart file. Raises BadConfiguration if it is invalid."""
-    data = read_small(path, "restart file")
+    data = read_small_file(path, "restart file")
     try:
         return Plan.decode(data)
     except (PeerFault, BadConfiguration) as error:
@@ -138,7 +140,7 @@ def load_plan(path: Path) -> Plan:
         raise BadConfiguration(what, where=str(path), why=str(error), code="bad_restart") from None
 
 
-def make_plan(institution: Institution, reports: Sequence[Report], cards: Sequence[Card]) -> Plan:
+def make_plan(institution: Institution, reports: Sequence[Report], cards: Sequence[InstitutionCard]) -> Plan:
     """Propose a restart from a surviving institution's node, and return the plan.
 
     The node stores the batches of the kept blocks, so that the other nodes can fetch them from it.
@@ -158,7 +160,7 @@ def make_plan(institution: Institution, reports: Sequence[Report], cards: Sequen
     with _stopped_store(institution, genesis) as store:
         plan = propose(genesis, StoreArchive(store), _final_entry(genesis, store), own.blocks[0], reports, seats)
         missing = {digest for block in plan.restart.blocks for digest in block.digests if store.batch(digest) is None}
-        batches = [scanned(genesis, digest, sent[digest]) for digest in sorted(missing)]
+        batches = [scan_stored_batch(genesis, digest, sent[digest]) for digest in sorted(missing)]
         store.commit([BatchRecord(each.digest, each.maker, each.sequence, each.data) for each in batches])
     return plan
 
@@ -189,7 +191,7 @@ def check(plan: Plan, directory: Path, known_hash: bytes | None, institution: In
     _require_hash(plan, known_hash)
     plan.check(genesis)
     is_checked = False
-    if institution is not None and institution.card.has_node and (institution.folder / CHAIN_FILE).exists():
+    if institution is not None and institution.card.has_node and (institution.node_folder / CHAIN_FILE).exists():
         with _stopped_store(institution, genesis) as store:
             is_checked = plan.check_state(genesis, StoreArchive(store), _final_entry(genesis, store))
     if not is_checked and known_hash is None:
@@ -253,7 +255,7 @@ def assemble(plan: Plan, files: Sequence[Path]) -> Plan:
     approvals = dict(plan.restart.approvals)
 
     def read(values: Any) -> tuple[tuple[bytes, bytes], ...]:
-        return approvals_of(values["approvals"])
+        return parse_approvals(values["approvals"])
 
     for path in files:
         for key, signature in read_proposal(path, _SIGNATURE_SCHEMA, read):
@@ -302,9 +304,9 @@ def accept(plan: Plan, institution: Institution, known_hash: bytes | None, *, on
     with ExitStack() as stack:
         if institution.card.has_node:
             with _hinting():
-                stack.enter_context(institution.stopped())
-            end_chain(institution.folder, load_genesis(directory))
-            Contacts.of(contacts, height).save(institution.folder)
-            write_durably(institution.folder / GENESIS_FILE, genesis.encode())
+                stack.enter_context(institution.lock_node_directory())
+            mark_chain_ended(institution.node_folder, load_genesis(directory))
+            Contacts.of(contacts, height).save(institution.node_folder)
+            write_durably(institution.node_folder / GENESIS_FILE, genesis.encode())
         write_durably(directory / NETWORK_JSON, network.encode())
         write_durably(directory / GENESIS_FILE, genesis.encode())

@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.client.access.consortium import Consortium, MemberPlan, validator_names
-from p2pledger.engine.server.readiness import AGREEING
+from p2pledger.engine.server.readiness import QUORUM_ENGINES
 from p2pledger.engine.storage.store import newest_block_of
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -75,7 +75,7 @@ def refuse_conflict(
         why = "to move its clocks forward: p2pledger cluster advance"
         raise conflict(f"the cluster was not founded with the start time {time_text(start_ms)}", why=why)
     overrides = overrides or {}
-    genesis.parameters.overridden(overrides)
+    genesis.parameters.with_overrides(overrides)
     for name, value in overrides.items():
         if (founded := getattr(genesis.parameters, name)) != value:
             why = f"only a vote changes a parameter: p2pledger network proposal make --set {name}={value}"
@@ -110,7 +110,7 @@ def waits_for(name: str, genesis: Genesis, absent: Mapping[str, str], validators
     validators = validators or genesis.validator_set
     present = [seat for seat in validators.members if seat.name not in absent]
     # As a node judges it for itself: where work or stake decides, one other will do (server/readiness.py).
-    needed = validators.quorum if genesis.engine in AGREEING else 1
+    needed = validators.quorum if genesis.engine in QUORUM_ENGINES else 1
     weight = sum(seat.weight for seat in present)
     if weight >= needed and (any(seat.name != name for seat in present) or not absent):
         return ""

@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.access.node_selection import health_of
-from p2pledger.client.access.remote import Remote, table_rows
+from p2pledger.client.access.remote import RemoteNetwork, table_rows
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.cluster.validator_sets import sets_of
 from p2pledger.engine.ledger.tables import Table
@@ -21,7 +21,7 @@ from p2pledger.market.conditions.parties import SUPERVISORY_ROLES
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.responses.governance import ProposalStatus
 
@@ -33,7 +33,7 @@ _MAX_NAMED: Final = 10
 
 
 async def change_risks(
-    remote: Remote,
+    remote: RemoteNetwork,
     client: Client,
     changes: Sequence[to.Change],
     names: Names,
@@ -66,8 +66,8 @@ async def _unfunded(client: Client, changes: Sequence[to.Change], names: Names) 
     funded = {change.account for change in changes if isinstance(change, to.IssueNativeMoney)}
     with suppress(RequestFailed):  # A closed network shows balances to few readers.
         funded.update((await table_rows(client, (Table.NATIVE,)))[1][Table.NATIVE])
-    members = [name for name, account in names.accounts.items() if account == account_named(name)]
-    poor = sorted(name for name in members if account_named(name) not in funded)
+    members = [name for name, account in names.accounts.items() if account == genesis_account_id(name)]
+    poor = sorted(name for name in members if genesis_account_id(name) not in funded)
     shown = ", ".join(poor[:_MAX_NAMED]) + (f" and {len(poor) - _MAX_NAMED} more" if poor[_MAX_NAMED:] else "")
     return [f"members without native money could send no transaction: {shown}"] if poor else []
 
@@ -92,12 +92,12 @@ def seats_after(seats: Sequence[Validator], changes: Sequence[to.Change]) -> lis
         if isinstance(change, to.SeatValidator):
             seats.append(Validator(change.key, change.weight, change.name))
         if isinstance(change, to.ExpelMember):
-            seats = [seat for seat in seats if account_named(seat.name) != change.member]
+            seats = [seat for seat in seats if genesis_account_id(seat.name) != change.member]
     return seats
 
 
 async def seat_risks(
-    remote: Remote, client: Client, seats: Sequence[Validator], warn: Callable[[str], None] | None = None
+    remote: RemoteNetwork, client: Client, seats: Sequence[Validator], warn: Callable[[str], None] | None = None
 ) -> list[str]:
     """Return a warning if the running nodes would not be a quorum of these seats, now or after the
     accepted proposals.
@@ -126,7 +126,7 @@ async def _accepted_changes(client: Client) -> list[to.Change]:
 
 
 async def _missing_quorum(
-    remote: Remote, client: Client, seats: Sequence[Validator], warn: Callable[[str], None] | None
+    remote: RemoteNetwork, client: Client, seats: Sequence[Validator], warn: Callable[[str], None] | None
 ) -> list[str]:
     if not seats:
         return []  # The ledger refuses it.
@@ -166,7 +166,7 @@ async def _missing_quorum(
     return [risk]
 
 
-async def _answers(remote: Remote, name: str) -> bool:
+async def _answers(remote: RemoteNetwork, name: str) -> bool:
     """Return whether a validator answers a direct status query.
 
     Another node cannot tell, because in a sparse network it is connected only to its neighbours.

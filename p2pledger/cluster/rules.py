@@ -6,10 +6,10 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from p2pledger import core
-from p2pledger.client.access.remote import Remote, TableReader, table_rows
+from p2pledger.client.access.remote import RemoteNetwork, TableReader, table_rows
 from p2pledger.client.api.client import Client
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rules_in_force import activations, rules_after
+from p2pledger.engine.ledger.rules_in_force import activations, rules_version_after
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.server.rules_file import RULES_FILE, RulesProposal
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
@@ -36,7 +36,7 @@ class RulesStanding:
     """The validators of the current epoch."""
 
 
-async def rules_standing(remote: Remote, node: str = "") -> RulesStanding:
+async def rules_standing(remote: RemoteNetwork, node: str = "") -> RulesStanding:
     """Ask a node for the rules version in force and for the scheduled ones."""
     async with remote.connect(node=node) as client:
         return await read_standing(client, remote.directory)
@@ -59,7 +59,7 @@ async def read_standing(client: Client, directory: Path | None = None) -> RulesS
     state = TableReader(tables)
     activated = {each.version: each.epoch for each in reversed(signed)} | activations(state)
     if header:
-        in_force = max(rules_after(header, state, spec, signed=each) for each in (None, *signed))
+        in_force = max(rules_version_after(header, state, spec, signed=each) for each in (None, *signed))
     epoch = spec.epoch_of(height + 1)
     sets = {int.from_bytes(key, "big"): data for key, data in tables[Table.VALIDATORS].items()}
     present = ValidatorsRow.decode(sets[max(first for first in sets if first <= epoch)]).validators(epoch)
@@ -85,7 +85,7 @@ def require_quorum(proposal: RulesProposal, standing: RulesStanding) -> None:
     keys = b"".join(key for key, _ in proposal.approvals)
     flags = core.verify_batch(keys, b"".join(text for _, text in proposal.approvals), [message] * (len(keys) // 32))
     validators = standing.validators
-    known = [validators.signer_of(key) for (key, _), flag in zip(proposal.approvals, flags, strict=True) if flag]
+    known = [validators.signer_index(key) for (key, _), flag in zip(proposal.approvals, flags, strict=True) if flag]
     weight = validators.weight_of(signer for signer in known if signer is not None)
     if weight < validators.quorum:
         raise P2PLedgerError(

@@ -35,7 +35,7 @@ def with_seats(nodes: Iterable[NodeState], validators: Validators) -> tuple[Node
     """Return the states with the nodes that have no seat marked as observers."""
     return tuple(
         node
-        if validators.signer_of(bytes.fromhex(node.key)) is not None
+        if validators.signer_index(bytes.fromhex(node.key)) is not None
         else replace(node, role="observer", votes=node.votes and False)
         for node in nodes
     )
@@ -75,22 +75,24 @@ def _replayed(genesis: Genesis, folder: Path) -> Validators | None:
     """
     from p2pledger.engine.node.epochs import Epochs
     from p2pledger.engine.node.replay import replay
-    from p2pledger.engine.server.archive import StoreArchive, recovery_of
+    from p2pledger.engine.server.archive import StoreArchive, load_recovery
     from p2pledger.engine.server.journal import Journal
-    from p2pledger.engine.server.snapshots import with_snapshot
+    from p2pledger.engine.server.snapshots import load_newest_snapshot
     from p2pledger.engine.storage.snapshots import Snapshots
     from p2pledger.engine.storage.store import Store
 
     epochs, network_id = Epochs(genesis), genesis.network_id
-    if epochs.is_endless:
+    if epochs.has_single_epoch:
         return genesis.validator_set
     with (
         suppress(P2PLedgerError),
-        Store.read(folder, network_id=network_id, node_key=None, name="a cluster that is restored") as store,
+        Store.open_read_only(folder, network_id=network_id, node_key=None, name="a cluster that is restored") as store,
         closing(Journal(Path(os.devnull), level="critical")) as journal,
     ):
         snapshots = Snapshots(folder / SNAPSHOTS_FOLDER, network_id=network_id)
-        chain, _ = replay(genesis, StoreArchive(store), with_snapshot(store, snapshots, recovery_of(store), journal))
+        chain, _ = replay(
+            genesis, StoreArchive(store), load_newest_snapshot(store, snapshots, load_recovery(store), journal)
+        )
         assert chain.root.outcome is not None
-        return epochs.validators(chain.root.outcome.version, epochs.after(chain.root.block.height))
+        return epochs.validators(chain.root.outcome.version, epochs.epoch_after(chain.root.block.height))
     return None

@@ -31,8 +31,8 @@ from itertools import count
 from pathlib import Path
 from typing import Final, TypeVar
 
-from p2pledger.client.access.added_nodes import added_nodes, cluster_nodes, spare_directory
-from p2pledger.client.access.consortium import load_genesis, node_directory, suggestion
+from p2pledger.client.access.added_nodes import added_nodes, cluster_nodes, inactive_node_directory
+from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
 from p2pledger.client.access.directory import ClusterState
 from p2pledger.cluster.faults import Faults
 from p2pledger.cluster.seats import refuse_stored_external
@@ -45,7 +45,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.primitives.text.saved_text import json_of
+from p2pledger.primitives.text.saved_text import parse_json_file
 
 __all__ = [
     "Snapshot",
@@ -180,7 +180,7 @@ def world_of(directory: Path, name: str) -> tuple[Snapshot, World]:
     Raises InvalidInput, with a suggestion, for an unknown name.
     """
     if name not in (known := _names(directory)):
-        hint = suggestion(name, known) if known else "Take one with: p2pledger cluster snapshot NAME"
+        hint = suggest_name(name, known) if known else "Take one with: p2pledger cluster snapshot NAME"
         raise InvalidInput(f"there is no snapshot {name!r}", hint=hint, code="unknown_snapshot")
     return _about(directory, name)
 
@@ -192,7 +192,7 @@ def _names(directory: Path) -> list[str]:
 def _about(directory: Path, name: str) -> tuple[Snapshot, World]:
     path = directory / _FOLDER / name / _ABOUT
     try:
-        values = json_of(read_bounded(path), str(path), "snapshot", error=BadConfiguration)
+        values = parse_json_file(read_bounded(path), str(path), "snapshot", error=BadConfiguration)
         if values["schema"] != _SCHEMA:
             raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
         snapshot = Snapshot(name, int(values["height"]), int(values["time_ms"]), int(values["size_bytes"]))
@@ -233,7 +233,7 @@ def nodes_to_restore(directory: Path, name: str, genesis: Genesis) -> tuple[str,
 
 def _place(directory: Path, node: str) -> Path:
     """Return a node's folder: in the cluster, or in ``spare/`` if a restore has removed the node."""
-    place, spare = node_directory(directory, node), spare_directory(directory, node)
+    place, spare = node_directory(directory, node), inactive_node_directory(directory, node)
     return spare if not place.exists() and spare.exists() else place
 
 
@@ -318,8 +318,8 @@ def finish(directory: Path, nodes: Sequence[str]) -> None:
         shutil.rmtree(place / _RESTORING, ignore_errors=True)
 
     for node in added_nodes(directory).keys() - files.keys():
-        _move(node_directory(directory, node), spare_directory(directory, node))
-        clear_store(spare_directory(directory, node))
+        _move(node_directory(directory, node), inactive_node_directory(directory, node))
+        clear_store(inactive_node_directory(directory, node))
     for node in files:
         if (place := _place(directory, node)) != node_directory(directory, node):
             _move(place, node_directory(directory, node))

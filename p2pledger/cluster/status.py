@@ -12,17 +12,17 @@ import trio
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.network_file import NetworkFile
-from p2pledger.client.access.node_selection import health_of, other_places
-from p2pledger.client.access.remote import HOST, Remote
-from p2pledger.client.api.client import CannotConnect, Place, RequestFailed
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.access.node_selection import health_of, other_endpoints
+from p2pledger.client.access.remote import HOST, RemoteNetwork
+from p2pledger.client.api.client import CannotConnect, Endpoint, RequestFailed
+from p2pledger.client.api.queries import Queries
 from p2pledger.cluster.rules import rules_standing
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.directory.contacts import Contact, Contacts
 from p2pledger.engine.server.health import Health
-from p2pledger.engine.server.journal import last_sentence
+from p2pledger.engine.server.journal import last_message
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
-from p2pledger.engine.server.validator_queries import root_after
+from p2pledger.engine.server.validator_queries import state_root_after
 from p2pledger.primitives.errors import P2PLedgerError
 
 __all__ = ["PeerLine", "invitation", "status_of"]
@@ -50,20 +50,20 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
 
     Raises CannotConnect ``not_running``.
     """
-    genesis, keypair = load_genesis(institution.directory), load_keypair(institution.folder)
+    genesis, keypair = load_genesis(institution.directory), load_keypair(institution.node_folder)
     contacts = {one.key: one for one in institution.contacts()}
-    name, own, lines = institution.card.name, institution.place(), list[PeerLine]()
+    name, own, lines = institution.card.name, institution.local_endpoint(), list[PeerLine]()
 
-    async def ask(place: Place) -> None:
+    async def ask(place: Endpoint) -> None:
         contact = contacts[place.node_key or b""]
         line = PeerLine(contact.name, contact.address, contact.region)
         with trio.move_on_after(_PATIENCE_S):
             try:
-                async with Questions.connect(
+                async with Queries.connect(
                     place.host, place.port, genesis, keypair, name=name, node_key=place.node_key
                 ) as other:
                     height = (await other.status()).final_height
-                    roots = {await root_after(one, min(height, health.height)) for one in (node, other)}
+                    roots = {await state_root_after(one, min(height, health.height)) for one in (node, other)}
                     root = "unknown" if None in roots else "same" if len(roots) == 1 else "differs"
                     line = replace(line, height=height, root=root, trouble="")
             except P2PLedgerError as error:
@@ -71,19 +71,21 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
         lines.append(line)
 
     try:
-        async with Questions.connect(own.host, own.port, genesis, keypair, name=name, node_key=own.node_key) as node:
+        async with Queries.connect(own.host, own.port, genesis, keypair, name=name, node_key=own.node_key) as node:
             health = await health_of(node)
             async with trio.open_nursery() as nursery:
-                for _, place in other_places(institution) if compare else ():
+                for _, place in other_endpoints(institution) if compare else ():
                     if place.node_key in contacts:
                         nursery.start_soon(ask, place)
     except CannotConnect as error:
-        last = last_sentence(institution.folder / "node.log")
+        last = last_message(institution.node_folder / "node.log")
         raise CannotConnect(
             f"node {name} is not accepting connections",
             where=error.where,
             why=f"its log ends with {last}" if last else "it has never run",
-            hint=STOP_HINT if stop_in_force(institution.folder) else "Unless it is still starting: p2pledger node run",
+            hint=STOP_HINT
+            if stop_in_force(institution.node_folder)
+            else "Unless it is still starting: p2pledger node run",
             code="not_running",
         ) from None
     except P2PLedgerError as error:
@@ -96,7 +98,7 @@ async def status_of(institution: Institution, *, compare: bool) -> tuple[Health,
 
 async def invitation(directory: Path) -> NetworkFile:
     """Return a network file that lists the current validators, from an institution's node or a running cluster."""
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
     genesis = remote.consortium.genesis
     if remote.institution is not None:
         network, contacts = remote.institution.network(), Contacts.of(remote.institution.contacts())
@@ -108,7 +110,7 @@ async def invitation(directory: Path) -> NetworkFile:
     async with remote.connect() as client:
         with suppress(RequestFailed):  # a node of an earlier version
             for values in await client.query("contacts"):
-                contacts.learn(Contact.decode(values), genesis.network_id)
+                contacts.add_if_newer(Contact.decode(values), genesis.network_id)
     standing = await rules_standing(remote)
-    seated = [one for one in contacts.by_key.values() if standing.validators.signer_of(one.key) is not None]
+    seated = [one for one in contacts.by_key.values() if standing.validators.signer_index(one.key) is not None]
     return replace(network, nodes=tuple(seated), height=standing.height)

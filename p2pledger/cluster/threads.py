@@ -18,9 +18,9 @@ import trio
 from p2pledger.client.access.directory import ProcessIdentity
 from p2pledger.cluster.node import Node
 from p2pledger.engine.directory.config import load_config
-from p2pledger.engine.server.control_pipe import Reporter, run_by_orders
-from p2pledger.engine.server.open_files import raise_open_files
-from p2pledger.primitives.errors import InvalidInput, leaves
+from p2pledger.engine.server.control_pipe import Reporter, run_controlled_node
+from p2pledger.engine.server.open_files import raise_open_file_limit
+from p2pledger.primitives.errors import InvalidInput, leaf_exceptions
 
 __all__ = ["NodeInThread", "NodesThread"]
 
@@ -35,7 +35,7 @@ class NodesThread:
 
     def start_soon(self, function: Callable[[], Awaitable[object]], name: str) -> None:
         if self._thread is None:
-            raise_open_files()
+            raise_open_file_limit()
             is_up = threading.Event()
             self._thread = threading.Thread(target=trio.run, args=(self._run, is_up), name="nodes", daemon=True)
             self._thread.start()
@@ -86,10 +86,10 @@ class NodeInThread(Node):
                 with scope:
                     async with trio.lowlevel.FdStream(orders) as stream:
                         config = load_config(self.directory)
-                        await run_by_orders(config, reporter, stream, trio.Event(), is_closed=is_closed)
+                        await run_controlled_node(config, reporter, stream, trio.Event(), is_closed=is_closed)
             except Exception as error:  # It ends this node alone. A bug is in its log, with the traceback.
-                reason = leaves(error)[0]
-                reporter.tell(error=str(reason) or repr(reason), code=getattr(reason, "code", "crashed"))
+                reason = leaf_exceptions(error)[0]
+                reporter.report(error=str(reason) or repr(reason), code=getattr(reason, "code", "crashed"))
             finally:
                 os.close(reports)
                 with suppress(trio.RunFinishedError):

@@ -8,7 +8,7 @@ from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, time_text
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
 _UNITS_MS: Final = {"ms": 1, "s": 1_000, "min": 60_000, "m": 60_000, "h": 3_600_000, "d": DAY_MS, "w": 7 * DAY_MS}
@@ -74,4 +74,4 @@ def target_ms(when: str | timedelta | date, now_ms: int) -> int:
 
 
 def _text(when: str | timedelta | date) -> str:
-    return narrow(when.isoformat() if isinstance(when, date) else str(when)).strip()
+    return normalise_characters(when.isoformat() if isinstance(when, date) else str(when)).strip()

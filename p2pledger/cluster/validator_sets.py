@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pledger.client.access.remote import Remote, table_rows
+from p2pledger.client.access.remote import RemoteNetwork, table_rows
 from p2pledger.client.api.client import Client
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.node.epochs import Epochs
@@ -10,7 +10,7 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 
 
-async def validator_sets(remote: Remote, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
+async def validator_sets(remote: RemoteNetwork, node: str) -> tuple[int, int, list[tuple[int, Validators]], set[bytes]]:
     """Ask a node for the current and the scheduled validator sets.
 
     Return its height, the next block's epoch, the sets as (first epoch, validators), and the keys that were convicted
@@ -27,7 +27,7 @@ async def sets_of(client: Client, genesis: Genesis) -> tuple[int, int, list[tupl
     of signing twice.
     """
     height, tables = await table_rows(client, (Table.VALIDATORS, Table.EVIDENCE))
-    epoch = Epochs(genesis).after(height)
+    epoch = Epochs(genesis).epoch_after(height)
     sets: list[tuple[int, Validators]] = []
     for key, data in sorted(tables[Table.VALIDATORS].items()):
         first = int.from_bytes(key, "big")

@@ -9,12 +9,12 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.deliveries import Intent
+from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.changes import Change
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
 from p2pledger.primitives.text.dates import time_text
 
@@ -51,7 +51,7 @@ class Voters:
     async def propose(self, title: str, changes: Sequence[Change]) -> bytes:
         """Submit a proposal with these changes, and return its identifier. Raises ``Refused`` on a refusal."""
         option = Option("yes", tuple(change.encode() for change in changes))
-        proposal = Propose(account_named(self.proposer), os.urandom(16), title, (option,))
+        proposal = Propose(genesis_account_id(self.proposer), os.urandom(16), title, (option,))
         payer, keypairs = await self._ledger.signing([proposal])
         (await self._client.transact([proposal], payer, keypairs, timeout_s=_NO_LIMIT_S)).check()
         return proposal.id
@@ -63,14 +63,14 @@ class Voters:
         ``proposal_failed`` if it has ended otherwise.
         """
         told = (await self._client.proposal(identifier=identifier)).statement
-        votes: list[Intent] = []
+        votes: list[TransactionIntent] = []
         for voter in told.voters if told.proposal.status is ProposalStatus.OPEN else ():
             if voter.ranking is None:
                 vote = CastVote(voter.account, identifier, (1,))
                 with suppress(InvalidInput):  # Its key is not here.
-                    votes.append(Intent([vote], *await self._ledger.signing([vote], payer=self.proposer)))
+                    votes.append(TransactionIntent([vote], *await self._ledger.signing([vote], payer=self.proposer)))
         if votes:  # Those that come after the decision are refused, so only the proposal tells the result.
-            await self._client.carry_out(votes, _NO_LIMIT_S)
+            await self._client.execute_intents(votes, _NO_LIMIT_S)
         while True:
             told = (await self._client.proposal(identifier=identifier)).statement
             line = told.proposal

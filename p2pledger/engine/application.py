@@ -48,7 +48,7 @@ class NotEntitled(Exception):
     """Raised when a reader lacks access. The message names the reader, the data, the reason and who can allow it."""
 
 
-class Effort(Enum):
+class QueryEffort(Enum):
     """Where a node computes the answer to a query."""
 
     LIGHT = auto()
@@ -179,7 +179,7 @@ class Application(Protocol[AccessT]):
     def may_read(self, access: AccessT, transaction: bytes) -> bool:
         """Return whether a client may have a signed transaction of a final block."""
 
-    def effort(self, query: Query, state: FinalState) -> Effort:
+    def effort(self, query: Query, state: FinalState) -> QueryEffort:
         """Return where an application query must be computed. The query's arguments are not validated yet."""
 
     def prepare(self, query: Query, state: FinalState, access: AccessT) -> tuple[Callable[[], Reply], int]:
@@ -238,6 +238,6 @@ def set_default(load: Callable[[], Application[Any]]) -> None:
     _load_default = load
 
 
-def or_default(application: Application[Any] | None) -> Application[Any]:
+def application_or_default(application: Application[Any] | None) -> Application[Any]:
     """Return the given application, or else the default."""
     return _load_default() if application is None else application

@@ -45,7 +45,7 @@ def _libc_function(name: str) -> Any:
 MEMORY_DISK: Final = Path("/dev/shm")
 """A folder that is held in memory, if it exists."""
 _AT_FDCWD, _STATX_BTIME, _STATX_BYTES = -100, 0x800, 256
-_BTIME: Final = slice(80, 92)
+_BIRTH_TIME_SLICE: Final = slice(80, 92)
 """Seconds and nanoseconds in ``struct statx``, whose layout is the same on all processors."""
 _LINUX_OPEN_FILES: Final = 1_024
 
@@ -82,7 +82,7 @@ def birth_time(path: Path) -> bytes:
     statx, result = _libc_function("statx"), ctypes.create_string_buffer(_STATX_BYTES)
     if statx is None or statx(_AT_FDCWD, os.fsencode(path), 0, _STATX_BTIME, result):
         return b""
-    return result.raw[_BTIME] if ctypes.c_uint32.from_buffer(result).value & _STATX_BTIME else b""
+    return result.raw[_BIRTH_TIME_SLICE] if ctypes.c_uint32.from_buffer(result).value & _STATX_BTIME else b""
 
 
 def link_open_file(file: IO[bytes], target: Path) -> None:

@@ -7,8 +7,8 @@ from itertools import count
 from typing import Final
 
 from p2pledger.client.access.keyfiles import development_keypair
-from p2pledger.client.api.ledger_base import Written, plain_value
-from p2pledger.client.api.outcomes import object_of
+from p2pledger.client.api.ledger_base import FieldInput, normalise_value
+from p2pledger.client.api.outcomes import created_record_id
 from p2pledger.engine.ledger import queries
 from p2pledger.oversight.verification.offline_chain import Chain, FullBlock
 from p2pledger.primitives.chain.activation import NEWEST_RULES
@@ -20,7 +20,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 
@@ -69,7 +69,7 @@ class Sandbox(Chain):
                 Register(code, _ISSUER, code)
                 for code in sorted({asset[12:].rstrip(b"\0").decode() for asset in assets})
             ),
-            parameters=Parameters().overridden(overrides or {}),
+            parameters=Parameters().with_overrides(overrides or {}),
             rules=rules,
         )
         super().__init__(genesis, node_key)
@@ -83,15 +83,15 @@ class Sandbox(Chain):
             raise InvalidInput(f"there is no account {name!r}", code="unknown_account")
         return self._keys[name]
 
-    def operation(self, name: str, /, **fields: Written) -> Operation:
+    def operation(self, name: str, /, **fields: FieldInput) -> Operation:
         """Return any operation by its name and fields. Records take their whole identifiers. Raises InvalidInput."""
         names = Names(self._accounts, {asset: row.decimals for asset, row in queries.assets(self.state)})
-        plain = {field: plain_value(field, value) for field, value in fields.items() if value is not None}
-        return operation_of(name, plain, names, self._salt())
+        plain = {field: normalise_value(field, value) for field, value in fields.items() if value is not None}
+        return parse_operation(name, plain, names, self._salt())
 
     def record_id(self, operation: Operation) -> str:
         """Return the hexadecimal identifier of the record that an operation creates, or "" if it creates none."""
-        return object_of(operation)
+        return created_record_id(operation)
 
     def sign(self, operations: Sequence[Operation], payer: str, *others: str | Keypair) -> bytes:
         """Return one transaction of these operations, signed by the named members and with further keys.

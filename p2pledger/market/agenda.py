@@ -28,8 +28,11 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.outcome import NOTHING_DUE, DueDone, Fault
+from p2pledger.engine.ledger.outcome import NO_TASKS_RUN as NO_TASKS_RUN
+from p2pledger.engine.ledger.outcome import Fault
+from p2pledger.engine.ledger.outcome import ScheduledTasksResult as ScheduledTasksResult
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.catalogue import CATALOGUE, HANDLERS, OPEN_TASKS
@@ -64,7 +67,7 @@ from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.sweep import run_sweep
 from p2pledger.primitives.chain.versions import Gate
 
-__all__ = ["HANDLERS", "NOTHING_DUE", "DueDone", "Handler", "run_due"]
+__all__ = ["HANDLERS", "Handler", "run_due"]
 
 _MAX_FAULTS: Final = 16
 """A block runs at most this many tasks that fault.
@@ -89,7 +92,7 @@ _RELEASING: Final = frozenset({DueKind.REORGANISE, DueKind.PAY_HOLDERS, DueKind.
 """The kinds of task whose completion may unblock a record date that was waiting to be processed."""
 
 
-def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> DueDone:
+def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> ScheduledTasksResult:
     """Retire finished records, and run the tasks that are due at the block's time.
 
     With ``in_bulk``, the compiled core runs the simple tasks.
@@ -99,7 +102,7 @@ def run_due(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -
     return replace(done, faults=swept.faults + done.faults, swept=swept) if swept.cost else done
 
 
-def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDone:
+def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> ScheduledTasksResult:
     run = _Run(branch, place, in_bulk and is_compiled(branch))
     books = Books(branch)
     if (stop := current_stop(books)) is not None:
@@ -120,7 +123,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
     first_due_ms = next_due_ms(branch)
     is_idle = first_due_ms is None or first_due_ms > place.time_ms
     if is_idle and not run.told and not run.dropped and not run.faults and backlog_of(books) is None:
-        return NOTHING_DUE
+        return NO_TASKS_RUN
     if _is_paused(branch, place):
         spent = budget
     while spent < budget and not run.is_paused:
@@ -144,12 +147,12 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> DueDo
         books = Books(branch)
         note_block(books, place, waited_since_ms, next_due_ms(branch))
         books.post(branch)
-    return DueDone(
+    return ScheduledTasksResult(
         spent, tuple(run.dropped), tuple(run.told), tuple(run.faults), defers_transactions=_is_paused(branch, place)
     )
 
 
-def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resuming: bool) -> DueDone:
+def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resuming: bool) -> ScheduledTasksResult:
     """Run the tasks that are allowed during a market-wide stop, and postpone the others.
 
     With ``is_resuming``, postponed tasks are being put back into the queue, and no task runs.
@@ -168,7 +171,7 @@ def _run_in_stop(branch: core.Branch, place: BlockContext, run: _Run, *, is_resu
         else:
             spent += run.postpone(item, 1)
     is_paused = is_resuming or is_paused or run.is_paused
-    return DueDone(spent, (), tuple(run.told), tuple(run.faults), defers_transactions=is_paused)
+    return ScheduledTasksResult(spent, (), tuple(run.told), tuple(run.faults), defers_transactions=is_paused)
 
 
 def _is_converting(books: Books, place: BlockContext, item: DueItem) -> bool:
@@ -230,9 +233,9 @@ class _Run:
         self.faults: list[Fault] = []
 
     def _post(self, books: Books) -> None:
-        reserve_returned(books, self._place, books.told)
+        reserve_returned(books, self._place, books.report_entries)
         books.post(self._branch)
-        self.told += books.told
+        self.told += books.report_entries
 
     def open_block(self) -> None:
         """Advance the proposals and end the record dates that are due. Their timers are not in the task queue."""
@@ -338,12 +341,12 @@ def _hold_if_possible(books: Books, place: BlockContext, item: DueItem) -> None:
 
     If closing faults too, the register stays open.
     """
-    mark = books.mark()
+    mark = books.savepoint()
     with suppress_rule_errors(lambda _: True):
         hold_parked(books, place, item.reference)
         books.encode_rows()
-        mark = books.mark()
-    books.back_to(mark)  # This undoes only an attempt that has failed.
+        mark = books.savepoint()
+    books.roll_back_to(mark)  # This undoes only an attempt that has failed.
 
 
 def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
@@ -357,3 +360,6 @@ def _parties_or_none(books: Books, item: DueItem) -> tuple[bytes, ...]:
         if not is_rule_fault(error):
             raise
         return ()
+
+
+add_released_names(__name__)

@@ -28,7 +28,7 @@ from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.responses.views import TaskLine
-from p2pledger.primitives.schema.forms import Form, Operation
+from p2pledger.primitives.schema.forms import Operation, SchemaFields
 
 _T = TypeVar("_T")
 
@@ -97,7 +97,7 @@ class View:
 
     name: str
     respond: Callable[[Reading, Fields], object]
-    arguments: Form
+    arguments: SchemaFields
     audience: Tells
     facts: Callable[[Any], dict[str, str]] | None = None
 

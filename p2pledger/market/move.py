@@ -17,7 +17,13 @@ from operator import or_
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, require_account, require_amount, require_asset, require_room
+from p2pledger.engine.ledger.rule import (
+    BlockContext,
+    require_account,
+    require_amount,
+    require_asset,
+    require_no_overflow,
+)
 from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Flow
 from p2pledger.market.conditions.certificates import AuthorisedGuard, CertificateGuard
 from p2pledger.market.conditions.concerns import BY_ASSET, is_concerned
@@ -126,7 +132,7 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
         require_in(books, asset, source, movement.source_spot, amount)
     sums = _sums_after(books, movement, row) if source is None or target is None else None
     if target is not None and changes_hands:
-        require_room(books.holding(asset, target).total, amount)
+        require_no_overflow(books.holding(asset, target).total, amount)
 
     # The guards see the books as they were before the movement.
     if may_refuse and movement.cause in (Cause.CREATION, Cause.DESTRUCTION):
@@ -151,7 +157,7 @@ def _move(books: Books, place: BlockContext, movement: Movement, known: tuple[Gu
         books.put_asset(asset, sums)
     elif sums is not None:
         books.put(Flow, asset, sums)
-    books.told.append(movement)
+    books.report_entries.append(movement)
 
     for guard in guards:
         for consequence in guard.moved(books, place, movement) or ():
@@ -215,7 +221,7 @@ def restate_for_run(books: Books, asset: bytes, change: int) -> None:
     row = require_asset(books, asset)
     if change > 0:
         flow = books.row(Flow, asset) or Flow()
-        require_room(max(row.issued, row.circulating + flow.arrived - flow.departed), change)
+        require_no_overflow(max(row.issued, row.circulating + flow.arrived - flow.departed), change)
     books.put_asset(asset, replace(row, issued=row.issued + max(change, 0), redeemed=row.redeemed - min(change, 0)))
 
 
@@ -243,15 +249,15 @@ def _sums_after(books: Books, movement: Movement, row: Asset) -> Asset | Flow:
     if movement.source is None:
         # A register's total of an asset stays below 2^64. So no sum of holdings overflows, and reserved units always
         # fit into their receiver's holding at settlement.
-        require_room(row.circulating + flow.arrived - flow.departed, amount)
+        require_no_overflow(row.circulating + flow.arrived - flow.departed, amount)
     if movement.cause is Cause.CREATION:
-        require_room(row.issued, amount)
+        require_no_overflow(row.issued, amount)
         return replace(row, issued=row.issued + amount)
     if movement.cause is Cause.DESTRUCTION or movement.cause is Cause.REDEMPTION:
-        require_room(row.redeemed, amount)
+        require_no_overflow(row.redeemed, amount)
         return replace(row, redeemed=row.redeemed + amount)
     if movement.cause is Cause.ARRIVAL:
-        require_room(flow.arrived, amount)
+        require_no_overflow(flow.arrived, amount)
         return replace(flow, arrived=flow.arrived + amount)
-    require_room(flow.departed, amount)
+    require_no_overflow(flow.departed, amount)
     return replace(flow, departed=flow.departed + amount)

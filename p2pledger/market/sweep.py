@@ -22,8 +22,8 @@ from functools import cached_property
 from typing import Final
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, Readable, decoded_row
-from p2pledger.engine.ledger.outcome import NOT_SWEPT, Fault, Swept
+from p2pledger.engine.ledger.books import Books, Readable, decode_row
+from p2pledger.engine.ledger.outcome import NOT_SWEPT, Fault, SweepResult
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PartRow, Table
@@ -75,7 +75,7 @@ def _plan(state: Readable, parameters: Parameters) -> Sweep | None:
     return row if is_current and len(row.due_ms) == len(RETENTIONS) else fresh
 
 
-def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> Swept:
+def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True) -> SweepResult:
     """Retire finished records of the kinds that are due at the block's time, until the block's budget is spent."""
     plan = _plan(branch, place.spec.parameters)
     if plan is None or min(plan.due_ms) > place.time_ms:
@@ -95,7 +95,7 @@ def run_sweep(branch: core.Branch, place: BlockContext, *, in_bulk: bool = True)
         root = RetiredRoot(place.height, len(retired), core.merkle_root(retired), until_ms)
         books.put(RetiredRoot, RetiredRoot.key(), root)
     books.post(branch)
-    return Swept(run.spent, tuple(retired), tuple(run.faults), run.in_python)
+    return SweepResult(run.spent, tuple(retired), tuple(run.faults), run.in_python)
 
 
 def shifted_ms(calendar: CalendarRow, time_ms: int, days: int) -> int:
@@ -191,7 +191,7 @@ class _Run:
     def _visit(self, kind: Retention, key: bytes, value: bytes, before_ms: int) -> tuple[Books | None, int]:
         """Retire one row if its retention period has ended. Return the pending writes, or None, and the cost."""
         books, place, table = Books(self._branch), self._place, kind.row.table
-        row, unit = decoded_row(kind.row, value), 1 if kind.is_in_core else ROW_COST
+        row, unit = decode_row(kind.row, value), 1 if kind.is_in_core else ROW_COST
         finished_ms, seen = kind.finished_ms(books, key, row), b""
         if finished_ms is None:
             return None, unit
@@ -229,4 +229,4 @@ class _Run:
 
 
 def _writes(books: Books) -> Mapping[tuple[Table, bytes], bytes | None]:
-    return {(table, key): books.read(table, key) for table, key in books.written()}
+    return {(table, key): books.read(table, key) for table, key in books.written_keys()}

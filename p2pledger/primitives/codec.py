@@ -16,9 +16,10 @@ from typing import Any, Final
 import msgpack
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["MAX_DEPTH", "U64_MAX", "Fields", "Value", "decode", "decode_own", "encode", "encode_own"]
+__all__ = ["MAX_DEPTH", "U64_MAX", "Fields", "Value", "decode", "encode"]
 
 Value = Any
 """A value that the codec can encode: int, bytes, str, a tuple of values, None or bool."""
@@ -51,7 +52,7 @@ def decode(data: bytes | memoryview, *, limit_bytes: int, what: str) -> Value:
     raise PeerFault(f"{what} is not canonical MessagePack", why=why, code="malformed")
 
 
-def decode_own(data: bytes, *, what: str) -> Value:
+def decode_trusted(data: bytes, *, what: str) -> Value:
     """Like ``decode``, for trusted bytes that ``encode`` wrote. It skips the check that they are canonical."""
     try:
         return msgpack.unpackb(data, use_list=False, max_map_len=0, max_ext_len=0)
@@ -60,13 +61,13 @@ def decode_own(data: bytes, *, what: str) -> Value:
         raise PeerFault(f"{what} is not MessagePack", why=why, code="malformed") from None
 
 
-def encode_own(value: Value) -> bytes:
+def encode_trusted(value: Value) -> bytes:
     """Like ``encode``, for a trusted value of allowed types. It skips the check of each item."""
     packed: bytes = msgpack.Packer().pack(value)
     return packed
 
 
-def big_bytes(number: int) -> bytes:
+def encode_big_integer(number: int) -> bytes:
     """Return a natural number of any size in big-endian bytes, for sums that a 64-bit integer may not hold."""
     return number.to_bytes((number.bit_length() + 7) // 8, "big")
 
@@ -80,10 +81,10 @@ class Fields:
     Every mismatch is a PeerFault ``malformed`` (or ``unknown_version``) that names the object and the field.
     """
 
-    __slots__ = ("_at", "_values", "_what")
+    __slots__ = ("_next_index", "_record_name", "_values")
 
     def __init__(self, values: Value, *, what: str, count: int, version: int | None = None) -> None:
-        self._what = what
+        self._record_name = what
         if type(values) is not tuple:
             raise PeerFault(f"{what} is not an array", code="malformed")
         if version is not None:
@@ -96,21 +97,21 @@ class Fields:
         if len(values) != count:
             raise PeerFault(f"{what} has {len(values)} fields instead of {count}", code="malformed")
         self._values = values
-        self._at = 0 if version is None else 1
+        self._next_index = 0 if version is None else 1
 
     def value(self) -> Value:
         """Read the next field without checking its type."""
-        value = self._values[self._at]
-        self._at += 1
+        value = self._values[self._next_index]
+        self._next_index += 1
         return value
 
-    def _wrong(self, name: str, expected: str) -> PeerFault:
-        return PeerFault(f"field {name} of {self._what} is not {expected}", code="malformed")
+    def _field_error(self, name: str, expected: str) -> PeerFault:
+        return PeerFault(f"field {name} of {self._record_name} is not {expected}", code="malformed")
 
     def integer(self, name: str, *, least: int = 0, most: int = U64_MAX) -> int:
         value = self.value()
         if type(value) is not int or value > most:
-            raise self._wrong(name, f"an integer up to {most}")
+            raise self._field_error(name, f"an integer up to {most}")
         if value < least:
             raise PeerFault(f"field {name} is less than {least}", code="malformed")
         return value
@@ -118,9 +119,9 @@ class Fields:
     def binary(self, name: str, width: int | None = None, *, least: int = 0, most: int | None = None) -> bytes:
         value = self.value()
         if type(value) is not bytes or (width is not None and len(value) != width):
-            raise self._wrong(name, "bytes" if width is None else f"{width} bytes")
+            raise self._field_error(name, "bytes" if width is None else f"{width} bytes")
         if most is not None and len(value) > most:
-            raise self._wrong(name, f"at most {most} bytes")
+            raise self._field_error(name, f"at most {most} bytes")
         if least and len(value) < least:
             raise PeerFault(f"field {name} has fewer than {least} bytes", code="malformed")
         return value
@@ -135,7 +136,7 @@ class Fields:
     def text(self, name: str, *, least: int = 0, most: int | None = None) -> str:
         value = self.value()
         if type(value) is not str or (most is not None and len(value.encode()) > most):
-            raise self._wrong(name, "text" if most is None else f"text of at most {most} bytes")
+            raise self._field_error(name, "text" if most is None else f"text of at most {most} bytes")
         if least and len(value.encode()) < least:
             raise PeerFault(f"field {name} has fewer than {least} bytes", code="malformed")
         return value
@@ -143,13 +144,13 @@ class Fields:
     def boolean(self, name: str) -> bool:
         value = self.value()
         if type(value) is not bool:
-            raise self._wrong(name, "true or false")
+            raise self._field_error(name, "true or false")
         return value
 
     def array(self, name: str, *, most: int) -> tuple[Value, ...]:
         value = self.value()
         if type(value) is not tuple or len(value) > most:
-            raise self._wrong(name, f"an array of at most {most}")
+            raise self._field_error(name, f"an array of at most {most}")
         return value
 
     def optional_binary(self, name: str, width: int) -> bytes | None:
@@ -157,12 +158,15 @@ class Fields:
         if value is None:
             return None
         if type(value) is not bytes or len(value) != width:
-            raise self._wrong(name, f"{width} bytes or nil")
+            raise self._field_error(name, f"{width} bytes or nil")
         return value
 
     def binaries(self, name: str, width: int | None = None, *, most: int) -> tuple[bytes, ...]:
         items = self.array(name, most=most)
         for item in items:
             if type(item) is not bytes or (width is not None and len(item) != width):
-                raise self._wrong(name, f"an array of {'' if width is None else f'{width}-byte '}byte strings")
+                raise self._field_error(name, f"an array of {'' if width is None else f'{width}-byte '}byte strings")
         return items
+
+
+add_released_names(__name__)

@@ -25,10 +25,10 @@ __all__ = ["dataclass", "defer"]
 
 def defer(kind: type[Any], name: str, make: Callable[[type[Any]], object]) -> None:
     """Give a class an attribute that becomes ``make(kind)`` when it is first read."""
-    setattr(kind, name, _Deferred(kind, name, make))
+    setattr(kind, name, _DeferredAttribute(kind, name, make))
 
 
-class _Deferred:
+class _DeferredAttribute:
     __slots__ = ("kind", "make", "name")
 
     def __init__(self, kind: type[Any], name: str, make: Callable[[type[Any]], Any]) -> None:
@@ -48,33 +48,33 @@ else:
         """Act like ``dataclasses.dataclass``, but compile methods on first use if the options are exactly
         ``frozen=True, slots=True``.
         """
-        decorate = _record if options == {"frozen": True, "slots": True} else dataclasses.dataclass(**options)
+        decorate = _build_dataclass if options == {"frozen": True, "slots": True} else dataclasses.dataclass(**options)
         return decorate if kind is None else decorate(kind)
 
 
 @dataclasses.dataclass(frozen=True, slots=True)
-class _Model:
+class _TemplateDataclass:
     """A template that supplies the attributes common to all frozen slotted dataclasses."""
 
 
-def _record(given: type[Any]) -> type[Any]:
+def _build_dataclass(given: type[Any]) -> type[Any]:
     if not _is_plain(given):
         return dataclasses.dataclass(frozen=True, slots=True)(given)
     is_documented = bool(given.__doc__)
     declared = _fields_of(given)
     names = [one.name for one in fields(declared)]
     inherited = {slot for base in given.__mro__[1:] for slot in _slots_of(base)}
-    members = {name: value for name, value in vars(given).items() if name not in (*names, *_DROPPED)}
+    members = {name: value for name, value in vars(given).items() if name not in (*names, *_DROPPED_ATTRIBUTES)}
     members.setdefault("__match_args__", tuple([one.name for one in fields(declared) if not one.kw_only]))
     members["__dataclass_fields__"] = declared.__dataclass_fields__
     members["__slots__"] = tuple([name for name in names if name not in inherited])
     members["__qualname__"] = given.__qualname__
     metaclass: Any = type(given)
-    kind: type[Any] = metaclass(given.__name__, given.__bases__, members | _SHARED)
-    for name, make in _MAKERS.items():
+    kind: type[Any] = metaclass(given.__name__, given.__bases__, members | _SHARED_ATTRIBUTES)
+    for name, make in _METHOD_FACTORIES.items():
         defer(kind, name, make)
     if not is_documented:
-        defer(kind, "__doc__", _doc)
+        defer(kind, "__doc__", _make_doc)
     return kind
 
 
@@ -106,31 +106,31 @@ def _is_plain(given: type[Any]) -> bool:
     declared = [field for field in own.values() if isinstance(field, dataclasses.Field)]
     hints = str([*inspect.get_annotations(given).values(), *[field.type for field in inherited]])
     return (
-        own.keys().isdisjoint([*_SHARED, *_MAKERS, "__slots__"])
+        own.keys().isdisjoint([*_SHARED_ATTRIBUTES, *_METHOD_FACTORIES, "__slots__"])
         and all(base.__dataclass_params__.frozen for base in given.__mro__[1:] if hasattr(base, "__dataclass_params__"))
         and "InitVar" not in hints
         and all(one.init and one.default_factory is MISSING for one in inherited + declared)
     )
 
 
-def _compiled(kind: type[Any], name: str, parameters: str, lines: list[str], **names: Any) -> Any:
+def _compile_method(kind: type[Any], name: str, parameters: str, lines: list[str], **names: Any) -> Any:
     """Compile a method that can refer to ``names``. It gets the globals of the class's module, for its annotations."""
     body = "\n  ".join(lines or ["pass"])
     source = f"def outer({', '.join(names)}):\n def {name}({parameters}):\n  {body}\n return {name}"
     made: dict[str, Any] = {}
-    exec(_code(source), getattr(sys.modules.get(kind.__module__), "__dict__", {}), made)
+    exec(_compile_source(source), getattr(sys.modules.get(kind.__module__), "__dict__", {}), made)
     method = made["outer"](**names)
     method.__qualname__ = f"{kind.__qualname__}.{name}"
     return method
 
 
 @cache
-def _code(source: str) -> CodeType:
+def _compile_source(source: str) -> CodeType:
     """Compile source, with a cache because many classes have the same fields and so the same methods."""
     return compile(source, "<string>", "exec", dont_inherit=True)
 
 
-def _init(kind: type[Any]) -> Any:
+def _make_init(kind: type[Any]) -> Any:
     """Generate ``__init__`` for a class.
 
     It sets each slot through its descriptor, which is faster than the standard ``object.__setattr__``.
@@ -138,44 +138,44 @@ def _init(kind: type[Any]) -> Any:
     own = fields(kind)
     names = {f"_set_{one.name}": getattr(kind, one.name).__set__ for one in own}
     names |= {f"_default_{one.name}": one.default for one in own if one.default is not MISSING}
-    parameters = [_parameter(one) for one in own if not one.kw_only]
-    if by_name := [_parameter(one) for one in own if one.kw_only]:
+    parameters = [_parameter_source(one) for one in own if not one.kw_only]
+    if by_name := [_parameter_source(one) for one in own if one.kw_only]:
         parameters += ["*", *by_name]
     lines = [f"_set_{one.name}(self, {one.name})" for one in own]
     if hasattr(kind, "__post_init__"):
         lines.append("self.__post_init__()")
-    method = _compiled(kind, "__init__", ", ".join(["self", *parameters]), lines, **names)
+    method = _compile_method(kind, "__init__", ", ".join(["self", *parameters]), lines, **names)
     method.__annotations__ = {**{one.name: one.type for one in own}, "return": None}
     return method
 
 
-def _parameter(field: dataclasses.Field[Any]) -> str:
+def _parameter_source(field: dataclasses.Field[Any]) -> str:
     return field.name if field.default is MISSING else f"{field.name}=_default_{field.name}"
 
 
-def _tuple(of: str, chosen: Iterable[dataclasses.Field[Any]]) -> str:
+def _tuple_source(of: str, chosen: Iterable[dataclasses.Field[Any]]) -> str:
     return "(" + "".join([f"{of}.{one.name}, " for one in chosen]) + ")"
 
 
-def _eq(kind: type[Any]) -> Any:
+def _make_eq(kind: type[Any]) -> Any:
     compared = [one for one in fields(kind) if one.compare]
-    same = f"{_tuple('self', compared)} == {_tuple('other', compared)}"
+    same = f"{_tuple_source('self', compared)} == {_tuple_source('other', compared)}"
     line = f"return {same} if other.__class__ is self.__class__ else NotImplemented"
-    return _compiled(kind, "__eq__", "self, other", [line])
+    return _compile_method(kind, "__eq__", "self, other", [line])
 
 
-def _hash(kind: type[Any]) -> Any:
+def _make_hash(kind: type[Any]) -> Any:
     hashed = [one for one in fields(kind) if (one.compare if one.hash is None else one.hash)]
-    return _compiled(kind, "__hash__", "self", [f"return hash({_tuple('self', hashed)})"])
+    return _compile_method(kind, "__hash__", "self", [f"return hash({_tuple_source('self', hashed)})"])
 
 
-def _repr(kind: type[Any]) -> Any:
+def _make_repr(kind: type[Any]) -> Any:
     shown = ", ".join([f"{one.name}={{self.{one.name}!r}}" for one in fields(kind) if one.repr])
     line = f"return self.__class__.__qualname__ + f'({shown})'"
-    return reprlib.recursive_repr()(_compiled(kind, "__repr__", "self", [line]))
+    return reprlib.recursive_repr()(_compile_method(kind, "__repr__", "self", [line]))
 
 
-def _doc(kind: type[Any]) -> str:
+def _make_doc(kind: type[Any]) -> str:
     return kind.__name__ + str(inspect.signature(kind)).removesuffix(" -> None")
 
 
@@ -187,12 +187,13 @@ def _refuse_to_delete(self: object, name: str) -> None:
     raise FrozenInstanceError(f"cannot delete field {name!r}")
 
 
-_DROPPED: Final = {"__dict__", "__weakref__"} - vars(_Model).keys()
+_DROPPED_ATTRIBUTES: Final = {"__dict__", "__weakref__"} - vars(_TemplateDataclass).keys()
 """The attributes that the standard decorator of this Python version leaves out of a slotted class."""
-_MAKERS: Final = {"__init__": _init, "__eq__": _eq, "__hash__": _hash, "__repr__": _repr}
-_SHARED: Final = {
+_METHOD_FACTORIES: Final = {"__init__": _make_init, "__eq__": _make_eq, "__hash__": _make_hash, "__repr__": _make_repr}
+_SHARED_ATTRIBUTES: Final = {
     "__setattr__": _refuse_to_set,
     "__delattr__": _refuse_to_delete,
-    **{name: vars(_Model)[name] for name in ("__dataclass_params__", "__getstate__", "__setstate__")},
-    **{name: vars(_Model)[name] for name in vars(_Model).keys() & {"__replace__"}},  # From Python 3.13 on.
+    **{name: vars(_TemplateDataclass)[name] for name in ("__dataclass_params__", "__getstate__", "__setstate__")},
+    # From Python 3.13 on.
+    **{name: vars(_TemplateDataclass)[name] for name in vars(_TemplateDataclass).keys() & {"__replace__"}},
 }

@@ -82,8 +82,8 @@ def require_type(name: str, value: object, kind: type, hint: str = "") -> None:
         raise InvalidInput(f"{name} must be a {kind.__name__}, not {type(value).__name__}", hint=hint, code="usage")
 
 
-def leaves(error: BaseException) -> list[BaseException]:
+def leaf_exceptions(error: BaseException) -> list[BaseException]:
     """Return the errors in nested exception groups, in order, or the error itself if it is not a group."""
     if isinstance(error, BaseExceptionGroup):
-        return [leaf for inner in error.exceptions for leaf in leaves(inner)]
+        return [leaf for inner in error.exceptions for leaf in leaf_exceptions(inner)]
     return [error]

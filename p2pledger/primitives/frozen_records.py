@@ -14,17 +14,19 @@ from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Any, TypeVar, cast
 
-__all__ = ["function_that_makes", "once", "replace"]
+from p2pledger._compat.aliases import add_released_names
+
+__all__ = ["replace"]
 
 _Function = TypeVar("_Function", bound=Callable[..., Any])
 
 
-def once(function: _Function) -> _Function:
+def cache_per_class(function: _Function) -> _Function:
     """Cache a function's result for each class. The type annotations of ``cache`` do not accept classes."""
     return cast(_Function, cache(function))
 
 
-def function_that_makes(
+def generate_constructor(
     kind: type[Any], parameters: Sequence[str], values: Sequence[str], names: Mapping[str, Any]
 ) -> Callable[..., Any]:
     """Generate a function with these parameters that constructs a record of ``kind``.
@@ -32,12 +34,12 @@ def function_that_makes(
     ``values`` has one Python expression for each argument of the constructor, in order. ``names`` binds the other names
     that these expressions use.
     """
-    twin = _open_twin(kind)
+    twin = _make_mutable_class(kind)
     if twin is None:
         body = [f"return _kind({', '.join(values)})"]
     else:
         body = ["made = _open()"]
-        body += [f"made.{name} = {value}" for name, value in zip(_given(kind), values, strict=True)]
+        body += [f"made.{name} = {value}" for name, value in zip(_init_field_names(kind), values, strict=True)]
         body.append("made.__class__ = _kind")
         if hasattr(kind, "__post_init__"):
             body.append("made.__post_init__()")
@@ -48,15 +50,15 @@ def function_that_makes(
     return function
 
 
-def _given(kind: type[Any]) -> list[str]:
+def _init_field_names(kind: type[Any]) -> list[str]:
     """Return the names of the fields that a dataclass's constructor takes."""
     return [field.name for field in dataclasses.fields(kind) if field.init]
 
 
-@once
-def _open_twin(kind: type[Any]) -> type[Any] | None:
+@cache_per_class
+def _make_mutable_class(kind: type[Any]) -> type[Any] | None:
     """Return a mutable class with the slots of ``kind``, or None if its constructor does more than set fields."""
-    if "__slots__" not in vars(kind) or len(_given(kind)) != len(dataclasses.fields(kind)):
+    if "__slots__" not in vars(kind) or len(_init_field_names(kind)) != len(dataclasses.fields(kind)):
         return None
     # Bases that are frozen dataclasses forbid what this class is for.
     open_again = {"__setattr__": object.__setattr__, "__delattr__": object.__delattr__}
@@ -69,14 +71,17 @@ else:
 
     def replace(record, /, **changes):
         """Return a copy of a record with new values in the named fields."""
-        return _replacing(type(record), tuple(changes))(record, *changes.values())
+        return _make_replacer(type(record), tuple(changes))(record, *changes.values())
 
 
-@once
-def _replacing(kind: type[Any], changed: tuple[str, ...]) -> Callable[..., Any]:
+@cache_per_class
+def _make_replacer(kind: type[Any], changed: tuple[str, ...]) -> Callable[..., Any]:
     """Return a function that copies a record with new values for these fields."""
-    names = _given(kind)
+    names = _init_field_names(kind)
     if unknown := set(changed).difference(names):
         raise TypeError(f"{kind.__name__} has no field {min(unknown)} that can be replaced")
     values = [f"_{names.index(name)}" if name in changed else f"record.{name}" for name in names]
-    return function_that_makes(kind, ["record", *[f"_{names.index(name)}" for name in changed]], values, {})
+    return generate_constructor(kind, ["record", *[f"_{names.index(name)}" for name in changed]], values, {})
+
+
+add_released_names(__name__)

@@ -8,7 +8,7 @@ from contextlib import contextmanager
 
 
 @contextmanager
-def without_collector() -> Iterator[None]:
+def pause_collector() -> Iterator[None]:
     """Pause garbage collection, for work that makes many objects and no cycles, and for measurements."""
     was_enabled = gc.isenabled()
     gc.disable()

@@ -9,7 +9,7 @@ from p2pledger import core
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
-_NEVER_VALID: Final = bytes(32), b"\xff" * 64
+_INVALID_KEY_AND_SIGNATURE: Final = bytes(32), b"\xff" * 64
 """A public key and signature that never verify, because the signature's scalar exceeds the group order."""
 
 
@@ -36,7 +36,7 @@ def verify_signatures(signed: Iterable[tuple[bytes, bytes, bytes]]) -> core.Flag
     keys, signatures, messages = [], [], []
     for key, signature, message in signed:
         if len(key) != 32 or len(signature) != 64:  # It would shift all later ones in their column.
-            key, signature = _NEVER_VALID
+            key, signature = _INVALID_KEY_AND_SIGNATURE
         keys.append(key)
         signatures.append(signature)
         messages.append(message)

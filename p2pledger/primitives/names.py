@@ -8,29 +8,25 @@ from enum import IntEnum
 from typing import Final
 from unicodedata import normalize
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import ACCOUNT_TAG, KEY_ACCOUNT_TAG, OBJECT_TAG, STAKE_TAG, tagged_hash
 
 __all__ = [
     "AssetKind",
-    "account_named",
     "account_of_key",
-    "account_opened",
-    "as_known",
     "asset_id",
     "asset_text",
-    "isin_is_valid",
     "node_names",
     "object_id",
     "register_code",
     "stake_id",
-    "suggestion",
 ]
 
-_INSTRUMENT: Final = re.compile(r"[A-Z0-9]{1,12}")
-_REGISTER: Final = re.compile(r"[A-Z0-9]{1,4}")
-_ISIN: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{9}[0-9]")
+_INSTRUMENT_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}")
+_REGISTER_PATTERN: Final = re.compile(r"[A-Z0-9]{1,4}")
+_ISIN_PATTERN: Final = re.compile(r"[A-Z]{2}[A-Z0-9]{9}[0-9]")
 
 
 class AssetKind(IntEnum):
@@ -42,7 +38,7 @@ class AssetKind(IntEnum):
 
 def register_code(text: str) -> bytes:
     """Return the 4-byte encoding of a register's code, such as ``CSDC``. Raises InvalidInput for an invalid code."""
-    if not _REGISTER.fullmatch(text):
+    if not _REGISTER_PATTERN.fullmatch(text):
         raise InvalidInput(
             f"{text!r} is not a register code",
             why="a code has one to four characters from A-Z and 0-9",
@@ -54,7 +50,7 @@ def register_code(text: str) -> bytes:
 def asset_id(text: str) -> bytes:
     """Return the 16-byte identifier of an asset such as ``CNY@ICBC``. Raises InvalidInput for an invalid name."""
     instrument, at, register = text.partition("@")
-    if not at or not _INSTRUMENT.fullmatch(instrument):
+    if not at or not _INSTRUMENT_PATTERN.fullmatch(instrument):
         raise InvalidInput(
             f"{text!r} is not an asset",
             why="an asset is INSTRUMENT@REGISTER, in capital letters and digits",
@@ -71,9 +67,9 @@ def asset_text(asset: bytes) -> str:
     return text if re.fullmatch(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}", text) else asset.hex()
 
 
-def isin_is_valid(instrument: str) -> bool:
+def is_valid_isin(instrument: str) -> bool:
     """Check an ISIN (ISO 6166): two letters, nine letters or digits, and a Luhn check digit."""
-    if not _ISIN.fullmatch(instrument):
+    if not _ISIN_PATTERN.fullmatch(instrument):
         return False
     digits = "".join(str(int(character, 36)) for character in instrument)
     total = 0
@@ -83,12 +79,12 @@ def isin_is_valid(instrument: str) -> bool:
     return total % 10 == 0
 
 
-def account_named(name: str) -> bytes:
+def genesis_account_id(name: str) -> bytes:
     """Return the identifier of the genesis account with this name."""
     return tagged_hash(ACCOUNT_TAG, encode(name))
 
 
-def account_opened(opener: bytes, salt: bytes, policy: tuple[object, ...]) -> bytes:
+def opened_account_id(opener: bytes, salt: bytes, policy: tuple[object, ...]) -> bytes:
     """Return the identifier of an account that a transaction opens: a hash of its opener, salt and first policy."""
     return tagged_hash(ACCOUNT_TAG, opener + salt + encode(policy))
 
@@ -122,7 +118,7 @@ def node_names(
     return names
 
 
-def as_known(name: str, known: Collection[str]) -> str:
+def match_known_name(name: str, known: Collection[str]) -> str:
     """Return the known name that equals this one in NFKC and without outer spaces, or else the name itself.
 
     Keyboards differ: an accented letter may be one character or two, and Chinese keyboards write full-width Latin
@@ -134,7 +130,7 @@ def as_known(name: str, known: Collection[str]) -> str:
     return next((one for one in known if normalize("NFKC", one).strip() == plain), name)
 
 
-def suggestion(name: str, known: Sequence[str]) -> str:
+def suggest_name(name: str, known: Sequence[str]) -> str:
     """Return "Did you mean ...?" if a known name is similar, and otherwise list the known names."""
     from difflib import get_close_matches
 
@@ -145,3 +141,6 @@ def suggestion(name: str, known: Sequence[str]) -> str:
         return f"Did you mean {folded[near[0]]}?"
     shown = ", ".join(f'"{one}"' if "," in one else one for one in sorted(known)[:20])
     return f"Known: {shown}{', ...' if len(known) > 20 else ''}" if known else ""
+
+
+add_released_names(__name__)

@@ -5,11 +5,12 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
-__all__ = ["MAX_POLICY_KEYS", "SUSPENDED", "Policy"]
+__all__ = ["MAX_POLICY_KEYS", "Policy"]
 
 MAX_POLICY_KEYS: Final = 16
 _MAX_WEIGHT: Final = 2**32 - 1
@@ -64,5 +65,8 @@ class Policy:
         return sum(weight for key, weight in self.keys if key in present) >= self.threshold
 
 
-SUSPENDED: Final = Policy(1, ((b"\x02" + bytes(31), 1),))
+SUSPENDED_POLICY: Final = Policy(1, ((b"\x02" + bytes(31), 1),))
 """The policy of an account whose keys are suspended. Its key is not on the curve, so no signature satisfies it."""
+
+
+add_released_names(__name__)

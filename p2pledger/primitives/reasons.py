@@ -9,12 +9,14 @@ from __future__ import annotations
 from enum import IntEnum, unique
 from typing import Final, Self
 
-__all__ = ["MOST_RULE_BYTES", "REASONS", "WHOLE_TRANSACTION", "Reason", "rule_named", "sentence_of"]
+from p2pledger._compat.aliases import add_released_names
+
+__all__ = ["REASONS", "WHOLE_TRANSACTION", "Reason"]
 
 WHOLE_TRANSACTION: Final = 65535
 """The operation index of a receipt whose reason concerns the whole transaction."""
 
-MOST_RULE_BYTES: Final = 64
+MAX_RULE_BYTES: Final = 64
 """The maximum length in UTF-8 bytes of the name of the refusing rule, which is stored with a receipt."""
 
 
@@ -316,7 +318,7 @@ class Reason(IntEnum):
     BAD_CHANNEL = 501, "The channel's name is not valid, or a limit on channels or entries is exceeded."
 
     @property
-    def is_of_receipts(self) -> bool:
+    def is_receipt_code(self) -> bool:
         """Whether the code appears in receipts, rather than in a node's refusal of a submission."""
         return not 100 <= self < 200
 
@@ -333,12 +335,12 @@ REASONS: Final[tuple[tuple[int, str, str], ...]] = tuple(
 _CODES: Final = frozenset(Reason)
 
 
-def sentence_of(code: int) -> str:
+def reason_message(code: int) -> str:
     """Return the human-readable explanation of a reason code."""
     return Reason(code).sentence if code in _CODES else f"Unknown reason code {code}."
 
 
-_OF_TRANSACTIONS: Final = {
+_TRANSACTION_RULE_NAMES: Final = {
     Reason.EXPIRED: "validity of transactions",
     Reason.TOO_FAR_AHEAD: "validity of transactions",
     Reason.DUPLICATE: "replay of transactions",
@@ -349,7 +351,7 @@ _OF_TRANSACTIONS: Final = {
 }
 
 
-def rule_named(code: int, rule: str, operation: str = "") -> str:
+def refusing_rule_name(code: int, rule: str, operation: str = "") -> str:
     """Return the name of the rule that refused a transaction, or an empty string for success.
 
     ``rule`` is the name stored with the receipt. The rules that apply to every transaction
@@ -358,8 +360,11 @@ def rule_named(code: int, rule: str, operation: str = "") -> str:
     """
     if code == Reason.OK or rule:
         return rule
-    if code in _OF_TRANSACTIONS:
-        return _OF_TRANSACTIONS[Reason(code)]
+    if code in _TRANSACTION_RULE_NAMES:
+        return _TRANSACTION_RULE_NAMES[Reason(code)]
     if code == Reason.UNAUTHORISED:
         return f"who signs {operation}" if operation else "who signs for the payer of the fee"
     return operation or "form of transactions"
+
+
+add_released_names(__name__)

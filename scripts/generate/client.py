@@ -19,7 +19,7 @@ QUESTIONS = [
     "engine/rpc/queries.py:NodeQueries",
     "client/api/views/base.py:Views",
     "client/api/views/*.py:(Views)",
-    "client/api/queries.py:Questions",
+    "client/api/queries.py:Queries",
 ]
 WRAPPED = {
     "Ledger": [
@@ -31,17 +31,17 @@ WRAPPED = {
         *QUESTIONS,
         "client/api/shared_reads.py:SharedReads",
         "client/api/submissions.py:Submissions",
-        "client/api/deliveries.py:Deliveries",
+        "client/api/deliveries.py:ReliableSubmitter",
         "client/api/client.py:Client",
     ],
-    "Earlier": [*QUESTIONS, "client/api/index.py:Index", "client/api/index.py:Earlier"],
+    "Earlier": [*QUESTIONS, "client/api/index.py:IndexClient", "client/api/index.py:Earlier"],
     "LightClient": ["client/light/client.py:LightClient"],
     "Cluster": ["cluster/local.py:Cluster"],
     "LinkedLedgers": ["services/relay/linked.py:LinkedLedgers"],
     "Relayer": ["services/relay/relayer.py:Relayer"],
 }
 """The classes that sync and aio wrap, each after its bases. ``(Base)`` stands for the subclasses of that base."""
-PLUMBING = {"aclose", "beside", "check_loop", "connect", "forget", "hang_up_soon", "start_task"}
+PLUMBING = {"aclose", "check_loop", "connect", "disconnect_soon", "open_secondary", "start_task", "unregister_stream"}
 NOT_WRAPPED = {
     "Ledger": {"aclose", "client", "events", "executions", "market"},
     "Client": {*PLUMBING, "at", "follow", "settlements"},

@@ -13,7 +13,7 @@ from p2pledger.cli.app import app
 from p2pledger.cli.layout import SECTIONS, entries_below, former_spellings
 from p2pledger.cli.output import ExitCode
 from p2pledger.cli.tree import Group
-from p2pledger.primitives.notation.operations import NAMES
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from scripts.generate import DOCS
 from scripts.generate.markdown import DO_NOT_EDIT, anchor_of, cell, page_text, paragraphs, section_files
 from scripts.generate.operations import place_of
@@ -120,7 +120,7 @@ def command_pages() -> tuple[str, dict[str, str]]:
         rows[name] = f"| [{name}](#{anchor_of(name)}) | {cell(first)} |"
         parts.setdefault(name.split()[0], []).extend(command_part(path, command, inner))
     for name, entry in OPERATION_COMMANDS.items():
-        rows[name] = f"| [{name}](../{place_of(NAMES[entry.operation])}) | {entry.summary} |"
+        rows[name] = f"| [{name}](../{place_of(OPERATIONS_BY_NAME[entry.operation])}) | {entry.summary} |"
 
     groups, pages = [], {}
     for heading, entries in SECTIONS.items():

@@ -54,17 +54,17 @@ from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
 from p2pledger.primitives.market import trading
 from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.calendars import Lateness
+from p2pledger.primitives.market.calendars import LateInstructionPolicy
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.market.instruments import Nature
+from p2pledger.primitives.market.instruments import HoldingNature
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.orders import RegulatoryPower
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RoleNumber
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_DATA_BYTES
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.credit import CheckVerdict
-from p2pledger.primitives.schema.forms import growth_of, operation_name
+from p2pledger.primitives.schema.forms import operation_name, schema_history_of
 from p2pledger.primitives.text.rates import NO_RATE
 from scripts.generate import NATIVE, notice
 
@@ -87,7 +87,7 @@ def header() -> str:
     }
     netting = {
         "NETTING_MARKET": MarketRow.kind,
-        "NETTING_MARKET_FIELDS": growth_of(MarketRow).counts[0],
+        "NETTING_MARKET_FIELDS": schema_history_of(MarketRow).counts[0],
         "NETTING_MEMBER": Member.kind,
         "NETTING_CYCLE": cycles.CycleRow.kind,
         "NETTING_NET": cycles.Net.kind,
@@ -125,17 +125,17 @@ def header() -> str:
         "INDEX_SHARES_WIDTH": SHARES.width,
     }
     freezes = {
-        "REGULATORY_ORDER_FIELDS": growth_of(OrderRow).counts[0],
+        "REGULATORY_ORDER_FIELDS": schema_history_of(OrderRow).counts[0],
         "ORDER_STANDING": int(OrderStatus.STANDING),
-        "POWER_FREEZE": int(Power.FREEZE),
-        "POWER_PARTIAL_FREEZE": int(Power.PARTIAL_FREEZE),
+        "POWER_FREEZE": int(RegulatoryPower.FREEZE),
+        "POWER_PARTIAL_FREEZE": int(RegulatoryPower.PARTIAL_FREEZE),
     }
     custody = {
         "CUSTODY_OMNIBUS": int(AccountKind.OMNIBUS),
         "SEIZING_SHARES": Seizing.kind,
         "VOTED_ARTICLE": ArticleRow.kind,
         "ALLOCATE_ROLES": sum(1 << number for number in RoleNumber if number.role in Allocate.article.roles),
-        "NATURE_MIRROR": int(Nature.MIRROR),
+        "NATURE_MIRROR": int(HoldingNature.MIRROR),
     }
     exchange = {
         "EXCHANGE_FINISHED": rows.FinishedOrder.kind,
@@ -148,7 +148,7 @@ def header() -> str:
         "EXCHANGE_INTEREST": rows.Interest.kind,
         "EXCHANGE_IMMEDIATE": rows.Immediate.kind,
         "EXCHANGE_TRADER": rows.Trader.kind,
-        "TRADING_BOOK_FIELDS": growth_of(rows.BookRow).counts[0],
+        "TRADING_BOOK_FIELDS": schema_history_of(rows.BookRow).counts[0],
         "TRADING_INCLUDED_MATCHES": order_rules.INCLUDED_MATCHES,
         "TRADING_MAX_MATCHES": order_rules.MAX_MATCHES,
         "TRADING_ORDERED_MATCH_COST": order_rules.ORDERED_MATCH_COST,
@@ -223,7 +223,10 @@ def header() -> str:
         ("What allocations and crossings read. ALLOCATE_ROLES has a bit for each role", custody),
         ("Regulatory orders", freezes),
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
-        ("What becomes of an instruction after the cut-off", {f"LATE_{kind.name}": int(kind) for kind in Lateness}),
+        (
+            "What becomes of an instruction after the cut-off",
+            {f"LATE_{kind.name}": int(kind) for kind in LateInstructionPolicy},
+        ),
         ("Modes of netting", {f"NETTING_{mode.name}": int(mode) for mode in NettingMode}),
         ("Phases of a netting cycle", {f"PHASE_{phase.name}": int(phase) for phase in cycles.Phase}),
         ("Kinds of rows of netting, and what else a cycle reads", netting),

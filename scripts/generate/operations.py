@@ -12,16 +12,16 @@ from p2pledger.market.catalogue import FEATURES, RULES
 from p2pledger.market.move import GUARDS, SUPPLY_GUARDS
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.notation.meanings import default_text, meaning
-from p2pledger.primitives.notation.operations import expected
+from p2pledger.primitives.notation.meanings import default_text, field_docstring
+from p2pledger.primitives.notation.operations import describe_expected
 from p2pledger.primitives.reasons import REASONS
 from p2pledger.primitives.schema.forms import (
     Field,
-    Form,
     ListOf,
     Operation,
     Record,
     Row,
+    SchemaFields,
     Shape,
     operation_name,
 )
@@ -144,7 +144,9 @@ def limit(most: int) -> str:
     return {2**64 - 1: "2^64 - 1", 2**32 - 1: "2^32 - 1"}.get(most, f"{most:,}")
 
 
-def fields_of(kind: type[Any] | None, form: Form, above: str = "") -> Iterator[tuple[str, type[Any] | None, Field]]:
+def fields_of(
+    kind: type[Any] | None, form: SchemaFields, above: str = ""
+) -> Iterator[tuple[str, type[Any] | None, Field]]:
     """Every field with its path and its dataclass, including those of records. A row has no dataclass."""
     for field in form:
         yield above + field.name, kind, field
@@ -155,8 +157,9 @@ def fields_of(kind: type[Any] | None, form: Form, above: str = "") -> Iterator[t
 
 def field_rows(operation: type[Operation]) -> Iterator[str]:
     for name, kind, field in fields_of(operation, operation.form):
-        meant, default = (marked(meaning(kind, field.name)), default_text(kind, field)) if kind else ("", "")
-        yield f"| `{name}` | {meant} | {expected(field)} | {default and f'`{default}`'} | {encoding(field.shape)} |"
+        meant, default = (marked(field_docstring(kind, field.name)), default_text(kind, field)) if kind else ("", "")
+        expected = describe_expected(field)
+        yield f"| `{name}` | {meant} | {expected} | {default and f'`{default}`'} | {encoding(field.shape)} |"
 
 
 def place_of(kind: type[Operation]) -> str:

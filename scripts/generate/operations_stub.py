@@ -1,6 +1,6 @@
 """Derives the signatures of ``ledger.market`` from the schemas of the operations.
 
-A field's type admits what ``Ledger`` takes for it (``plain_value`` and ``field_value``). The parts of a record are not
+A field's type admits what ``Ledger`` takes for it (``plain_value`` and ``parse_scalar``). The parts of a record are not
 checked: a type checker infers ``dict[str, object]`` for a variable that mixes names and numbers, which a ledger takes.
 
 The result is no ``.pyi`` file, because pyright overlooks those in a package that has partial stubs beside it.
@@ -9,8 +9,8 @@ The result is no ``.pyi`` file, because pyright overlooks those in a package tha
 from inspect import getdoc
 from textwrap import wrap
 
-from p2pledger.client.api.market import IMPLIED
-from p2pledger.primitives.notation.operations import NAMES, may_be_left_out
+from p2pledger.client.api.market import IMPLIED_FIELDS
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field
 from p2pledger.primitives.schema import forms as f
 
 START = """\
@@ -63,10 +63,10 @@ def method_lines(name: str, kind: type[f.Operation], types: dict[str, str], opti
 def operations_stub() -> str:
     """An operation with fields that only another field implies has two overloads."""
     lines = [START]
-    for name, kind in sorted(NAMES.items()):
+    for name, kind in sorted(OPERATIONS_BY_NAME.items()):
         types = {field.name: type_of(field) for field in kind.form}
-        optional = {field.name for field in kind.form if may_be_left_out(kind, field)}
-        given, implied = IMPLIED.get(name, ("", ""))
+        optional = {field.name for field in kind.form if is_optional_field(kind, field)}
+        given, implied = IMPLIED_FIELDS.get(name, ("", ""))
         assert {*implied.split()} <= types.keys() - optional, f"{name} has no such required field"
         if given:
             lines += ["    @overload", *method_lines(name, kind, types, optional), "    @overload"]

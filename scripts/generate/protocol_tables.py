@@ -16,7 +16,7 @@ from p2pledger.market.reading import readers
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.schema.forms import Operation, operation_name, versions_within
+from p2pledger.primitives.schema.forms import Operation, operation_name, schema_versions
 from scripts.generate.operations import place_of
 
 UNDESCRIBED = "(describe this)"
@@ -47,7 +47,7 @@ def extensions(kind: type[Operation], version: int) -> Iterator[str]:
     for field in kind.form:
         if field.since == version:
             yield f"new field `{field.name}`"
-        elif version in versions_within((field,)):
+        elif version in schema_versions((field,)):
             yield f"higher limit for `{field.name}`"
 
 

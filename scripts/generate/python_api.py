@@ -15,8 +15,8 @@ from typing import Any, Protocol, get_overloads
 
 import p2pledger
 from p2pledger.client.api.generated.operations import Operations
-from p2pledger.primitives.notation.meanings import meaning
-from p2pledger.primitives.notation.operations import NAMES
+from p2pledger.primitives.notation.meanings import field_docstring
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.schema.forms import Operation, operation_name
 from scripts.generate import DOCS
 from scripts.generate.markdown import cell, page_text, paragraphs, section_files
@@ -427,7 +427,7 @@ def thing_part(page: str, name: str, thing: Any) -> Iterator[str]:
     if issubclass(thing, p2pledger.P2PLedgerError):
         bases = (base.__name__ for base in thing.__mro__[1:] if base.__name__ in p2pledger.__all__ or base is Exception)
         yield from (f"Derives from {', '.join(f'`{base}`' for base in bases)}.", "")
-    meanings = {each.name: meaning(thing, each.name) for each in fields(thing)} if is_dataclass(thing) else {}
+    meanings = {each.name: field_docstring(thing, each.name) for each in fields(thing)} if is_dataclass(thing) else {}
     if rows := [f"| `{each}` | {cell(text).replace('``', '`')} |" for each, text in meanings.items() if text]:
         yield from ("| field | meaning |", "|---|---|", *rows, "")
     for each in sorted(PUBLIC_METHODS.get(page, {}).get(name, "").split()):
@@ -442,7 +442,7 @@ def module_page(page: str, module: ModuleType) -> str:
 
 
 def market_part() -> Iterator[str]:
-    for name, kind in sorted(NAMES.items()):
+    for name, kind in sorted(OPERATIONS_BY_NAME.items()):
         method = getattr(Operations, name)
         # The generated class is generic in its result, and its overloads have no implementation.
         overloads = get_overloads(SimpleNamespace(__module__=Operations.__module__, __qualname__=f"Operations.{name}"))

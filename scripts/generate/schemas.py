@@ -8,8 +8,8 @@ from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.schema.forms import (
     Operation,
     Shape,
+    encodings_of,
     operation_name,
-    schemas_of,
 )
 from scripts.generate import NATIVE, PACKAGE, notice
 
@@ -47,7 +47,7 @@ def header(operations: Mapping[int, type[Operation]]) -> str:
     for code, kind in sorted(operations.items()):
         lines += ["", f"/* {operation_name(kind)} */"]
         entries = []
-        for index, schema in enumerate(schemas_of(kind)):
+        for index, schema in enumerate(encodings_of(kind)):
             name = f"FIELDS_{code}_{index}"
             lines.append(f"static const struct field {name}[] = {{")
             lines += [*(line for shape in schema.shapes for line in c_fields(shape)), "};"]
@@ -73,7 +73,7 @@ def module(operations: Mapping[int, type[Operation]]) -> str:
     lines += ["SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {"]
     for code, kind in sorted(operations.items()):
         lines.append(f"    {code}: (  # {operation_name(kind)}")
-        for schema in schemas_of(kind):
+        for schema in encodings_of(kind):
             lines.append(f"        ({schema.rules_version}, {schema.added}, (")
             lines += [*(f"            {written(shape)}," for shape in schema.shapes), "        )),"]
         lines.append("    ),")

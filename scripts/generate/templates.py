@@ -3,7 +3,7 @@
 import json
 from pathlib import Path
 
-from p2pledger.client.programs.compiler import SUPERSEDED, TEMPLATE_FOLDER, TEMPLATES, compile_source
+from p2pledger.client.programs.compiler import SUPERSEDED_TEMPLATES, TEMPLATE_FOLDER, TEMPLATES, compile_source
 
 
 def compile_template(name: str) -> str:
@@ -12,4 +12,4 @@ def compile_template(name: str) -> str:
 
 
 def files() -> dict[Path, str]:
-    return {TEMPLATE_FOLDER / f"{name}.json": compile_template(name) for name in (*TEMPLATES, *SUPERSEDED)}
+    return {TEMPLATE_FOLDER / f"{name}.json": compile_template(name) for name in (*TEMPLATES, *SUPERSEDED_TEMPLATES)}

@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command, Done
 
@@ -34,7 +34,7 @@ def test_validators_on_a_slow_link_lower_the_capacity_by_themselves(p2pledger: C
         # Clients offer the new fee, and hand in again what a block had no room for.
         client, csdc, keys = (
             cluster.ledger("CSDC").inner.client,
-            account_named("CSDC"),
+            genesis_account_id("CSDC"),
             [cluster.inner.consortium.keypair("CSDC")],
         )
         call = cluster.portal.call

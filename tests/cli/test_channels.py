@@ -9,7 +9,7 @@ import trio
 import p2pledger as library
 from p2pledger import sync
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.notation.operations import NAMES, Names, joined_lists, value_of
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, Names, merge_lists, parse_field
 from p2pledger.replication import replicate
 from tests.client.replica.journal import Journal
 
@@ -75,6 +75,6 @@ def test_only_members_write_and_read_a_channel(p2pledger, tmp_path):
     ],
 )
 def test_repeated_list_options_add_up(operation, name, texts, count):
-    [field] = [each for each in NAMES[operation].form if each.name == name]
+    [field] = [each for each in OPERATIONS_BY_NAME[operation].form if each.name == name]
     names = Names({each: each.encode().ljust(32) for each in ("a", "b", "Smith, Jones")})
-    assert len(value_of(field, joined_lists(field, texts), names)) == count
+    assert len(parse_field(field, merge_lists(field, texts), names)) == count

@@ -11,7 +11,7 @@ import pytest
 from p2pledger import __version__
 from p2pledger.cli.output import command, counted, root_cause, table
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.text.amounts import amount_text, units_of
+from p2pledger.primitives.text.amounts import amount_text, parse_amount
 from tests.cli.commands import Command, environment
 
 SHARE = "CNE100000007@CSDC"
@@ -203,7 +203,7 @@ def test_the_simulator_is_reached(p2pledger: Command) -> None:
     [("100", 0, 100), ("1,000", 0, 1_000), ("1050.25", 2, 105_025), ("0.5", 2, 50), ("7", 3, 7_000), (".5", 1, 5)],
 )
 def test_amounts_are_exact(text: str, decimals: int, units: int) -> None:
-    assert units_of(text, decimals, "X@Y") == units
+    assert parse_amount(text, decimals, "X@Y") == units
 
 
 @pytest.mark.parametrize(
@@ -226,7 +226,7 @@ def test_amounts_are_exact(text: str, decimals: int, units: int) -> None:
 )
 def test_what_is_no_amount_is_refused(text: str) -> None:
     with pytest.raises(InvalidInput):
-        units_of(text, 2, "X@Y")
+        parse_amount(text, 2, "X@Y")
 
 
 def test_amounts_are_shown_as_people_write_them() -> None:

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import RequestFailed
 from tests.cli.commands import Command
 from tests.cli.conftest import running_cluster
@@ -57,7 +57,7 @@ async def test_columns_that_do_not_fit_are_refused_before_they_are_sent(place: P
         ([bytes(31), bytes(33)], [asset] * 2, [1, 1]),
         ([account] * 257, [asset] * 257, [1] * 257),
     ]
-    async with Remote(Path(place[1])).connect() as client:
+    async with RemoteNetwork(Path(place[1])).connect() as client:
         for columns in wrong:
             with pytest.raises(RequestFailed, match="cannot use these arguments"):
                 await client.check_trades(account, *columns)

@@ -11,7 +11,7 @@ import trio.testing
 from p2pledger.engine.ledger.state_size import memory_bytes, table_sizes
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.resources import memory
+from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.server.usage_log import log_usage, read_usage
 from p2pledger.oversight.verification.headroom import headroom_checks
 from tests.market.small_market import founded
@@ -61,9 +61,9 @@ def test_an_enclosing_control_group_limits_the_memory(
     for name, text in files.items():
         (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
         (tmp_path / name).write_text(text + "\n")
-    assert memory(tmp_path) == (150, 1_000)
+    assert read_memory(tmp_path) == (150, 1_000)
     (tmp_path / group / limit).write_text("max\n")
-    assert memory(tmp_path) == (32 * 1_024, 64 * 1_024)
+    assert read_memory(tmp_path) == (32 * 1_024, 64 * 1_024)
 
 
 def test_a_shared_table_is_measured_by_kind() -> None:

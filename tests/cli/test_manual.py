@@ -10,7 +10,7 @@ import pytest
 
 from p2pledger.cli.operating.manual import find_page, find_section
 from p2pledger.cli.output import say_refusal
-from p2pledger.primitives.notation.operations import NAMES
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.web.app import RESOURCES
 from p2pledger.services.web.openapi import described
@@ -61,7 +61,7 @@ def test_a_refusal_cites_its_operation(p2pledger: Command, capsys, operation: st
 
 def test_every_operation_is_found_by_its_name() -> None:
     index = find_page("operations")
-    for name, kind in NAMES.items():
+    for name, kind in OPERATIONS_BY_NAME.items():
         assert find_section(index, name)[1].startswith(f"## {kind.code} {name}\n")
 
 

@@ -12,14 +12,14 @@ import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.keyfiles import key_path
-from p2pledger.client.access.remote import Remote
-from p2pledger.client.api.retired import history_of
+from p2pledger.client.access.remote import RemoteNetwork
+from p2pledger.client.api.retired import open_history
 from p2pledger.client.confidential import past_blocks
 from p2pledger.client.confidential.audit import audit_pool
 from p2pledger.client.confidential.disclosing import write_opening
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.legs import prove_leg
-from p2pledger.client.confidential.notes import Contents, SignedTicket, new_ticket, note_keypair, seal
+from p2pledger.client.confidential.notes import NoteContents, SignedTicket, new_ticket, note_keypair, seal
 from p2pledger.client.confidential.opening import OpeningFile, check_opening
 from p2pledger.market.reading.readers import ENTITLED, READERS
 from p2pledger.primitives.chain.parameters import Parameters
@@ -28,7 +28,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.confidential import EnterPool, OpenPool, ReplacePoolKey, TransferNotes, note_id
 from p2pledger.primitives.market.parties import IssueClaim, RegisterParty, RoleNumber, TrustIssuer
-from p2pledger.primitives.names import account_named, account_opened, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.confidential import Notes, PoolLine
 from p2pledger.sync import Cluster
@@ -41,8 +41,8 @@ KEEPERS = {BOND: "CSDC", CASH: "ICBC"}
 OLD_KEYS = [Keypair.from_seed(seed_of(f"buyer {number}")) for number in range(2)]
 NEW_KEY = Keypair.from_seed(seed_of("buyer, later"))
 FIRST_POLICY = Policy.of(*(key.public_key for key in OLD_KEYS), threshold=2)
-CSDC, SELLER, REGULATOR = map(account_named, ("CSDC", "broker-1", "regulator"))
-BUYER = account_opened(CSDC, bytes(16), FIRST_POLICY.values())
+CSDC, SELLER, REGULATOR = map(genesis_account_id, ("CSDC", "broker-1", "regulator"))
+BUYER = opened_account_id(CSDC, bytes(16), FIRST_POLICY.values())
 INDEXED, PLAIN = "CCDC", "CSDC"
 
 
@@ -55,7 +55,7 @@ async def make_history(client, members):
         return ViewingKey.derive(wallet_seed(members[name], network_id), version, asset).pool_key()
 
     def ticket(account):
-        return new_ticket(seeds[account], account).signed(network_id, signers[account])
+        return new_ticket(seeds[account], account).with_signatures(network_id, signers[account])
 
     async def send(*operations, spending=()):
         keys = [*members.values(), *OLD_KEYS, *(note_keypair(seeds[n.ticket.account], n.ticket) for n in spending)]
@@ -66,8 +66,8 @@ async def make_history(client, members):
 
     async def transfer(asset, identifier, note, receiver, amount):
         payer, inputs = note.ticket.account, {identifier: note}
-        paid = Contents.paid(ticket(receiver), amount, seeds[payer], inputs)
-        change = Contents.new(ticket(payer), note.amount - amount)
+        paid = NoteContents.for_payment(ticket(receiver), amount, seeds[payer], inputs)
+        change = NoteContents.new(ticket(payer), note.amount - amount)
         return TransferNotes(asset, prove_leg(inputs, (paid, change), await keys_of(asset))), paid
 
     pools = [
@@ -81,7 +81,7 @@ async def make_history(client, members):
         (await send(Transfer(SELLER, CSDC, CASH, 1))).check()
     entered = {}
     for asset, account, amount in ((BOND, SELLER, 100), (CASH, BUYER, 90_000)):
-        made = Contents.new(ticket(account), amount), Contents.new(ticket(account), 0)
+        made = NoteContents.new(ticket(account), amount), NoteContents.new(ticket(account), 0)
         entry = EnterPool(account, asset, amount, prove_leg({}, made, await keys_of(asset), entering=amount))
         entered[asset] = note_id((await send(entry)).check().id, 0), made[0]
 
@@ -109,7 +109,7 @@ async def make_history(client, members):
 def market():
     options = {"seed": 7, "brokers": 2, "processes": False, "index": INDEXED, "parameters": Parameters(epoch_blocks=8)}
     with Cluster(2, members=[MemberPlan("regulator", ("regulator",))], **options) as cluster:
-        remote = Remote(cluster.directory)
+        remote = RemoteNetwork(cluster.directory)
 
         def ask(question, *arguments, node=PLAIN):
             async def run():
@@ -148,7 +148,7 @@ def test_the_regulator_proves_both_sides_but_no_balance(market):
 
 def test_an_index_finds_each_block_without_a_search(market, monkeypatch):
     async def indexed(client):
-        async with history_of(client, await client.final_height()):
+        async with open_history(client, await client.final_height()):
             pass
 
     market.ask(indexed, node=INDEXED)
@@ -167,8 +167,8 @@ def test_without_earlier_blocks_a_party_signs_its_ticket_again_and_still_hides_i
     async def out_of_reach(*arguments):
         return None
 
-    monkeypatch.setattr(past_blocks.PastBlocks, "origin", out_of_reach)
-    monkeypatch.setattr(past_blocks.PastBlocks, "policy", out_of_reach)
+    monkeypatch.setattr(past_blocks.PastBlocks, "find_note_origin", out_of_reach)
+    monkeypatch.setattr(past_blocks.PastBlocks, "find_policy_change", out_of_reach)
     for keys, bonds in ((OLD_KEYS, ("Buyer", 40, False)), ([*OLD_KEYS, NEW_KEY], BONDS)):
         data = market.ask(write_opening, market.trade, keys)
         assert disclosed(data, market) == [[None, bonds, None], [None, PRICE, None]]
@@ -231,7 +231,7 @@ def test_a_forged_claim_is_refused(market, writer):
             check_opening(forged.encode(), market.genesis)
         assert fault.value.code == code
     # Without the policy of that time, or with a stranger's signature, the account is shown but not as a signer.
-    stranger = replace(ticket, approvals=()).signed(market.genesis[:8], [market.members["broker-2"]])
+    stranger = replace(ticket, approvals=()).with_signatures(market.genesis[:8], [market.members["broker-2"]])
     for weaker in (replace(file, settlements=(subject,)), claiming(ticket=stranger.encode())):
         assert disclosed(weaker.encode(), market)[0][1] == ("Buyer", 40, False)
 
@@ -275,7 +275,7 @@ def test_an_audit_catches_a_node_that_lies_about_notes(market, monkeypatch):
     assert "another asset" in lying(lambda page: other).fault
     unproved = lying(lambda page: replace(other, pool=replace(other.pool, asset=BOND)))
     assert (unproved.ok, unproved.is_proved, unproved.fault) == (False, False, "")
-    monkeypatch.setattr("p2pledger.client.confidential.audit._NOTES_AT_ONCE", 3)
+    monkeypatch.setattr("p2pledger.client.confidential.audit._NOTES_PER_REQUEST", 3)
     assert lying(lambda page: page).ok
 
 
@@ -325,7 +325,7 @@ def test_the_commands(market, p2pledger, tmp_path):
 
 def test_in_a_closed_network_the_regulator_opens_and_members_still_sum_the_notes(market, p2pledger):
     async def close(client):
-        for keeper in map(account_named, ("CCDC", "CSDC")):
+        for keeper in map(genesis_account_id, ("CCDC", "CSDC")):
             claims = [TrustIssuer(keeper, READERS, keeper, True), IssueClaim(keeper, keeper, READERS, ENTITLED)]
             (await client.transact(claims, keeper, market.members.values())).check()
 

@@ -6,12 +6,12 @@ from pathlib import Path
 import pytest
 
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.founding import Founding
+from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms
 from p2pledger.lab.bench.results import Results
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.demo.run import Settings
-from p2pledger.primitives.chain.parameters import VOTED_ONLY
+from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 from p2pledger.primitives.errors import BadConfiguration
 from tests.cli.commands import Command
 from tests.cluster.nodes import sized_nodes
@@ -74,9 +74,9 @@ def test_a_network_that_would_take_days_is_refused(p2pledger: Command, engine, n
 
 
 def test_founders_are_told_which_parameters_need_a_vote():
-    assert {item.name for item in fields(CapacityTerms)} == VOTED_ONLY
+    assert {item.name for item in fields(CapacityTerms)} == VOTE_ONLY_PARAMETERS
     with pytest.raises(BadConfiguration, match="only a vote can set block_work"):
-        Founding.make({"name": "bonds", "time_ms": 0}, {"block_work": 500_000}, ())
+        FoundingFile.make({"name": "bonds", "time_ms": 0}, {"block_work": 500_000}, ())
 
 
 def test_a_draft_recommends_retention_and_states_it_only_if_it_is_set(p2pledger: Command, tmp_path: Path, monkeypatch):
@@ -91,7 +91,7 @@ def test_a_draft_recommends_retention_and_states_it_only_if_it_is_set(p2pledger:
         done = p2pledger("genesis", "draft", name, "alpha/card.toml", "--name", "a", "--set", f"retention_days={days}")
         assert ("recommended: set retention_days" in done.talk) is not bool(days)
         assert ("retention_days" in Path(name).read_text(encoding="utf-8")) is bool(days)
-        assert Founding.load(Path(name)).genesis.parameters.retention_days == days
+        assert FoundingFile.load(Path(name)).genesis.parameters.retention_days == days
 
 
 def test_trades_that_are_signed_ahead_outlast_a_long_run():

@@ -16,7 +16,7 @@ from p2pledger.lab.demo import rscoin
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.ballots import CallVote
 from p2pledger.primitives.market.repos import OpenRepo
-from p2pledger.primitives.names import account_named, object_id
+from p2pledger.primitives.names import genesis_account_id, object_id
 from p2pledger.sync import Cluster, Ledger
 from scripts.generate.commands import commands_of
 from tests.cli.commands import Command, Done
@@ -27,7 +27,7 @@ from tests.cluster.waiting import wait_at_rest
 pytestmark = pytest.mark.slow
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
-_VOTE = object_id(CallVote.code, account_named("CCDC"), bytes(16)).hex()
+_VOTE = object_id(CallVote.code, genesis_account_id("CCDC"), bytes(16)).hex()
 _BLANK = Path(programs.__file__).with_name("templates") / "blank.vy"
 _PRIVATE = "US88160R1014@CSDC"
 ASKED = {
@@ -69,7 +69,7 @@ ASKED = {
     "netting losses": ("XNET", "broker-3"),
     "party parked": ("broker-1",),
     "repo list": ("broker-1",),
-    "repo show": (object_id(OpenRepo.code, account_named("broker-3"), bytes(16)).hex(),),
+    "repo show": (object_id(OpenRepo.code, genesis_account_id("broker-3"), bytes(16)).hex(),),
     "book list": (),
     "book show": ("BOND",),
     "book members": ("broker-8",),

@@ -18,7 +18,7 @@ from p2pledger import Refused, core, sync
 from p2pledger.client.api import program_calls
 from p2pledger.client.api.program_results import ProgramFailed
 from p2pledger.client.programs.compiler import compile_file, compile_source
-from p2pledger.client.programs.values import plain_value, value_text
+from p2pledger.client.programs.values import to_json_value, value_text
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.primitives.errors import InvalidInput
@@ -220,7 +220,7 @@ def test_every_type_goes_in_and_comes_out(name, cases, ledger, run, web, tmp_pat
     literals = ", ".join(f"m{at}={each.literal}" for at, each in enumerate(cases))
     (file := tmp_path / f"{name}.vy").write_text(HEAD + ECHO.format(members=members, literals=literals))
     value = {f"m{at}": each.value for at, each in enumerate(cases)}
-    coded, plain = joined(joined(*(each.coded for each in cases))), plain_value(value)
+    coded, plain = joined(joined(*(each.coded for each in cases))), to_json_value(value)
 
     deployed = ledger.deploy_program("broker-1", file, [value]).check()
     program, called = deployed.made, ledger.call_program("broker-2", deployed.made, "echo", [value]).check()
@@ -315,8 +315,8 @@ def test_an_index_that_fails_or_contradicts_the_receipt_only_omits_the_result(an
     async def no_forecast(*_):
         return None
 
-    monkeypatch.setattr(program_calls, "history_of", history_of)
-    monkeypatch.setattr(program_calls, "forecast", no_forecast)
+    monkeypatch.setattr(program_calls, "open_history", history_of)
+    monkeypatch.setattr(program_calls, "forecast_run", no_forecast)
     stamped = ledger.call_program("broker-2", desk, "stamped").check()
     assert (stamped.result, stamped.is_result_omitted) == (None, True)
 
@@ -348,7 +348,7 @@ def test_errors_are_decoded(arguments, reason, desk, ledger, run, web):
 
 def test_a_program_with_the_abi_of_the_last_release_verifies_and_has_its_decimals(ledger):
     compiled = compile_source(DESK.encode(), "earlier")
-    program = ledger.deploy_program("broker-1", replace(compiled, abi=compiled.abis[1])).check().made
+    program = ledger.deploy_program("broker-1", replace(compiled, abi=compiled.abi_versions[1])).check().made
     assert ledger.verify_program(program).ok
     assert ledger.call_program("broker-2", program, "tag", ["x", 6, "5"]).result[1] == {"arg0": 6, "arg1": 5}
     assert ledger.read_program(program, "part", ["10", "50%"]) == 500

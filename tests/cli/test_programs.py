@@ -12,7 +12,7 @@ import pytest
 from p2pledger import Refused, asset_id, sync
 from p2pledger.client.api.program_results import ProgramFailed
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, TEMPLATES, template
-from p2pledger.engine.signers.example import allowed
+from p2pledger.engine.signers.example import total_allowances
 from p2pledger.primitives.errors import InvalidInput
 
 pytestmark = pytest.mark.slow
@@ -188,7 +188,7 @@ def test_a_finished_program_keeps_its_events_and_pays_its_heir(run, ledger):
     terms = "broker-2", "CCDC", CNY, "5", "1d"
     escrow = ledger.deploy_program("broker-1", template("escrow"), terms, allow=f"5 {CNY}").check().made
     draft = ledger.draft_program_call("broker-1", escrow, "release", allow=f"1 {CNY}")
-    assert allowed([each.values() for each in draft.transaction.operations]) == {CNY: 100}
+    assert total_allowances([each.values() for each in draft.transaction.operations]) == {CNY: 100}
     for _ in range(2):
         ledger.call_program("broker-1", escrow, "release", once="release").check()
     assert str(ledger.program_events(escrow)[-1]) == "Paid(payee=broker-2, amount=5.00 CNY@ICBC)"

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.client.api.proposals import ProposalFile, change_plain, change_text, ranking_of
+from p2pledger.client.api.proposals import ProposalFile, change_text, change_to_table, parse_ranking
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ActivateRules, SetParameter
@@ -24,7 +24,7 @@ def read(path, data):
 def test_a_file_from_windows_is_the_same_proposal_and_reads_back(encoding, tmp_path):
     made = read(tmp_path / "p.toml", ADMISSION.replace("\n", "\r\n").encode(encoding))
     assert made == read(tmp_path / "p.toml", ADMISSION.encode())
-    tables = {"title": made.title, "change": [change_plain(change, Names()) for change in made.options[0].changes]}
+    tables = {"title": made.title, "change": [change_to_table(change, Names()) for change in made.options[0].changes]}
     assert ProposalFile(tables).proposal(bytes(32), bytes(16), Names()) == made
 
 
@@ -55,7 +55,7 @@ def test_the_amount_of_a_permission_counts_smallest_units_with_a_warning():
     change = {"do": "set_permission", "name": "n", "effect": "deny", "role": "anybody", "operations": "transfer"}
     written = ProposalFile({"title": "t", "change": [change | {"most_amount": 5000}]})
     made = written.proposal(bytes(32), bytes(16), Names(say=heard.append))
-    assert change_plain(made.options[0].changes[0], Names())["most_amount"] == "5000"
+    assert change_to_table(made.options[0].changes[0], Names())["most_amount"] == "5000"
     assert heard == ["most_amount: 5000 was counted in smallest units: it is 50.00 of money with two decimals"]
 
 
@@ -70,10 +70,10 @@ def test_the_text_of_a_change_omits_optional_numbers_that_are_unset():
 
 def test_votes_as_people_type_them(tmp_path):
     options = read(tmp_path / "p.toml", CHOICE.encode()).options
-    assert [ranking_of(text, options) for text in ("More, NO ,less", "2", "Abstain")] == [(2, 0, 1), (2,), ()]
+    assert [parse_ranking(text, options) for text in ("More, NO ,less", "2", "Abstain")] == [(2, 0, 1), (2,), ()]
     for text in ("yes", "", "more,more", "3"):
         with pytest.raises(InvalidInput, match="no, less, more"):
-            ranking_of(text, options)
+            parse_ranking(text, options)
 
 
 @pytest.mark.slow

@@ -9,7 +9,7 @@ import pytest
 from p2pledger import sync
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.api.client import NodeRefused, RequestFailed
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from tests.cli.commands import Command
 from tests.cli.market import BOND, CASH, alone
 
@@ -39,7 +39,7 @@ def test_guardians_replace_a_stolen_key(cluster: sync.Cluster, p2pledger: Comman
         height = cluster.ledger().sign_posted(draft, by="CSDC").line.ended_height
         cluster.ledger().holdings("CSDC", at=height)  # Waits for the index.
         with pytest.raises(RequestFailed, match="no member"):
-            thief.portal.call(past.holdings, account_named("broker-1"))
+            thief.portal.call(past.holdings, genesis_account_id("broker-1"))
     assert "(suspended)" in p2pledger("recovery", "show", "broker-1", *place).data
     assert "will replace the keys of broker-1" in p2pledger("tasks", "ICBC", *place).data
     cluster.advance(timedelta(hours=49))
@@ -64,7 +64,7 @@ def test_regulators_order_and_cancel(cluster: sync.Cluster, p2pledger: Command, 
 
 def past_views(ledger: sync.Ledger, reader: str, height: int) -> list[str]:
     """What ``investor`` and ``look_through`` answer about broker-3 at a height, over the node's protocol."""
-    asker, subject, found = account_named(reader), account_named("broker-3"), []
+    asker, subject, found = genesis_account_id(reader), genesis_account_id("broker-3"), []
     ledger.holdings("CSDC", at=ledger.portal.call(ledger.inner.client.status).final_height)  # Waits for the index.
     with ledger.portal.wrap_async_context_manager(ledger.inner.client.at(height)) as past:
         for ask, *more in ((past.investor,), (past.beneficiaries, asset_id(BOND))):

@@ -5,7 +5,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger import Cluster
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.cluster.approving import approve
 from p2pledger.cluster.rules import lay_out, rules_standing
 from p2pledger.engine.server.rules_file import RulesProposal
@@ -74,14 +74,14 @@ def test_the_disclosure_states_a_scheduled_version(p2pledger: Command, tmp_path:
 
 async def test_a_network_without_blocks_has_the_rules_of_its_genesis(tmp_path: Path) -> None:
     async with Cluster(1, seed=7, directory=tmp_path / "ledger", opening=False, rules=4, processes=False):
-        standing = await rules_standing(Remote(tmp_path / "ledger"))
+        standing = await rules_standing(RemoteNetwork(tmp_path / "ledger"))
     assert (standing.height, standing.in_force) == (0, 4)
 
 
 async def test_the_last_block_of_version_1_is_followed_by_the_version_of_the_file(tmp_path: Path) -> None:
     directory = tmp_path / "ledger"
     async with Cluster(1, seed=7, directory=directory, rules=1, processes=False, overrides={"epoch_blocks": 1}):
-        remote = Remote(directory)
+        remote = RemoteNetwork(directory)
         before = await rules_standing(remote)
         proposal = RulesProposal(remote.consortium.genesis.network_id, NEWEST_RULES, before.epoch)
         lay_out(proposal.approved_by(remote.consortium.keypair("broker-1")), directory)

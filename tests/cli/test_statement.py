@@ -17,7 +17,7 @@ from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.client.api.account_statement import account_statement
 from p2pledger.market.history.packed import OF_ACCOUNT, POSTINGS
 from p2pledger.market.index.reader import INDEX_FILE
-from p2pledger.primitives.names import account_named, account_opened
+from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.sync import Cluster
 from tests.cli.commands import Command
@@ -174,7 +174,7 @@ def test_accounts_that_joined_later_and_readers_of_one_asset(p2pledger: Command)
         ledger, place = made.ledger("broker-1"), ("--directory", made.directory)
         key = Consortium.load(made.directory).keypair("broker-1").public_key
         ledger.market.open(opener="broker-1", salt="00" * 16, policy=f"1 of {key.hex()}").check()
-        account = account_opened(account_named("broker-1"), bytes(16), Policy.of(key).values()).hex()
+        account = opened_account_id(genesis_account_id("broker-1"), bytes(16), Policy.of(key).values()).hex()
         ledger.transfer("broker-2", account, CASH, "3.00").check()
         tomorrow = str(at_noon(made))
         ledger.market.register_account(
@@ -196,7 +196,7 @@ def test_statements_leave_no_sessions_open(cluster: Cluster) -> None:
 
     async def open_files_after(count: int) -> int:
         for _ in range(count):
-            async with account_statement(ledger.inner.client, account_named("broker-4"), str(TODAY)):
+            async with account_statement(ledger.inner.client, genesis_account_id("broker-4"), str(TODAY)):
                 pass
         return len(os.listdir("/proc/self/fd"))
 

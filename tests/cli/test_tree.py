@@ -11,7 +11,7 @@ from typer.testing import CliRunner
 
 from p2pledger.cli.app import app
 from p2pledger.cli.layout import ROOT, entries_below, former_spellings
-from p2pledger.primitives.notation.operations import NAMES
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from tests.cli.commands import Command
 
 TREE = get_command(app)
@@ -49,7 +49,9 @@ def test_the_help_of_each_group_fits_one_screen_and_lists_no_former_spelling() -
 
 def test_every_operation_has_one_visible_place() -> None:
     places = Counter(entry.operation for _, entry in entries_below() if entry.operation)
-    assert places == Counter(list(NAMES)), "an operation's command must name a group, and follow one of its commands"
+    assert places == Counter(list(OPERATIONS_BY_NAME)), (
+        "an operation's command must name a group, and follow one of its commands"
+    )
 
 
 def test_no_field_of_an_operation_hides_behind_another_option() -> None:

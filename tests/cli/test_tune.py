@@ -142,7 +142,7 @@ def test_a_founding_file_gives_the_parameters_and_the_names_for_the_links(tune, 
     assert (settings.start["view_timeout_ms"], settings.start["block_interval_ms"]) == (3_000, 20)
     assert "voted_powers" not in settings.start
     topology = Topology.parse(settings.network)
-    assert (topology.region_of("VENUE-A"), topology.shape("CSDC", "CCDC").latency_us) == ("tokyo", 33_000)
+    assert (topology.region_of("VENUE-A"), topology.link_shape("CSDC", "CCDC").latency_us) == ("tokyo", 33_000)
     larger = Topology.parse(from_network("founding.toml", 500, 150, network=links, validators=6).network)
     assert sorted(map(larger.region_of, validator_names(6))) == ["london"] * 4 + ["tokyo"] * 2
     with pytest.raises(BadConfiguration, match="'Alfa', which is not a node"):

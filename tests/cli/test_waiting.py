@@ -9,13 +9,13 @@ import pytest
 from p2pledger import sync
 from p2pledger.cli.shared.waiting import ALWAYS, DEPENDS
 from p2pledger.client.access.consortium import MemberPlan
-from p2pledger.primitives.notation.operations import NAMES
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 
 BOND, CASH = "CND100000017@CSDC", "CNY@ICBC"
 
 
 def test_the_tables_name_operations() -> None:
-    assert {*ALWAYS, *DEPENDS} <= set(NAMES)
+    assert {*ALWAYS, *DEPENDS} <= set(OPERATIONS_BY_NAME)
 
 
 @pytest.mark.slow

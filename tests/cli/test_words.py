@@ -8,7 +8,7 @@ import pytest
 from p2pledger.cli.oversight.orders import order_table
 from p2pledger.cli.trading.tasks import break_table
 from p2pledger.lab.demo.scenario import Clock, expanded
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.responses.views import BreakLine, OrderLine, OrderRecord
 from tests.cli.commands import Command
@@ -141,7 +141,7 @@ def test_a_block_shows_what_changed_hands_when_an_offer_was_used_up(p2pledger: C
 
 
 def test_a_release_is_listed_with_the_order_that_it_lifted() -> None:
-    people = {name: account_named(name) for name in ("alice", "court", "csrc")}
+    people = {name: genesis_account_id(name) for name in ("alice", "court", "csrc")}
     asset = asset_id(CASH)
 
     def line(number: int, power: str, status: str, **over: bytes) -> OrderLine:

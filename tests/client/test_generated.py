@@ -53,7 +53,9 @@ def test_a_wrapper_does_not_keep_a_patch_that_has_ended(wrapper, kind, method):
 
 
 @pytest.mark.skipif(sys.version_info < (3, 12), reason="earlier versions of mock read each attribute of a spec")
-@pytest.mark.parametrize(("kind", "method"), [("aio.Ledger", "transfer"), ("aio.Cluster", "kill"), ("p2pledger.Client", "repos")])
+@pytest.mark.parametrize(
+    ("kind", "method"), [("aio.Ledger", "transfer"), ("aio.Cluster", "kill"), ("p2pledger.Client", "repos")]
+)
 def test_a_mock_of_an_asynchronous_method_can_be_awaited(kind, method):
     assert output_of(f"print(type(mock.AsyncMock(spec={kind}).{method}).__name__)") == "AsyncMock\n"
 

@@ -20,11 +20,11 @@ from p2pledger.primitives.market.governance import PortAccount
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, PostCover
-from p2pledger.primitives.market.orders import Order, Power
-from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovateRepo, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, SetBook, Side
-from p2pledger.primitives.names import account_opened, asset_text
+from p2pledger.primitives.names import asset_text, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.rates import read_rate
 from tests.closed.secret_company import COMMON, plant_company, plant_pool, plant_program
@@ -38,7 +38,7 @@ from tests.oversight.data.trading_days import CAROL, SSE, made, trading_days
 
 CSDC, AUDITOR = account("csdc"), account("auditor")
 OPENINGS = [Open(CSDC, bytes(16), Policy.of(key(name).public_key)) for name in ("vault", "hidden", "deployer")]
-VAULT, HIDDEN, DEPLOYER = (account_opened(CSDC, each.salt, each.policy.values()) for each in OPENINGS)
+VAULT, HIDDEN, DEPLOYER = (opened_account_id(CSDC, each.salt, each.policy.values()) for each in OPENINGS)
 SALT = bytes(16)
 
 
@@ -90,7 +90,9 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
     repo = OpenRepo(HIDDEN, partner, SALT, RepoKind.TITLE_TRANSFER, BOND, units, CASH, end_day=TODAY + 3)
     escrow = OpenEscrow(HIDDEN, SALT, BOND, units, partner, preimage_hash=bytes(32), expires_ms=at(TODAY + 5, 9))
     draft = PostDraft(HIDDEN, SALT, (encode(Transfer(partner, HIDDEN, BOND, units).values()),), at(TODAY + 5, 9))
-    order = Order(account("regulator"), account("court"), SALT, Power.FREEZE, b"", HIDDEN, SHARE, catches_later=True)
+    order = Order(
+        account("regulator"), account("court"), SALT, RegulatoryPower.FREEZE, b"", HIDDEN, SHARE, catches_later=True
+    )
     limit = SetLimit(account("icbc"), partner, LimitKind.CREDIT, CASH, 10**9 + units)
     book = SetBook(SSE, "BOND", BOND, CASH, 10**6, 1)
     ask = EnterTradingOrder(HIDDEN, SALT, book.id, Side.SELL, 5, 10**8, reference=secrets.reference)
@@ -105,8 +107,8 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
     ]
     standing = [
         *OPENINGS,
-        *(RegisterAccount(each, owner, CSDC, Tier.INVESTOR, AccountKind.OWN) for each in (VAULT, HIDDEN)),
-        RegisterAccount(DEPLOYER, account(secrets.developer), CSDC, Tier.INVESTOR, AccountKind.OWN),
+        *(RegisterAccount(each, owner, CSDC, CustodyTier.INVESTOR, AccountKind.OWN) for each in (VAULT, HIDDEN)),
+        RegisterAccount(DEPLOYER, account(secrets.developer), CSDC, CustodyTier.INVESTOR, AccountKind.OWN),
         *(Issue(asset, each, 500_000) for asset in (BOND, CASH) for each in (VAULT, HIDDEN, partner)),
         Issue(CASH, CAROL, 500_000),
         *(AuthoriseVenue(each, SSE, True) for each in (VAULT, HIDDEN, partner)),

@@ -31,7 +31,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import Field, ListOf
 from p2pledger.services.web.app import RESOURCES
-from p2pledger.services.web.read_context import Look, refusals
+from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import Resource
 from tests.closed.secret_company import COMMON, LABELS, PREFERRED
@@ -99,7 +99,7 @@ def requests(resource: Resource, planted: Planted) -> Iterator[dict[str, str]]:
         yield from ({**given, name: each} for name in resource.defaults for each in values[name])
 
 
-def questions(planted: Planted, look: Look, reader: str) -> Iterator[tuple[str, Callable[[], object]]]:
+def questions(planted: Planted, look: ReadContext, reader: str) -> Iterator[tuple[str, Callable[[], object]]]:
     def get(resource: Resource, given: dict[str, str]) -> object:
         return json_of(resource.respond(look, **resource.values(look, given)), look)
 
@@ -145,7 +145,7 @@ def answers(planted: Planted, reader: str) -> dict[str, str]:
     found = {}
     with closing(Past.beside(planted.directory)) as past:
         session = {"key": key(reader).public_key, "session": reader, "config": load_config(planted.directory)}
-        look = Look(past, past.index.height, until_s=time.monotonic() + 3_600, **session)
+        look = ReadContext(past, past.index.height, until_s=time.monotonic() + 3_600, **session)
         for question, ask in questions(planted, look, reader):
             try:
                 with refusals():
@@ -188,7 +188,7 @@ def test_sales_and_allotments_are_trades_for_those_who_may_read_them(networks: l
     def listed(reader: str) -> list[tuple]:
         with closing(Past.beside(networks[0].directory)) as past:
             height, public = past.index.height, key(reader).public_key
-            read = Look(
+            read = ReadContext(
                 past,
                 height,
                 key=public,

@@ -5,7 +5,13 @@ from dataclasses import replace
 from p2pledger.cluster.restart_choice import Report, report_of
 from p2pledger.cluster.restart_plan import Plan, propose
 from p2pledger.engine.directory.contacts import Contact
-from p2pledger.engine.ledger.finality import NO_TURN, FinalityProof, Turn, restarted_epochs, turn_of
+from p2pledger.engine.ledger.finality import (
+    NO_VALIDATOR_PROOF,
+    FinalityProof,
+    ValidatorSetProof,
+    build_validator_proof,
+    restarted_epochs,
+)
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.replay import replay
@@ -84,17 +90,19 @@ class Survivors(SmallNetwork):
         assert self.halted == self.ended == []
 
     def proof(self, number: int, height: int) -> bytes:
-        disk, genesis, turns = self.disks[number], self.genesis, list[Turn]()
+        disk, genesis, turns = self.disks[number], self.genesis, list[ValidatorSetProof]()
         blocks = [Block.decode(disk.final_block(at)) for at in range(1, max(disk.finals) + 1)]
         certified = [block for block in blocks if block.id in disk.finalisations]
         top = next(block for block in certified if block.height >= height)
         for epoch in range(2, top.header.epoch + 1):
             if any(epoch in restarted_epochs(restart, genesis) for restart in genesis.restarts):
-                turns.append(NO_TURN)
+                turns.append(NO_VALIDATOR_PROOF)
                 continue
             block = next(block for block in certified if block.header.epoch == epoch - 1)
             before = replay(genesis, disk, Recovery(final_height=block.height - 1))[0].root.outcome.version
-            turns.append(turn_of(before, [block.header], Certificate.decode(disk.finalisations[block.id])))
+            turns.append(
+                build_validator_proof(before, [block.header], Certificate.decode(disk.finalisations[block.id]))
+            )
         headers = tuple(block.header.encode() for block in blocks[height - 1 : top.height])
         return FinalityProof(genesis.encode(), tuple(turns), headers, disk.finalisations[top.id]).encode()
 
@@ -104,7 +112,7 @@ def voted_by_one() -> tuple[Survivors, Block]:
     network = Survivors.founded()
     while network.peers[0].node.validators.leader(
         network.peers[0].node.view
-    ) == network.genesis.validator_set.signer_of(NODE_KEYS[1].public_key):
+    ) == network.genesis.validator_set.signer_index(NODE_KEYS[1].public_key):
         network.trade(0)
     network.stop(1)
     height, count = network.peers[0].final_height, len(network.disks[0].records)
@@ -125,7 +133,7 @@ def certified(genesis: Genesis, header: Header, *signers: int) -> bytes:
     """Return a proof of a header of epoch 0, signed by these validators of the last restart."""
     validators = genesis.restarts[-1].validators
     subject = genesis.network_id, 0, header.view, VoteKind.FINALISE, header.id
-    places = {validators.signer_of(NODE_KEYS[number].public_key): NODE_KEYS[number] for number in signers}
+    places = {validators.signer_index(NODE_KEYS[number].public_key): NODE_KEYS[number] for number in signers}
     certificate = Certificate.of({at: Vote.make(*subject, at, key) for at, key in places.items()})
     return FinalityProof(genesis.encode(), (), (header.encode(),), certificate.encode()).encode()
 

@@ -33,7 +33,7 @@ async def test_who_knows_a_seed_finds_the_others_and_goes_on_without_it(tmp_path
     consortium = Consortium.make(NODES, seed=11, profile="public", engine="poa")
     consortium.save(tmp_path)
     nodes = [
-        NodeProcess(name, key, node_directory(tmp_path, name)) for name, key in consortium.node_keys_by_genesis.items()
+        NodeProcess(name, key, node_directory(tmp_path, name)) for name, key in consortium.genesis_node_keys.items()
     ]
     seed, *others = nodes
     try:

@@ -261,7 +261,7 @@ def test_what_cannot_run_is_refused_by_name(lone, pair, tmp_path):
     assert refusal_of(lone, member="nobody") == "unknown_member"
     with sync.run_node(lone), pytest.raises(InvalidInput, match="in use"):
         sync.run_node(lone)
-    place = Institution.load(pair.home / "A").place()
+    place = Institution.load(pair.home / "A").local_endpoint()
     with socket.create_server((place.host, place.port)):
         assert refusal_of(pair.home / "A") == "cannot_listen"
     pair.init("Late")

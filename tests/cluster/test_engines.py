@@ -56,7 +56,7 @@ async def test_validators_hand_over_to_others_while_trades_go_on() -> None:
         consortium = cluster.consortium
         seats = [seat for seat in cluster.genesis.validators if seat.name != "VENUE-B"]
         approvers = [consortium.node_keys[name] for name in ("CCDC", "CSDC", "VENUE-A")]
-        change = SetValidators.approved(cluster.genesis.network_id, 2, seats, approvers)
+        change = SetValidators.with_approvals(cluster.genesis.network_id, 2, seats, approvers)
         async with cluster.connect("broker-1") as client:
             assert await send(cluster, client, change) <= EPOCH_BLOCKS
             assert len((await client.rows(int(Table.VALIDATORS))).lines) == 2

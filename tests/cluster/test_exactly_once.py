@@ -23,11 +23,11 @@ import sys
 from pathlib import Path
 import trio
 from p2pledger import Transfer
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.primitives.names import asset_id
 
 async def main(directory, name, asset, trades):
-    remote = Remote(Path(directory))
+    remote = RemoteNetwork(Path(directory))
     people = remote.consortium
     seller, buyer, key = people.account("broker-1"), people.account("broker-2"), people.keypair("broker-1")
     async with remote.connect("broker-1") as client:

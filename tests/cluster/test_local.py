@@ -138,7 +138,7 @@ def test_no_node_survives_its_parent(tmp_path: Path) -> None:
     parent.communicate()
     wait_ended([node.pid for node in nodes])
     assert not state.supervisor.is_alive
-    assert state.leftovers == ()
+    assert state.orphaned_nodes == ()
 
 
 async def test_a_second_interruption_kills_what_was_asked_to_stop(

@@ -25,7 +25,7 @@ def test_from_one_to_the_next(tmp_path: Path) -> None:
         Proposal.load(path).operation()
     for keypair in (KEYS[1], KEYS[0], KEYS[1]):
         Proposal.load(path).approved_by(keypair).save(path)
-    assert Proposal.load(path).operation() == SetValidators.approved(NETWORK, 2, SEATS[:2], KEYS[:2])
+    assert Proposal.load(path).operation() == SetValidators.with_approvals(NETWORK, 2, SEATS[:2], KEYS[:2])
 
 
 def test_changes_as_they_are_written() -> None:

@@ -131,7 +131,7 @@ def test_a_closing_block_stands_for_the_boundary_block_below_it() -> None:
     assert boundary.height == 4
     closing = Block(replace(boundary, height=5, view=boundary.view + 2, parent=boundary.id), ())
     subject = network.genesis.network_id, 0, closing.header.view, VoteKind.NOTARISE, closing.id
-    votes = {(at := validators.signer_of(key.public_key)): Vote.make(*subject, at, key) for key in NODE_KEYS[:3]}
+    votes = {(at := validators.signer_index(key.public_key)): Vote.make(*subject, at, key) for key in NODE_KEYS[:3]}
     report = replace(
         report,
         position=(0, closing.header.view),

@@ -70,8 +70,8 @@ async def under_load(cluster: Cluster, pause_s: float = PAUSE_S) -> AsyncIterato
 async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Node processes keep their own schedule: the pass begins 30 s after the start, and takes 2 % of the time."""
     chance, is_damaged, scrub = random.Random(56), threading.Event(), Scrubber.scrub
-    monkeypatch.setattr(scrubbing, "_REST_FACTOR", 0)
-    monkeypatch.setattr(scrubbing, "FIRST_PASS_S", PATIENCE_S)
+    monkeypatch.setattr(scrubbing, "_SLEEP_FACTOR", 0)
+    monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", PATIENCE_S)
     heights = chance.sample(range(1, BLOCKS), BLOCKS - 1)
     with trio.fail_after(PATIENCE_S):
         async with Cluster(seed=7, directory=tmp_path, processes=PROCESSES, index=False) as cluster:
@@ -85,7 +85,7 @@ async def test_validators_heal_under_load(tmp_path: Path, monkeypatch: pytest.Mo
                 path.unlink(missing_ok=True)
             write_config(replace(load_config(folder), snapshot_every=BLOCKS // 2))
         damage_all(folders, heights, chance)
-        monkeypatch.setattr(scrubbing, "FIRST_PASS_S", 0)
+        monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", 0)
         monkeypatch.setattr(Scrubber, "scrub", lambda *args: is_damaged.wait(PATIENCE_S) and scrub(*args))
         async with Cluster(directory=tmp_path, processes=PROCESSES, ready_within_s=PATIENCE_S) as cluster:
             async with under_load(cluster):

@@ -74,7 +74,7 @@ def test_clients_and_their_transactions_leave_a_node_that_is_cut_off(cluster):
 
 
 def test_a_client_takes_no_answer_from_below_a_height_that_it_has_seen(cluster, monkeypatch):
-    monkeypatch.setattr(failover, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(failover, "FAILOVER_TIMEOUT_S", 0.1)
     ledger = cluster.ledger("broker-1", cluster.nodes[0])
     ledger.holdings("broker-1")
     ledger.inner.client.seen_height += 1_000
@@ -88,8 +88,8 @@ def test_a_network_without_a_quorum_is_read_only_with_a_mark(cluster, monkeypatc
     held = ledger.holdings("broker-1")
     cut(cluster, first, second)
     cut(cluster, *cluster.nodes[2:])
-    monkeypatch.setattr(failover, "PATIENCE_S", 0.1)
-    monkeypatch.setattr(index, "PATIENCE_S", 0.1)
+    monkeypatch.setattr(failover, "FAILOVER_TIMEOUT_S", 0.1)
+    monkeypatch.setattr(index, "FAILOVER_TIMEOUT_S", 0.1)
 
     async def with_trio():
         async with p2pledger.connect(directory, member="broker-1") as other:

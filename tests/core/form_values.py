@@ -12,11 +12,11 @@ from p2pledger.primitives.schema.forms import (
     Blob,
     Choice,
     Field,
-    Form,
     ListOf,
     Operation,
     Record,
     Row,
+    SchemaFields,
     SigningPolicy,
     Switch,
     Text,
@@ -31,7 +31,7 @@ def operation(kind: type[Operation], rng: random.Random) -> Operation:
     return make(*values(kind.form, rng))
 
 
-def values(form: Form, rng: random.Random) -> list[Any]:
+def values(form: SchemaFields, rng: random.Random) -> list[Any]:
     return [value(field, rng) for field in form]
 
 
@@ -76,7 +76,7 @@ def _items(field: ListOf, rng: random.Random) -> tuple[Any, ...]:
     return tuple(items)
 
 
-def _shortened(record: Any, form: Form) -> dict[str, bytes]:
+def _shortened(record: Any, form: SchemaFields) -> dict[str, bytes]:
     return {each.name: getattr(record, each.name)[: max(each.least, 256)] for each in form if isinstance(each, Blob)}
 
 

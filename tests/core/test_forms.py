@@ -14,15 +14,15 @@ from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.schema.forms import (
-    MOST_DEPTH,
+    MAX_DEPTH,
     Choice,
     ListOf,
     Operation,
     Record,
-    fields_within,
-    growth_of,
     operation_name,
-    versions_within,
+    schema_history_of,
+    schema_versions,
+    walk_fields,
 )
 from tests.core import builders as b
 from tests.core import form_values
@@ -35,11 +35,11 @@ STALE = "if a schema has changed, run `make generate`"
 def test_every_form_is_one_that_the_cores_can_read() -> None:
     for kind in OPERATIONS.values():
         assert kind.form, kind
-        assert versions_within(kind.form) <= set(RULES_VERSIONS), kind
-        for field, default in zip(kind.form[::-1], growth_of(kind).defaults[::-1], strict=False):
+        assert schema_versions(kind.form) <= set(RULES_VERSIONS), kind
+        for field, default in zip(kind.form[::-1], schema_history_of(kind).defaults[::-1], strict=False):
             field.read(Fields((default,), what=f"the default of a field added to {kind.__name__}", count=1))
-        for field, depth in fields_within(kind.form):
-            assert depth < MOST_DEPTH, (kind, field)
+        for field, depth in walk_fields(kind.form):
+            assert depth < MAX_DEPTH, (kind, field)
             if isinstance(field, Choice):
                 assert [member.value for member in field.kind] == list(range(len(field.kind))), field.kind
             if isinstance(field, ListOf) and field.ascending:
@@ -52,7 +52,7 @@ def test_every_form_is_one_that_the_cores_can_read() -> None:
 def test_the_attributes_of_an_operation_are_the_fields_of_its_form() -> None:
     for kind in OPERATIONS.values():
         assert [one.name for one in dataclasses.fields(kind)] == [field.name for field in kind.form], kind
-        for field, _ in fields_within(kind.form):
+        for field, _ in walk_fields(kind.form):
             if isinstance(field, Record):
                 named = [inside.name for inside in field.form]
                 assert [one.name for one in dataclasses.fields(field.kind)] == named, field.kind
@@ -93,7 +93,7 @@ def test_every_operation_is_read_alike_at_and_beyond_the_limits_of_its_form(
         assert set(columns.plain) <= ({1} if kind.code <= 3 else {0, 1})
         bad = {index for index, _ in refused}
         read = [SignedTransaction.decode(item).transaction for index, item in enumerate(items) if index not in bad]
-        needed = [max(each.needed_rules() for each in transaction.operations) for transaction in read]
+        needed = [max(each.min_rules_version() for each in transaction.operations) for transaction in read]
         for scanned in (columns, same_columns):
             assert [scanned.rules_version_of(index) for index in range(scanned.count)] == needed
         assert [is_read(item) for item in items] == [index not in bad for index in range(3)], items

@@ -21,7 +21,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName
 from p2pledger.primitives.schema.fields import added_in
-from p2pledger.primitives.schema.forms import Operation, beyond, growth_of, schemas_of, since, within
+from p2pledger.primitives.schema.forms import Operation, encodings_of, limit_raised, schema_history_of, since, within
 from scripts.generate import NATIVE
 from scripts.generate.schemas import header
 from tests.core import builders as b
@@ -78,7 +78,7 @@ class WiderLock(Operation):
     asset: AssetName
     amount: Amount
     controller: Account
-    why: Annotated[str, within(0, 8), beyond(4, 5), since(4)] = ""
+    why: Annotated[str, within(0, 8), limit_raised(4, 5), since(4)] = ""
     days: Annotated[tuple[int, ...], within(0, 2), since(5)] = ()
     is_firm: Annotated[bool, since(5)] = False
 
@@ -94,7 +94,7 @@ class Style(IntEnum):
 @dataclass(frozen=True, slots=True)
 class Lot:
     style: Style
-    size: Annotated[int, within(0, 300), beyond(200, 5)]
+    size: Annotated[int, within(0, 300), limit_raised(200, 5)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -103,8 +103,8 @@ class Gather(Operation):
 
     code: ClassVar[int] = 255
     rules_version: ClassVar[int] = 3
-    name: Annotated[str, within(1, 6), beyond(2, 4), beyond(4, 5)]
-    lots: Annotated[tuple[Lot, ...], within(0, 3), beyond(1, 4)]
+    name: Annotated[str, within(1, 6), limit_raised(2, 4), limit_raised(4, 5)]
+    lots: Annotated[tuple[Lot, ...], within(0, 3), limit_raised(1, 4)]
     note: Annotated[bytes, within(0, 3), since(5)] = b""
 
 
@@ -172,7 +172,9 @@ def by_python(item):
         return 0
     transaction = decoded.transaction
     assert transaction.signed(dict(decoded.signatures)) == item
-    return max(each.needed_rules() for each in transaction.operations) if transaction.network_id == b.NETWORK else 0
+    return (
+        max(each.min_rules_version() for each in transaction.operations) if transaction.network_id == b.NETWORK else 0
+    )
 
 
 @pytest.fixture(scope="module")
@@ -265,10 +267,10 @@ def record(annotations, *bases, **defaults):
 )
 def test_growth_that_would_change_old_bytes_is_an_error(annotations, defaults, error):
     with pytest.raises(TypeError, match=error):
-        growth_of(record(annotations, **defaults))
+        schema_history_of(record(annotations, **defaults))
 
 
 def test_a_record_inside_an_operation_gains_no_fields():
     inner = record({"a": int, "b": Annotated[int, since(5)]}, b=0)
     with pytest.raises(TypeError, match="nested in an operation"):
-        schemas_of(record({"parts": tuple[inner, ...]}, Operation, code=200, rules_version=4))
+        encodings_of(record({"parts": tuple[inner, ...]}, Operation, code=200, rules_version=4))

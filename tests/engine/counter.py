@@ -7,7 +7,7 @@ from pathlib import Path
 import trio
 
 from p2pledger import core
-from p2pledger.engine.application import Effort, NotEntitled
+from p2pledger.engine.application import NotEntitled, QueryEffort
 from p2pledger.engine.ledger.genesis_rows import genesis_branch
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
@@ -75,7 +75,7 @@ class Counter:
         return Everything()
 
     def effort(self, query, state):
-        return Effort.HEAVY
+        return QueryEffort.HEAVY
 
     def prepare(self, query, state, access):
         version = state.final_version

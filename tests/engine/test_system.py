@@ -46,7 +46,7 @@ async def test_a_socket_stays_ready_until_it_is_read_and_reports_its_end(each_sy
         for _ in range(3):
             await poller.wait()
             assert poller.poll()
-        poller.forget(near.fileno())
+        poller.unwatch(near.fileno())
         assert not poller.poll()
     assert received == [b"a", b"b", b""]
 

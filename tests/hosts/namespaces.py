@@ -166,14 +166,14 @@ class Network:
         # One segment in each packet, as on a real line: loss and bandwidth would else act on 64 KiB at a time.
         own = f"address add {host.address}/24 dev eth0", "link set eth0 up gso_max_segs 1"
         _ip(host, *own, f"route add default via {gateway}")
-        if rate := self.topology.uplink(host.name):
+        if rate := self.topology.uplink_rate(host.name):
             host.run("tc", *_limit("eth0", rate).split())
 
     def _lay_wires(self) -> None:
         wires: dict[object, int] = {}
         rules = []
         for source, target in self._pairs:
-            shape = self.topology.shape(source, target)
+            shape = self.topology.link_shape(source, target)
             if shape.latency_us or shape.jitter_us or shape.bytes_per_s:
                 kind = (source, target) if shape.bytes_per_s else shape
                 if kind not in wires:
@@ -204,7 +204,7 @@ class Network:
             f"add rule ip links forward iifname {_port_of(self[source])} ip daddr {self[target].address} "
             f"numgen random mod 1000000 < {round(loss * 1_000_000)} drop"
             for source, target in self._pairs
-            if (loss := self.topology.shape(source, target).loss)
+            if (loss := self.topology.link_shape(source, target).loss)
         ]
         self._nft(
             "add table ip links",

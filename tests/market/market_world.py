@@ -22,7 +22,7 @@ from functools import cache
 from typing import TypeVar
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, Row, Written
+from p2pledger.engine.ledger.books import Books, Row, RowWritten
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.receipts import Receipt
@@ -48,7 +48,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, Gate
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
 from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from tests.market.small_market import header, key
 
@@ -99,7 +99,7 @@ RowT = TypeVar("RowT", bound=Row)
 
 @cache
 def account(name: str) -> bytes:
-    return account_named(name)
+    return genesis_account_id(name)
 
 
 def _opening(opener: str, name: str) -> Open:
@@ -109,7 +109,7 @@ def _opening(opener: str, name: str) -> Open:
 def opened(opener: str, name: str) -> bytes:
     """The identifier of the account that ``World.open`` opens."""
     operation = _opening(opener, name)
-    return account_opened(operation.opener, operation.salt, operation.policy.values())
+    return opened_account_id(operation.opener, operation.salt, operation.policy.values())
 
 
 @cache
@@ -328,7 +328,7 @@ def writers(outcome: Outcome, batches: Sequence[core.Columns]) -> dict[bytes, in
     for index, item in told(outcome, batches):
         if index is None:
             continue
-        if isinstance(item, Written) and item.table in (Table.INSTRUCTIONS, Table.OFFERS):
+        if isinstance(item, RowWritten) and item.table in (Table.INSTRUCTIONS, Table.OFFERS):
             found[item.key] = index
         elif isinstance(item, core.PlainMovement) and item.code == PlaceOffer.code:
             found[item.controller] = index

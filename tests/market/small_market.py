@@ -29,7 +29,7 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Tr
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 
@@ -40,7 +40,7 @@ BOND = asset_id("DE0005140008@CSDC")
 BOND_ACROSS = asset_id("DE0005140008@CCDC")
 CASH = asset_id("CNY@BANK")
 UNKNOWN_ASSET = asset_id("US0378331005@CSDC")
-STRANGER = account_named("somebody whom nobody has named")
+STRANGER = genesis_account_id("somebody whom nobody has named")
 
 PARAMETERS = Parameters(replay_window=100, max_operations=32)
 
@@ -60,7 +60,7 @@ def key(name: str) -> Keypair:
 
 
 def account(name: str) -> bytes:
-    return account_named(name)
+    return genesis_account_id(name)
 
 
 @cache

@@ -12,7 +12,7 @@ import pytest
 
 from p2pledger import market
 from p2pledger.engine import ledger
-from p2pledger.engine.ledger.books import Books, Written
+from p2pledger.engine.ledger.books import Books, RowWritten
 from p2pledger.engine.ledger.tables import PartRow, Table, TableRow
 from p2pledger.market import features
 from p2pledger.market.catalogue import FEATURES, check_invariants
@@ -116,7 +116,7 @@ def test_status_events_have_a_wire_number_and_name_their_transaction():
         for table in Table:
             books.write(table, bytes(table.key_width), b"row")
         books.post(branch)
-    assert books.told == [Written(table, bytes(32)) for table in tables]
+    assert books.report_entries == [RowWritten(table, bytes(32)) for table in tables]
 
 
 def test_an_invariant_names_its_feature():

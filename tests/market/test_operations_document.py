@@ -8,7 +8,7 @@ import pytest
 
 from p2pledger.market.catalogue import RULES
 from p2pledger.primitives.chain.transactions import OPERATIONS
-from p2pledger.primitives.notation.meanings import meaning
+from p2pledger.primitives.notation.meanings import field_docstring
 from p2pledger.primitives.reasons import REASONS
 from p2pledger.primitives.schema.forms import (
     Operation,
@@ -24,7 +24,7 @@ def test_every_field_is_described_unless_its_name_and_type_say_it_all() -> None:
         f"{operation_name(operation)}.{name}"
         for operation in OPERATIONS.values()
         for name, kind, field in fields_of(operation, operation.form)
-        if kind and not meaning(kind, field.name) and field.name not in ("salt", "asset", "amount")
+        if kind and not field_docstring(kind, field.name) and field.name not in ("salt", "asset", "amount")
         if not isinstance(field, Reference) or field.name in ("against", "lifts")
     ]
     assert not missing, "write a docstring below each of these fields"

@@ -9,7 +9,7 @@ import json
 from p2pledger.market.catalogue import OPEN_TASKS
 from p2pledger.market.conditions.rulebook import ARTICLES
 from p2pledger.primitives.chain.transactions import OPERATIONS
-from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.schema.forms import operation_name
 
 RELEASED = {code: kind for code, kind in OPERATIONS.items() if kind.exists_in(5)}
@@ -54,5 +54,5 @@ def test_the_articles_and_their_order_are_unchanged():
 
 
 def test_the_charges_of_each_version_are_unchanged():
-    charges = [[costs_in(version)[8 * code :][:8].hex() for code in sorted(RELEASED)] for version in range(1, 6)]
+    charges = [[cost_tables(version)[8 * code :][:8].hex() for code in sorted(RELEASED)] for version in range(1, 6)]
     assert digest(charges) == "ceac1c0d050dc013"

@@ -1,7 +1,7 @@
 """The released schemas never change: of operations, governance changes, rows, enumerations, parameters and terms.
 
 ``released_schemas.txt`` describes them as rules version ``RELEASED`` has them. Whatever a later version adds must say
-so (`rules_version`, `since`, `beyond`, `added_in`, ``LATER_TERMS``), and is then left out of the description.
+so (`rules_version`, `since`, `limit_raised`, `added_in`, ``LATER_TERMS``), and is then left out of the description.
 
 python -m tests.market.test_released_schemas     rewrites the file; run it only when a rules version is released
 """
@@ -18,10 +18,20 @@ from p2pledger.engine.ledger.tables import Account, Asset, PartRow, ReplayRow, T
 from p2pledger.market.contracts.terms import KINDS, LATER_TERMS
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import OPERATIONS
-from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.market.changes import CHANGES, change_name
 from p2pledger.primitives.schema.fields import ANY_SIZE, Anything, Choice, Weight, Word, added_in, added_members
-from p2pledger.primitives.schema.forms import ListOf, Maybe, Record, Row, beyond, form_of, operation_name, since, within
+from p2pledger.primitives.schema.forms import (
+    ListOf,
+    Maybe,
+    Record,
+    Row,
+    limit_raised,
+    operation_name,
+    schema_of,
+    since,
+    within,
+)
 
 RELEASED = 6
 PINNED = Path(__file__).with_name("released_schemas.txt")
@@ -67,14 +77,14 @@ def closed_lines(enumerations):
     """What a transaction can name. An additional line would be valid under the released version."""
     for code, kind in OPERATIONS.items():
         if kind.exists_in(RELEASED):
-            work = struct.unpack_from(">II", costs_in(RELEASED), 8 * code)
+            work = struct.unpack_from(">II", cost_tables(RELEASED), 8 * code)
             head = f"operation {code:3} {operation_name(kind)} since {kind.rules_version}, work {work}"
             yield f"{head}: {described(kind.form, enumerations)}"
     for code, kind in CHANGES.items():
         if kind.rules_version <= RELEASED:
-            yield f"change {code:2} {change_name(kind)}: {described(form_of(kind), enumerations)}".rstrip()
+            yield f"change {code:2} {change_name(kind)}: {described(schema_of(kind), enumerations)}".rstrip()
     for kind in (Parameters, CapacityTerms):
-        yield f"parameters: {described(form_of(kind), enumerations)}"
+        yield f"parameters: {described(schema_of(kind), enumerations)}"
     for name, kind in KINDS.items():
         if LATER_TERMS.get(name, 1) <= RELEASED:
             choices = [each for each in kind.choices if LATER_TERMS.get(f"{name}={each}", 1) <= RELEASED]
@@ -86,7 +96,7 @@ def row_lines(enumerations):
     for kind in rows | {Account, Asset, ReplayRow}:
         if hasattr(kind, "table") and "__dataclass_fields__" in vars(kind) and "__slots__" in vars(kind):
             part = f".{kind.kind}" if issubclass(kind, PartRow) else ""
-            yield f"row {int(kind.table):2}{part}: {described(form_of(kind), enumerations)}".rstrip()
+            yield f"row {int(kind.table):2}{part}: {described(schema_of(kind), enumerations)}".rstrip()
 
 
 def present():
@@ -107,12 +117,12 @@ def test_only_growth_that_names_its_version_leaves_the_description_unchanged():
         side = added_in(RELEASED + 1, *added)(IntEnum("Side", sides, start=0))
         fields = {"side": side, "name": Annotated[str, within(1, 8)], **inner}
         nested, enumerations = dataclasses.make_dataclass("Inner", fields.items()), set()
-        return described(form_of(dataclasses.make_dataclass("Outer", [("all", tuple[nested, ...])])), enumerations)
+        return described(schema_of(dataclasses.make_dataclass("Outer", [("all", tuple[nested, ...])])), enumerations)
 
     assert text(("BUY", "SELL")) != text() == text(("BUY", "SELL"), added=["SELL"])
     assert text(more=int) != text() == text(more=Annotated[int, since(RELEASED + 1)])
     longer = Annotated[str, within(1, 9)]
-    assert text(name=longer) != text() == text(name=Annotated[longer, beyond(8, RELEASED + 1)])
+    assert text(name=longer) != text() == text(name=Annotated[longer, limit_raised(8, RELEASED + 1)])
 
 
 if __name__ == "__main__":

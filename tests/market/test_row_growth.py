@@ -10,11 +10,11 @@ from p2pledger import _reference, core
 from p2pledger.engine.ledger.tables import Holding, Table, TableRow, holding_key
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.codec import Fields, decode_own, encode
+from p2pledger.primitives.codec import Fields, decode_trusted, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
 from p2pledger.primitives.schema.forms import reader_of, since
 from tests.core.fuzz import instructed, trading
 from tests.market import credit_world
@@ -106,7 +106,10 @@ def on_credit():
     credit_world.grant(world, LimitKind.VENUE, "sse", "bob", CASH, 40_000)
     world.do(CommitUnits(account("alice"), account("sse"), BOND, 100), "alice")
     world.do(SetHolderRules(account("csdc"), BOND, most_holders=9), "csdc")
-    world.do(SetPermission(account("csdc"), "p", Effect.DENY, RoleNumber.BANK, b"", (1, 50), "", b"CSDC", 4), "csdc")
+    world.do(
+        SetPermission(account("csdc"), "p", PermissionEffect.DENY, RoleNumber.BANK, b"", (1, 50), "", b"CSDC", 4),
+        "csdc",
+    )
     world.do(credit_world.sale(), "sse")
     return world, [world.signed(credit_world.sale(salted=salt()), "sse")]
 
@@ -167,7 +170,7 @@ def test_the_core_treats_any_row_of_a_later_version_as_one_that_it_cannot_read(s
     for version, step in steps(*scenario()):
         for table in set(Table) - {Table.REPLAY}:
             for row_key, value in version.scan(table):
-                _, *values = decode_own(value, what="row")
+                _, *values = decode_trusted(value, what="row")
                 usual = result_with(version, step, table, row_key, value)
                 unreadable = result_with(version, step, table, row_key, b"\xc1")
                 assert unreadable in (usual, (0, version.root())), (table, row_key)

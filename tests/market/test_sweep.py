@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.parameters_in_force import parameters_in_force, settings
+from p2pledger.engine.ledger.parameters_in_force import parameters_by_name, parameters_in_force
 from p2pledger.engine.ledger.queries import parameters_of
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.conditions.calendars import NO_CALENDAR
@@ -33,7 +33,7 @@ def test_a_genesis_states_retention_only_if_it_is_on():
     for each in (off, on):
         assert Genesis.decode(each.encode()) == each
         assert parameters_of(genesis_state(each)) == parameters_in_force(genesis_state(each)) == each.parameters
-    assert "retention_days" not in settings(Books(genesis_state(off)))
+    assert "retention_days" not in parameters_by_name(Books(genesis_state(off)))
     with pytest.raises(BadConfiguration, match="needs rules version 5"):
         replace(on, rules=4).check()
     with pytest.raises(BadConfiguration, match="needs retention_days"):
@@ -60,7 +60,7 @@ def test_an_idle_network_sweeps_once_a_day_and_not_at_all_when_retention_is_off(
     world.set_parameters(retention_days=2)
     outcomes = world.pass_days(3)
     assert len(outcomes) == 4
-    assert all(each.due.has_worked and not each.due.cost for each in outcomes)
+    assert all(each.due.has_changed_state and not each.due.cost for each in outcomes)
     world.set_parameters(retention_days=0)
     assert world.pass_days(3) == []
 

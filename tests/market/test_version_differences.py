@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.drafts import PostDraft
-from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import PermissionEffect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.field_types import Account, Amount
@@ -55,9 +55,9 @@ PAYMENT = Transfer(ALICE, BOB, BOND, 1)
 @pytest.fixture
 def dear_transfers(monkeypatch):
     monkeypatch.setattr(Transfer, "revised_work", {LATER: (300_000, 0)})
-    work.costs_in.cache_clear()
+    work.cost_tables.cache_clear()
     yield
-    work.costs_in.cache_clear()
+    work.cost_tables.cache_clear()
 
 
 @pytest.mark.usefixtures("dear_transfers")
@@ -66,10 +66,10 @@ def test_execution_pool_and_intake_charge_the_work_of_the_version(version, charg
     world = founded(rules_version=version)
     change(world, block_work=250_000)
     sent = world.signed([PAYMENT] * 65, "alice")  # Too many for a simple transaction.
-    assert struct.unpack_from(">II", work.costs_in(version), 8 * Transfer.code) == (charge, 0)
+    assert struct.unpack_from(">II", work.cost_tables(version), 8 * Transfer.code) == (charge, 0)
     assert world.block(sent)[0].reason.title == reason
     held = HeldBatch(b"", core.scan_transactions([sent], world.spec.network_id, LIMITS)[0], 0, 0)
-    assert [held.work_in(each) - work.TRANSACTION_WORK for each in (3, version)] == [65 * 700, 65 * charge]
+    assert [held.work_for_version(each) - work.TRANSACTION_WORK for each in (3, version)] == [65 * 700, 65 * charge]
     checked = check_transactions([sent], world.spec.network_id, world.spec.parameters, version, 250_000)
     assert bool(checked.reasons) is (reason != "ok")
 
@@ -86,7 +86,9 @@ class Veto:
 @pytest.mark.parametrize(("version", "rule"), [(4, ""), (NEWEST_RULES, "veto")])
 def test_a_guard_of_a_later_version_is_not_asked_before(version, rule, monkeypatch):
     world = founded(rules_version=version)
-    world.do(SetPermission(account("csdc"), "p", Effect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC"), "csdc")
+    world.do(
+        SetPermission(account("csdc"), "p", PermissionEffect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC"), "csdc"
+    )
     veto = Veto()
     veto.asset_flags = permissions.PermissionGuard.asset_flags
     monkeypatch.setattr(gathered, "GUARDS", (veto, *gathered.GUARDS))
@@ -175,7 +177,7 @@ def add_give(monkeypatch):
 
 
 def denial(*codes):
-    return SetPermission(account("operator"), "no gifts", Effect.DENY, RoleNumber.ANYBODY, b"", codes)
+    return SetPermission(account("operator"), "no gifts", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", codes)
 
 
 def test_an_operation_of_the_highest_code_runs_end_to_end(add_give, monkeypatch):
@@ -191,7 +193,7 @@ def test_an_operation_of_the_highest_code_runs_end_to_end(add_give, monkeypatch)
         monkeypatch.setattr(f"p2pledger.core.{name}", getattr(_reference, name))
     history = history_of(SimpleNamespace(header=head, id=bytes(32)), before, outcome, [columns])
     [entry] = history.entries[BOB]
-    assert (entry[3], events._operation_named(entry[-1])) == (3, "give")  # Public events need an index.
+    assert (entry[3], events._operation_name_of(entry[-1])) == (3, "give")  # Public events need an index.
     assert len({object_id(code, ALICE, bytes(16)) for code in (127, 128, 255)}) == 3
 
     world.do(denial(127, Give.code), "operator")
@@ -233,7 +235,7 @@ def test_what_a_later_version_adds_is_refused_exactly_as_before_it_existed(add_g
             WiderBylaw("b", "text", "de"),
             to.SetArticle(GIVING.name, (RoleNumber.BANK,)),
             to.SetParameter("spare", 1),
-            to.SetPermission("p", Effect.DENY, RoleNumber.BANK, b"", (Give.code,)),
+            to.SetPermission("p", PermissionEffect.DENY, RoleNumber.BANK, b"", (Give.code,)),
         )
         sent = [(denial(Give.code), "operator"), (draft, "csdc"), *[(proposal(each), "csdc") for each in changes]]
         return [world.judged(*each) for each in sent]

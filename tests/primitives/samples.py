@@ -35,12 +35,12 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 
 NETWORK = b"network8"
 KEYS = tuple(Keypair.from_seed(bytes([number + 1]) * 32) for number in range(7))
-ALICE, BOB = account_named("alice"), account_named("bob")
+ALICE, BOB = genesis_account_id("alice"), genesis_account_id("bob")
 BOND, CASH = asset_id("DE0005140008@CSDC"), asset_id("CNY@ICBC")
 VALIDATORS = Validators.of(0, [Validator(keypair.public_key, 1, f"node-{n}") for n, keypair in enumerate(KEYS[:4])])
 SIGNERS = sorted(KEYS[:4], key=lambda keypair: keypair.public_key)
@@ -60,7 +60,7 @@ OPERATIONS: tuple[Operation, ...] = (
     Stake(BOB, 2**40, b"salt" * 4, KEYS[2].public_key),
     Unstake(BOB, b"s" * 32),
     SetFinality(BOND, 6),
-    SetValidators.approved(NETWORK, 2, VALIDATORS.members[:2], KEYS[:3]),
+    SetValidators.with_approvals(NETWORK, 2, VALIDATORS.members[:2], KEYS[:3]),
     Report(b"first", b"second" * 40),
 )
 

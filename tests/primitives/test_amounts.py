@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.amounts import smallest_units, units_of, units_or_amount
+from p2pledger.primitives.text.amounts import parse_amount, parse_smallest_units, parse_units_or_amount
 
 
 @pytest.mark.parametrize(
@@ -16,7 +16,7 @@ from p2pledger.primitives.text.amounts import smallest_units, units_of, units_or
     ],
 )  # fmt: skip
 def test_every_notation_of_an_amount_gives_the_same_value(text: str, decimals: int, units: int) -> None:
-    assert units_of(text, decimals, "CNY@ICBC") == units
+    assert parse_amount(text, decimals, "CNY@ICBC") == units
 
 
 @pytest.mark.parametrize(
@@ -34,20 +34,20 @@ def test_every_notation_of_an_amount_gives_the_same_value(text: str, decimals: i
 )
 def test_an_ambiguous_amount_is_refused_with_both_readings(text: str, decimals: int, words: str) -> None:
     with pytest.raises(InvalidInput, match=words):
-        units_of(text, decimals, "CNY@ICBC")
+        parse_amount(text, decimals, "CNY@ICBC")
 
 
 def test_a_count_of_smallest_units_has_no_fraction() -> None:
-    assert smallest_units("105,025") == 105_025
+    assert parse_smallest_units("105,025") == 105_025
     with pytest.raises(InvalidInput, match="have no fractions"):
-        smallest_units("1.5")
+        parse_smallest_units("1.5")
 
 
 def test_plain_integers_stay_smallest_units_with_a_warning() -> None:
     heard: list[str] = []
-    assert units_or_amount("5", 2, "CNY@ICBC", heard.append) == 5
+    assert parse_units_or_amount("5", 2, "CNY@ICBC", heard.append) == 5
     assert heard == ["5 was taken as 0.05 CNY@ICBC, counted in smallest units; for 5 CNY@ICBC write 5.00"]
     for text, units in (("5.00", 500), ("0.05", 5), ("5 units", 5), ("0", 0)):
-        assert units_or_amount(text, 2, "CNY@ICBC", heard.append) == units
-    assert units_or_amount("5", 0, "DE0005140008@CSDC", heard.append) == 5
+        assert parse_units_or_amount(text, 2, "CNY@ICBC", heard.append) == units
+    assert parse_units_or_amount("5", 0, "DE0005140008@CSDC", heard.append) == 5
     assert len(heard) == 1

@@ -13,7 +13,7 @@ import pytest
 
 import p2pledger
 from p2pledger.primitives.deferred import dataclass, defer
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import SchemaRecord
 
 
 @dataclass(frozen=True, slots=True)
@@ -127,5 +127,5 @@ def test_every_deferred_attribute_in_the_package_can_be_built() -> None:
     for kind in kinds:
         for name in list(vars(kind)):
             getattr(kind, name)
-        if issubclass(kind, Formed):
-            assert kind.methods().keys() <= vars(kind).keys()
+        if issubclass(kind, SchemaRecord):
+            assert kind.generate_methods().keys() <= vars(kind).keys()

@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.evidence import (
     MAX_STATEMENT_BYTES,
-    Culprit,
+    Equivocator,
     Evidence,
     EvidenceKind,
     check_evidence,
@@ -34,7 +34,7 @@ def validators_of(epoch: int) -> Validators | None:
     return VALIDATORS if epoch == 0 else None
 
 
-def check_both_orders(first: bytes, second: bytes, network_id: bytes = NETWORK) -> Culprit | str:
+def check_both_orders(first: bytes, second: bytes, network_id: bytes = NETWORK) -> Equivocator | str:
     found = check_evidence(first, second, network_id, validators_of)
     turned = check_evidence(second, first, network_id, validators_of)
     if isinstance(found, str) or isinstance(turned, str):
@@ -57,7 +57,7 @@ def ballot(kind: VoteKind, block: bytes = BLOCK, signer: int = 2, view: int = 30
     ],
 )
 def test_votes_that_contradict_each_other_convict_their_signer(first: bytes, second: bytes) -> None:
-    assert check_both_orders(first, second) == Culprit(VALIDATORS.members[2].key, 0, EvidenceKind.VOTES, 300)
+    assert check_both_orders(first, second) == Equivocator(VALIDATORS.members[2].key, 0, EvidenceKind.VOTES, 300)
 
 
 @pytest.mark.parametrize(
@@ -104,7 +104,7 @@ def sealed(height: int, slot: int, confirm_from: int | None = None, *, key: int 
 
 def test_two_blocks_in_one_slot_convict_their_producer() -> None:
     one, other = sealed(5, 9), sealed(5, 9, mark=1)
-    assert check_both_orders(sealed_header(one), sealed_header(other)) == Culprit(
+    assert check_both_orders(sealed_header(one), sealed_header(other)) == Equivocator(
         KEYS[0].public_key, 0, EvidenceKind.SEALS, 9
     )
     assert check_both_orders(sealed_header(one), sealed_header(sealed(6, 10))) == "no_contradiction"
@@ -131,7 +131,7 @@ def test_ranges_of_one_key_that_share_a_height_convict_it(
     """(height, confirmed from): a range ends at the height of its block, and one that begins above it is empty."""
     one, other = sealed(mine[0], 40, mine[1]), sealed(theirs[0], 41, theirs[1], mark=1)
     found = check_both_orders(sealed_header(one), sealed_header(other))
-    assert isinstance(found, Culprit) is guilty, found
+    assert isinstance(found, Equivocator) is guilty, found
 
 
 @given(st.lists(st.tuples(st.integers(1, 4), st.booleans()), min_size=2, max_size=8), st.data())
@@ -175,7 +175,7 @@ def test_bytes_that_are_no_statements_are_malformed() -> None:
     dice = random.Random(4)
     for statement in (good, sealed_header(sealed(5, 9, 3))):
         for mutant in (*mutated_bytes(statement, dice, 400), *mutated_values(statement, dice, 400)):
-            assert not isinstance(check_both_orders(statement, mutant), Culprit), (
+            assert not isinstance(check_both_orders(statement, mutant), Equivocator), (
                 "no mutant of one statement convicts its signer"
             )
 
@@ -186,7 +186,7 @@ def test_evidence_round_trips_and_says_its_kind() -> None:
     assert evidence == Evidence.of(EvidenceKind.VOTES, other, one), "equal contradictions give equal bytes"
     assert Evidence.decode(evidence.encode()) == evidence
     assert evidence.encode() == encode((1, 1, *sorted((one, other))))
-    assert isinstance(evidence.check(NETWORK, validators_of), Culprit)
+    assert isinstance(evidence.check(NETWORK, validators_of), Equivocator)
     assert replace(evidence, kind=EvidenceKind.SEALS).check(NETWORK, validators_of) == "other_kind"
     for values in ((1, 2, one, other), (2, 1, one, other), (1, 1, one), (1, 1, one, bytes(MAX_STATEMENT_BYTES + 1))):
         with pytest.raises(PeerFault):

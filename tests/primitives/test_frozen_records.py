@@ -9,7 +9,7 @@ import pytest
 
 from p2pledger.engine.ledger.tables import Holding
 from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason, Moment
-from p2pledger.primitives.frozen_records import function_that_makes, replace
+from p2pledger.primitives.frozen_records import generate_constructor, replace
 from p2pledger.primitives.market.instructions import Origin, SetHold
 
 ROW = InstructionRow(b"b" * 32, Origin.PARTY, b"", "T-1", 1, 2, "", 0, 2, b"d" * 32)
@@ -67,5 +67,5 @@ def test_an_unknown_field_is_reported() -> None:
 
 
 def test_values_are_expressions_over_the_parameters() -> None:
-    made = function_that_makes(Moment, ["pair"], ["pair[0]", "_scale * pair[1]"], {"_scale": 1_000})((7, 8))
+    made = generate_constructor(Moment, ["pair"], ["pair[0]", "_scale * pair[1]"], {"_scale": 1_000})((7, 8))
     assert made == Moment(7, 8_000)

@@ -20,7 +20,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from tests.primitives import samples
 from tests.primitives.samples import KEYS
@@ -90,7 +90,7 @@ def test_the_genesis_block_carries_its_hash_and_validators() -> None:
     assert (header.parent, header.network_id, header.time_ms) == (GENESIS.hash, GENESIS.network_id, GENESIS.time_ms)
     assert header.validators_hash == GENESIS.validator_set.hash
     assert header.parent_state_root == ZERO_HASH
-    assert GENESIS.members[0].account == account_named("csdc")
+    assert GENESIS.members[0].account == genesis_account_id("csdc")
 
 
 def test_a_noncanonical_genesis_is_refused() -> None:
@@ -121,11 +121,11 @@ CONTRADICTIONS = {
     "public without money": replace(PUBLIC, engine="pow", parameters=Parameters(least_fee=1), money=()),
     "pos without stakes": replace(PUBLIC, stakes=()),
     "dpos without stakes": replace(GENESIS, engine="dpos"),
-    "money of nobody": replace(PUBLIC, money=(Money(account_named("nobody"), 1),)),
+    "money of nobody": replace(PUBLIC, money=(Money(genesis_account_id("nobody"), 1),)),
     "no money": replace(PUBLIC, money=(Money(ALICE, 0),)),
     "money to the same account twice": replace(PUBLIC, money=PUBLIC.money * 2),
     "too much money": replace(PUBLIC, money=(Money(ALICE, 2**64 - 100),)),
-    "a stake of nobody": replace(PUBLIC, stakes=(Stake(account_named("nobody"), 1, KEY),)),
+    "a stake of nobody": replace(PUBLIC, stakes=(Stake(genesis_account_id("nobody"), 1, KEY),)),
     "a stake behind no key": replace(PUBLIC, stakes=(Stake(ALICE, 1, b"short"),)),
     "limits that do not nest": replace(GENESIS, parameters=Parameters(max_transaction_bytes=2**20)),
 }

@@ -11,11 +11,11 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import tagged_hash
 from p2pledger.primitives.names import (
-    account_named,
-    account_opened,
     asset_id,
     asset_text,
-    isin_is_valid,
+    genesis_account_id,
+    is_valid_isin,
+    opened_account_id,
     register_code,
 )
 
@@ -62,7 +62,7 @@ def test_bytes_that_are_no_name_are_shown_in_hexadecimal(asset: bytes) -> None:
 
 @pytest.mark.parametrize("isin", REAL)
 def test_real_isins_are_valid_and_only_with_their_own_check_digit(isin: str) -> None:
-    assert [digit for digit in "0123456789" if isin_is_valid(isin[:11] + digit)] == [isin[11]]
+    assert [digit for digit in "0123456789" if is_valid_isin(isin[:11] + digit)] == [isin[11]]
 
 
 @pytest.mark.parametrize("isin", REAL)
@@ -71,7 +71,7 @@ def test_every_adjacent_transposition_except_0_and_9_is_detected(isin: str) -> N
     for at in range(2, 11):
         first, second = isin[at], isin[at + 1]
         if first.isdigit() and second.isdigit() and first != second and {first, second} != {"0", "9"}:
-            assert not isin_is_valid(isin[:at] + second + first + isin[at + 2 :])
+            assert not is_valid_isin(isin[:at] + second + first + isin[at + 2 :])
 
 
 @pytest.mark.parametrize(
@@ -80,7 +80,7 @@ def test_every_adjacent_transposition_except_0_and_9_is_detected(isin: str) -> N
      "US0378331005\n", "US0378331005\0", "USÉ378331005"],
 )  # fmt: skip
 def test_invalid_isins_are_refused(text: str) -> None:
-    assert not isin_is_valid(text)
+    assert not is_valid_isin(text)
 
 
 def test_all_isins_of_a_trading_day_are_valid(shared_data) -> None:
@@ -89,17 +89,18 @@ def test_all_isins_of_a_trading_day_are_valid(shared_data) -> None:
         with gzip.open(tape, "rt", encoding="utf-8") as lines:
             isins |= {row["ISIN"] for row in csv.DictReader(lines)}
     assert len(isins) == 1_325
-    assert all(isin_is_valid(isin) for isin in isins)
+    assert all(is_valid_isin(isin) for isin in isins)
     assert all(asset_text(asset_id(f"{isin}@CSDC")) == f"{isin}@CSDC" for isin in isins)
 
 
 def test_account_ids_are_hashed_as_the_protocol_specifies() -> None:
-    assert account_named("alice") == tagged_hash(b"p2pl.ac1", b"\xa5alice")
+    assert genesis_account_id("alice") == tagged_hash(b"p2pl.ac1", b"\xa5alice")
     policy = (1, ((b"k" * 32, 1),), 1)
-    opened = account_opened(b"o" * 32, b"s" * 16, policy)
+    opened = opened_account_id(b"o" * 32, b"s" * 16, policy)
     assert opened == tagged_hash(b"p2pl.ac1", b"o" * 32 + b"s" * 16 + encode(policy))
     assert (
-        len({opened, account_opened(b"p" * 32, b"s" * 16, policy), account_opened(b"o" * 32, b"t" * 16, policy)}) == 3
+        len({opened, opened_account_id(b"p" * 32, b"s" * 16, policy), opened_account_id(b"o" * 32, b"t" * 16, policy)})
+        == 3
     )
 
 

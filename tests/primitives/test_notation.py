@@ -37,9 +37,9 @@ def test_every_operation_is_written_and_read_back(kind: type[f.Operation]) -> No
     for seed in range(20):
         rng = random.Random(f"{kind.code} {seed}")
         operation = form_values.operation(kind, rng)
-        plain = t.operation_plain(operation, NAMES)
+        plain = t.format_operation_fields(operation, NAMES)
         assert list(plain) == [field.name for field in kind.form]
-        assert t.operation_of(f.operation_name(kind), plain, NAMES) == operation
+        assert t.parse_operation(f.operation_name(kind), plain, NAMES) == operation
 
 
 WRITTEN: list[tuple[f.Field, Any, Any]] = [
@@ -111,7 +111,7 @@ WRITTEN: list[tuple[f.Field, Any, Any]] = [
 
 @pytest.mark.parametrize(("field", "plain", "value"), WRITTEN)
 def test_accepted_notations(field: f.Field, plain: Any, value: Any) -> None:
-    assert t.value_of(field, plain, NAMES) == value
+    assert t.parse_field(field, plain, NAMES) == value
 
 
 REFUSED: list[tuple[f.Field, Any, str]] = [
@@ -181,17 +181,17 @@ REFUSED: list[tuple[f.Field, Any, str]] = [
 @pytest.mark.parametrize(("field", "plain", "words"), REFUSED)
 def test_invalid_notation_is_refused_with_the_expected_format(field: f.Field, plain: Any, words: str) -> None:
     with pytest.raises(InvalidInput, match=words):
-        t.value_of(field, plain, NAMES)
+        t.parse_field(field, plain, NAMES)
 
 
 def test_amounts_are_in_the_decimals_of_the_asset_beside_them() -> None:
     legs = {"source": "alice", "target": "bob", "asset": "CNY@ICBC", "amount": "12.5"}
-    assert t.operation_of("transfer", legs, NAMES) == tx.Transfer(ALICE, BOB, CASH, 1_250)
-    assert t.operation_of("transfer", legs | {"amount": 12}, NAMES) == tx.Transfer(ALICE, BOB, CASH, 12)
-    assert t.operation_of("transfer", legs | {"amount": "12 units"}, NAMES) == tx.Transfer(ALICE, BOB, CASH, 12)
+    assert t.parse_operation("transfer", legs, NAMES) == tx.Transfer(ALICE, BOB, CASH, 1_250)
+    assert t.parse_operation("transfer", legs | {"amount": 12}, NAMES) == tx.Transfer(ALICE, BOB, CASH, 12)
+    assert t.parse_operation("transfer", legs | {"amount": "12 units"}, NAMES) == tx.Transfer(ALICE, BOB, CASH, 12)
     two = (f.AssetName("gives"), f.Amount("given"), f.AssetName("takes"), f.Amount("taken"), f.Amount("fee", "gives"))
     values = {"gives": CASH, "given": 100, "takes": BOND, "taken": 100, "fee": 100}
-    assert t.form_plain(two, values, NAMES) == {
+    assert t.format_fields(two, values, NAMES) == {
         "gives": "CNY@ICBC", "given": "1.00", "takes": "DE0005140008@CSDC", "taken": "100", "fee": "1.00",
     }  # fmt: skip
 
@@ -202,7 +202,7 @@ def test_the_interpretation_of_a_number_is_reported_with_its_field() -> None:
         "by": "alice", "name": "SH", "utc_offset": "480", "weekend": "5,sun", "holidays": "2026-10-01",
         "opening_minute": "540", "cut_off_minute": "17:00", "settlement_minute": "14:00", "late": "refuse",
     }  # fmt: skip
-    made = t.operation_of("set_calendar", fields, t.Names({"alice": ALICE}, {}, heard.append))
+    made = t.parse_operation("set_calendar", fields, t.Names({"alice": ALICE}, {}, heard.append))
     assert made.values()[3:8] == (1_920, (5, 6), (20_727,), 540, 1_020)
     assert heard == [
         "utc_offset: 480 was taken as +08:00, counted in minutes from UTC",
@@ -219,16 +219,16 @@ def test_a_tolerance_is_an_amount_of_the_money_in_the_legs() -> None:
         "legs": "alice,bob,DE0005140008@CSDC,100; bob,alice,CNY@ICBC,10125.50",
     }  # fmt: skip
     for text, units in (("1.5", 150), ("0", 0), ("5.00", 500), ("7 units", 7)):
-        made = t.operation_of("instruct", fields | {"tolerance": text}, names, bytes(16))
+        made = t.parse_operation("instruct", fields | {"tolerance": text}, names, bytes(16))
         assert isinstance(made, Instruct)
         assert made.tolerance == units
-        assert t.operation_of("instruct", t.operation_plain(made, names), names) == made
+        assert t.parse_operation("instruct", t.format_operation_fields(made, names), names) == made
     assert heard == []
-    made = t.operation_of("instruct", fields | {"tolerance": "5"}, names, bytes(16))
+    made = t.parse_operation("instruct", fields | {"tolerance": "5"}, names, bytes(16))
     assert (made.values()[9], len(heard)) == (5, 1)
     assert "5 was taken as 0.05 CNY@ICBC" in heard[0]
     with pytest.raises(InvalidInput, match="Write a point before the decimals"):
-        t.operation_of("instruct", fields | {"tolerance": "1,5"}, names, bytes(16))
+        t.parse_operation("instruct", fields | {"tolerance": "1,5"}, names, bytes(16))
 
 
 JOIN = {"account": "alice", "market": "X", "money": "CNY@ICBC"}
@@ -257,7 +257,7 @@ def test_a_plain_integer_is_whole_units_or_refused_except_under_released_spellin
     def read(text: str, *, whole_units: bool) -> object:
         decimals = {BOND: 3, CASH: 2, asset_id("JPY@ICBC"): 0}
         names = t.Names({"alice": ALICE, "bob": BOB}, decimals, heard.append, whole_units=whole_units)
-        return getattr(t.operation_of(operation, fields | {name: text}, names, bytes(16)), name)
+        return getattr(t.parse_operation(operation, fields | {name: text}, names, bytes(16)), name)
 
     if whole:
         assert read("5000", whole_units=True) == read("5,000.00", whole_units=True) == whole
@@ -276,62 +276,62 @@ def test_unlimited_values_are_written_as_all_or_any() -> None:
     heard: list[str] = []
     names = t.Names({}, {CASH: 2}, heard.append)
     quantity = next(field for field in Order.form if field.name == "quantity")
-    assert t.value_of(quantity, "all", names, asset=CASH) == 0
-    assert (t.text_of(quantity, 0, names, asset=CASH), heard) == ("all", [])
-    assert t.value_of(quantity, "0", names, asset=CASH) == 0
+    assert t.parse_field(quantity, "all", names, asset=CASH) == 0
+    assert (t.format_value(quantity, 0, names, asset=CASH), heard) == ("all", [])
+    assert t.parse_field(quantity, "0", names, asset=CASH) == 0
     assert heard == ["quantity: 0 was taken as all"]
     until = next(field for field in Order.form if field.name == "expires_ms")
-    assert (t.value_of(until, "never", names), t.text_of(until, 0, names)) == (0, "never")
-    assert t.value_of(f.Day("maturity", zero="none"), "None", names) == 0
+    assert (t.parse_field(until, "never", names), t.format_value(until, 0, names)) == (0, "never")
+    assert t.parse_field(f.Day("maturity", zero="none"), "None", names) == 0
     assert len(heard) == 1
     most = next(field for field in SetPermission.form if field.name == "most_amount")
-    assert (t.value_of(most, "any", names), t.value_of(most, "105,025", names)) == (0, 105_025)
-    assert t.expected(most) == "a number of smallest units such as '105025 units', or any"
+    assert (t.parse_field(most, "any", names), t.parse_field(most, "105,025", names)) == (0, 105_025)
+    assert t.describe_expected(most) == "a number of smallest units such as '105025 units', or any"
 
 
 @pytest.mark.parametrize("kind", OPERATIONS.values(), ids=f.operation_name)
 def test_each_field_accepts_its_documented_notation(kind: type[f.Operation]) -> None:
     """The example that help and refusals give is tried: nobody is refused what he was told to write."""
     names = t.Names({}, {BOND: 0, CASH: 2})
-    for field, _ in f.fields_within(kind.form):
-        found = re.search(r"such as ('[^']+'|[^\s,]+)", t.expected(field))
+    for field, _ in f.walk_fields(kind.form):
+        found = re.search(r"such as ('[^']+'|[^\s,]+)", t.describe_expected(field))
         if found and not isinstance(field, f.ListOf | f.OperationCode | f.SigningPolicy):
             counted_alone = isinstance(field, f.Amount) and field.counted and not field.of
-            t.value_of(field, found[1].strip("'"), names, asset=b"" if counted_alone else CASH)
+            t.parse_field(field, found[1].strip("'"), names, asset=b"" if counted_alone else CASH)
 
 
 def test_the_assets_of_amounts_can_be_looked_up_first() -> None:
     legs = {"source": "nobody", "asset": "CNY@CCB", "amount": "x"}
-    assert t.assets_named("transfer", legs) == {asset_id("CNY@CCB")}
-    assert t.assets_named("pay", {}) == set()
+    assert t.referenced_assets("transfer", legs) == {asset_id("CNY@CCB")}
+    assert t.referenced_assets("pay", {}) == set()
 
 
 def test_operations_that_need_a_salt_get_one() -> None:
     fields = {"account": "alice", "amount": "5", "key": KEY.hex()}
-    assert t.operation_of("stake", fields, NAMES, b"s" * 16) == tx.Stake(ALICE, 5, b"s" * 16, KEY)
-    assert t.operation_of("stake", fields | {"salt": "00" * 16}, NAMES, b"s" * 16).values()[3] == bytes(16)
+    assert t.parse_operation("stake", fields, NAMES, b"s" * 16) == tx.Stake(ALICE, 5, b"s" * 16, KEY)
+    assert t.parse_operation("stake", fields | {"salt": "00" * 16}, NAMES, b"s" * 16).values()[3] == bytes(16)
     with pytest.raises(InvalidInput, match="field salt is missing"):
-        t.operation_of("stake", fields, NAMES)
+        t.parse_operation("stake", fields, NAMES)
 
 
 def test_unknown_names_suggest_the_closest_match() -> None:
     with pytest.raises(InvalidInput, match=r"'set-polcy' is not an operation. Did you mean set_policy\?") as caught:
-        t.operation_of("set-polcy", {}, NAMES)
+        t.parse_operation("set-polcy", {}, NAMES)
     assert caught.value.code == "unknown_operation"
     with pytest.raises(InvalidInput, match=r"no field 'sourc' \(in transfer\). Did you mean source\?"):
-        t.operation_of("transfer", {"sourc": "alice"}, NAMES)
+        t.parse_operation("transfer", {"sourc": "alice"}, NAMES)
     with pytest.raises(InvalidInput, match=r"field target is missing \(in transfer\)"):
-        t.operation_of("transfer", {"source": "alice"}, NAMES)
+        t.parse_operation("transfer", {"source": "alice"}, NAMES)
 
 
 def test_an_inconsistent_operation_is_refused_before_it_is_sent() -> None:
     policy = Policy(5, ((KEY, 1),))
     with pytest.raises(InvalidInput, match="the arguments of set_policy are not valid"):
-        t.operation_of("set_policy", {"account": "alice", "policy": policy}, NAMES)
+        t.parse_operation("set_policy", {"account": "alice", "policy": policy}, NAMES)
 
 
 def test_an_lei_with_impossible_check_digits_is_refused_before_it_is_sent() -> None:
     fields = {"sponsor": "00" * 32, "party": "11" * 32, "name": "A fund", "country": "DE", "roles": "broker"}
-    t.operation_of("register_party", {**fields, "lei": "5493001KJTIIGC8Y1R12"}, NAMES)
+    t.parse_operation("register_party", {**fields, "lei": "5493001KJTIIGC8Y1R12"}, NAMES)
     with pytest.raises(InvalidInput, match="ends in 01, and the check digits of an LEI are 02 to 98"):
-        t.operation_of("register_party", {**fields, "lei": "5493001KJTIIGC8Y1R01"}, NAMES)
+        t.parse_operation("register_party", {**fields, "lei": "5493001KJTIIGC8Y1R01"}, NAMES)

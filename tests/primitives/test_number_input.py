@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.primitives.text.typed_text import plain_number
+from p2pledger.primitives.text.typed_text import normalise_number
 
 
 @pytest.mark.parametrize(
@@ -16,7 +16,7 @@ from p2pledger.primitives.text.typed_text import plain_number
     ],
 )  # fmt: skip
 def test_numbers_are_normalised(text: str, point: str, number: str) -> None:
-    assert plain_number(text, point) == number
+    assert normalise_number(text, point) == number
 
 
 @pytest.mark.parametrize(
@@ -24,4 +24,4 @@ def test_numbers_are_normalised(text: str, point: str, number: str) -> None:
 )
 def test_number_lookalikes_are_refused(text: str) -> None:
     with pytest.raises(ValueError, match="is not a number"):
-        plain_number(text)
+        normalise_number(text)

@@ -11,7 +11,7 @@ from p2pledger.primitives.responses.history import MAX_BUCKET
 START = """
 import sys
 from p2pledger.primitives.chain import transactions as t, work
-from p2pledger.primitives.notation.values import NAMES
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.responses import history, queries, storage
 """
 

@@ -4,7 +4,7 @@ from dataclasses import fields
 
 import pytest
 
-from p2pledger.primitives.chain.parameters import MAY_BE_ZERO, Parameters
+from p2pledger.primitives.chain.parameters import ZERO_ALLOWED_PARAMETERS, Parameters
 from p2pledger.primitives.errors import BadConfiguration
 
 
@@ -18,9 +18,9 @@ def test_the_defaults_agree() -> None:
 
 @pytest.mark.parametrize("name", [item.name for item in fields(Parameters)])
 def test_every_parameter_is_a_positive_integer_or_may_be_zero(name: str) -> None:
-    if name in MAY_BE_ZERO:
+    if name in ZERO_ALLOWED_PARAMETERS:
         Parameters(**{name: 0}).check()
-    for value in (*((0,) if name not in MAY_BE_ZERO else ()), -1, 2**63, "1", 1.0, True, None):
+    for value in (*((0,) if name not in ZERO_ALLOWED_PARAMETERS else ()), -1, 2**63, "1", 1.0, True, None):
         with pytest.raises(BadConfiguration):
             Parameters(**{name: value}).check()  # type: ignore[arg-type]
 

@@ -9,7 +9,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text import parsers
 from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH, CsvRows, parse_json, parse_toml
 from p2pledger.primitives.text.saved_tables import Table
-from p2pledger.primitives.text.saved_text import json_of, toml_of
+from p2pledger.primitives.text.saved_text import parse_json_file, parse_toml_file
 
 LIMITS = {
     "JSON lists": (parse_json, lambda n: "[" * n + "]" * n, 64, "64 levels"),
@@ -65,8 +65,8 @@ def test_messages_do_not_repeat_long_input() -> None:
     name = "a" * 1_000
     repeated = "{" + "".join(f'"{number}": 0,' for number in range(50_000)) + f'"{name}": 0, "{name}": 0}}'
     for read in (
-        lambda: json_of(repeated.encode(), "f", "file"),
-        lambda: toml_of(f"[{name}]\n[{name}]", "f", "file"),
+        lambda: parse_json_file(repeated.encode(), "f", "file"),
+        lambda: parse_toml_file(f"[{name}]\n[{name}]", "f", "file"),
         lambda: list(Table(f"n\n{name}\n", "f", ["n"], wholes=["n"])),
     ):
         with pytest.raises(InvalidInput) as refused:

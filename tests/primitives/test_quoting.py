@@ -8,8 +8,8 @@ from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_p
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.names import asset_id
-from p2pledger.primitives.notation.operations import Names, operation_of, value_of
-from p2pledger.primitives.notation.quoting import quoted
+from p2pledger.primitives.notation.operations import Names, parse_field, parse_operation
+from p2pledger.primitives.notation.quoting import quote_name
 from p2pledger.primitives.schema.forms import Account, SigningPolicy
 
 AWKWARD = [
@@ -30,18 +30,22 @@ TERMS = {"by": "bob", "counterparty": "bob", "origin": "party", "trade_day": "20
 
 
 def legs(text: object, names: Names) -> tuple[Leg, ...]:
-    return operation_of("instruct", {**TERMS, "tolerance": 0, "leg_count": 2, "legs": text}, names, bytes(16)).legs
+    return parse_operation("instruct", {**TERMS, "tolerance": 0, "leg_count": 2, "legs": text}, names, bytes(16)).legs
 
 
 @pytest.mark.parametrize("name", AWKWARD)
 def test_a_name_is_read_bare_and_in_quotes(name: str) -> None:
     key = development_keypair(1, "member", name).public_key
     names = Names({name: ONE, "bob": BOB}, {CASH: 0}, keys={name: key})
-    for written in (name, quoted(name)):
-        assert value_of(Account("account"), written, names) == ONE
+    for written in (name, quote_name(name)):
+        assert parse_field(Account("account"), written, names) == ONE
         texts = [f"{written},bob,CNY@ICBC,5", f"giver=bob,taker={written},asset=CNY@ICBC,amount=6"]
         assert legs("; ".join(texts), names) == legs(texts, names) == (Leg(ONE, BOB, CASH, 5), Leg(BOB, ONE, CASH, 6))
-    assert value_of(SigningPolicy("policy"), f"2 of {quoted(name)}:2 version 3", names).values() == (2, ((key, 2),), 3)
+    assert parse_field(SigningPolicy("policy"), f"2 of {quote_name(name)}:2 version 3", names).values() == (
+        2,
+        ((key, 2),),
+        3,
+    )
 
 
 def test_a_registered_name_does_not_change_a_valid_text() -> None:

@@ -1,7 +1,7 @@
 """One table of reasons: Python, the reference core and the documentation say the same."""
 
 from p2pledger import _reference
-from p2pledger.primitives.reasons import REASONS, WHOLE_TRANSACTION, Reason, rule_named, sentence_of
+from p2pledger.primitives.reasons import REASONS, WHOLE_TRANSACTION, Reason, reason_message, refusing_rule_name
 
 
 def test_the_table_and_the_enumeration_agree() -> None:
@@ -11,10 +11,10 @@ def test_the_table_and_the_enumeration_agree() -> None:
 
 def test_every_reason_is_one_whole_sentence() -> None:
     for code, _, sentence in REASONS:
-        assert sentence_of(code) == sentence
+        assert reason_message(code) == sentence
         assert sentence[0].isupper()
         assert sentence.endswith(".")
-    assert sentence_of(199) == "Unknown reason code 199."
+    assert reason_message(199) == "Unknown reason code 199."
 
 
 def test_the_core_uses_the_same_codes() -> None:
@@ -25,10 +25,10 @@ def test_the_core_uses_the_same_codes() -> None:
 
 
 def test_every_refusal_has_a_rule_with_a_name() -> None:
-    assert rule_named(0, "", "transfer") == ""
-    assert rule_named(Reason.NOT_PERMITTED, "no transfers", "transfer") == "no transfers"
-    assert rule_named(Reason.INSUFFICIENT_FREE, "", "transfer") == "transfer"
-    assert rule_named(Reason.UNAUTHORISED, "", "transfer") == "who signs transfer"
-    assert rule_named(Reason.DUPLICATE, "", "transfer") == "replay of transactions"
+    assert refusing_rule_name(0, "", "transfer") == ""
+    assert refusing_rule_name(Reason.NOT_PERMITTED, "no transfers", "transfer") == "no transfers"
+    assert refusing_rule_name(Reason.INSUFFICIENT_FREE, "", "transfer") == "transfer"
+    assert refusing_rule_name(Reason.UNAUTHORISED, "", "transfer") == "who signs transfer"
+    assert refusing_rule_name(Reason.DUPLICATE, "", "transfer") == "replay of transactions"
     for reason in Reason:
-        assert reason == Reason.OK or rule_named(reason, "")
+        assert reason == Reason.OK or refusing_rule_name(reason, "")

@@ -18,14 +18,14 @@ from p2pledger.primitives.schema.field_types import Account, Amount, Topic, Weig
 from p2pledger.primitives.schema.forms import (
     ASCENDING,
     OPTIONAL,
-    Form,
     ListOf,
     Operation,
     Record,
-    form_of,
+    SchemaFields,
     read_fields,
     reader_of,
-    restorer_of,
+    schema_of,
+    trusted_decoder_of,
     values_of,
     within,
 )
@@ -41,12 +41,12 @@ class Side(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class Part:
-    form: ClassVar[Form] = (f.Text("word", 0, 3), f.Number("count", 1, 5))
+    form: ClassVar[SchemaFields] = (f.Text("word", 0, 3), f.Number("count", 1, 5))
     word: str
     count: int
 
 
-EVERY_KIND: Form = (
+EVERY_KIND: SchemaFields = (
     f.Account("account"),
     f.AssetName("asset", optional=True),
     f.Blob("blob", 1, 3),
@@ -179,8 +179,8 @@ def test_a_record_is_written_read_and_restored_by_functions_of_its_own() -> None
     values = (200, b"a" * 32, b"", ("x", "y"), ((1, "red"),), (3, 0), None, str(2**70), 7)
     assert whole.values() == values == (200, *values_of(Whole.form, whole))
     assert Whole.read(Fields(values, what="whole", count=9, version=200)) == whole
-    assert restorer_of(Whole)(*values[1:]) == whole
-    assert type(restorer_of(Inner)(1, "red").side) is Side
+    assert trusted_decoder_of(Whole)(*values[1:]) == whole
+    assert type(trusted_decoder_of(Inner)(1, "red").side) is Side
 
 
 def test_malformed_input_is_a_peer_fault_and_malformed_storage_a_broken_state() -> None:
@@ -190,14 +190,14 @@ def test_malformed_input_is_a_peer_fault_and_malformed_storage_a_broken_state() 
     with pytest.raises(PeerFault, match="not one of red"):
         reader_of(Inner)(Fields((1, "blue"), what="inner", count=2))
     with pytest.raises(AssertionError, match="the state is broken: 2 is not a valid Side"):
-        restorer_of(Inner)(2, "red")
+        trusted_decoder_of(Inner)(2, "red")
 
 
 def test_an_operation_may_still_declare_an_explicit_schema() -> None:
     @dataclass(frozen=True)
     class Old(Operation):
         code: ClassVar[int] = 201
-        form: ClassVar[Form] = (f.Text("word", 1, 3), f.Choice("side", Side))
+        form: ClassVar[SchemaFields] = (f.Text("word", 1, 3), f.Choice("side", Side))
         word: str
         side: Side
 
@@ -210,4 +210,4 @@ def test_an_operation_may_still_declare_an_explicit_schema() -> None:
 
 def test_a_type_without_an_encoding_is_refused_when_the_class_is_made() -> None:
     with pytest.raises(TypeError, match="field ratio: no encoding is known"):
-        form_of(dataclass(frozen=True)(type("Bad", (), {"__annotations__": {"ratio": float}})))
+        schema_of(dataclass(frozen=True)(type("Bad", (), {"__annotations__": {"ratio": float}})))

@@ -7,7 +7,14 @@ import codecs
 import pytest
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.text.saved_text import json_of, spoilt, text_of, text_value, toml_of, whole_number
+from p2pledger.primitives.text.saved_text import (
+    decode_text,
+    diagnose_corruption,
+    parse_json_file,
+    parse_toml_file,
+    require_integer,
+    require_text,
+)
 
 TEXT = 'name = "Zürich 北京"\nnodes = 3\n\nlast = "Ω"\n'
 WINDOWS = TEXT.replace("\n", "\r\n")
@@ -28,7 +35,7 @@ SAVED = {
 
 @pytest.mark.parametrize("form", SAVED)
 def test_every_file_encoding_gives_the_same_text(form: str) -> None:
-    assert text_of(SAVED[form], "file.toml") == TEXT
+    assert decode_text(SAVED[form], "file.toml") == TEXT
 
 
 @pytest.mark.parametrize(
@@ -44,7 +51,7 @@ def test_every_file_encoding_gives_the_same_text(form: str) -> None:
 )  # fmt: skip
 def test_undecodable_text_is_refused_with_its_line_and_a_hint(data: bytes, where: str, why: str) -> None:
     with pytest.raises(InvalidInput) as caught:
-        text_of(data, "file.toml", error=BadConfiguration, code="some_code")
+        decode_text(data, "file.toml", error=BadConfiguration, code="some_code")
     error = caught.value
     assert (type(error), error.code) == (BadConfiguration, "some_code")
     assert error.where.startswith("file.toml")
@@ -56,14 +63,14 @@ def test_undecodable_text_is_refused_with_its_line_and_a_hint(data: bytes, where
 def test_json_is_read_in_any_encoding_and_errors_are_explained() -> None:
     text = '{\n "name": "上海",\n "weight": 2\n}\n'
     for data in (text.encode("utf-8-sig"), text.encode("utf-16"), text.replace("\n", "\r\n").encode()):
-        assert json_of(data, "file.json", "proposal") == {"name": "上海", "weight": 2}
+        assert parse_json_file(data, "file.json", "proposal") == {"name": "上海", "weight": 2}
     for wrong, why in (
         (text.replace(",", ""), "line 3 column 2"),
         ('{"weight": 1, "weight": 2}', "'weight' appears twice in one object"),
         ("[" * 100_000, "64 levels deep"),
     ):
         with pytest.raises(InvalidInput, match="this is not a valid proposal") as caught:
-            json_of(wrong.encode(), "file.json", "proposal")
+            parse_json_file(wrong.encode(), "file.json", "proposal")
         assert why in caught.value.why
 
 
@@ -79,7 +86,7 @@ def test_json_is_read_in_any_encoding_and_errors_are_explained() -> None:
 )
 def test_toml_errors_give_a_location_and_a_hint(text: str, where: str, hint: str) -> None:
     with pytest.raises(InvalidInput, match="the manifest is not TOML") as caught:
-        toml_of(text, "network.toml", "the manifest")
+        parse_toml_file(text, "network.toml", "the manifest")
     assert where in caught.value.why
     assert hint in caught.value.hint
 
@@ -87,22 +94,22 @@ def test_toml_errors_give_a_location_and_a_hint(text: str, where: str, hint: str
 def test_an_empty_file_is_reported_as_empty() -> None:
     for data in (b"", b"\r\n \r\n", codecs.BOM_UTF16_LE):
         with pytest.raises(InvalidInput, match="the file is empty"):
-            text_of(data, "file.toml")
+            decode_text(data, "file.toml")
 
 
 def test_json_values_are_type_checked() -> None:
-    assert (whole_number(3, "n"), whole_number(3.0, "n"), text_value("上海", "name")) == (3, 3, "上海")
+    assert (require_integer(3, "n"), require_integer(3.0, "n"), require_text("上海", "name")) == (3, 3, "上海")
     for wrong in (3.5, "3", True, None, float("nan"), float("inf")):
         with pytest.raises(ValueError, match=r"weight is .*, which is not a whole number"):
-            whole_number(wrong, "weight")
+            require_integer(wrong, "weight")
     for wrong in (None, "", "  ", 3):
         with pytest.raises(ValueError, match="not text"):
-            text_value(wrong, "name")
+            require_text(wrong, "name")
 
 
 def test_the_cause_of_a_corrupted_binary_file_is_diagnosed() -> None:
     proof = bytes(range(256)) * 4 + b"\n\n"
-    assert spoilt(proof) == ""
+    assert diagnose_corruption(proof) == ""
     for data, why in (
         (b"", "empty"),
         (proof.hex().encode(), "it is a text"),
@@ -110,4 +117,4 @@ def test_the_cause_of_a_corrupted_binary_file_is_diagnosed() -> None:
         (codecs.BOM_UTF8 + proof, "an editor"),
         (proof.replace(b"\n", b"\r\n"), "line ends"),
     ):
-        assert why in spoilt(data)
+        assert why in diagnose_corruption(data)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from p2pledger.primitives.text.dates import NO_OFFSET, offset_text, time_of_day_text
-from p2pledger.primitives.text.typed_text import Say
+from p2pledger.primitives.text.typed_text import NoteCallback
 from p2pledger.primitives.text.typed_times import (
     read_day,
     read_time,
@@ -16,7 +16,7 @@ from p2pledger.primitives.text.typed_times import (
     read_weekday,
 )
 
-Reader = Callable[[str | int, Say], int]
+Reader = Callable[[str | int, NoteCallback], int]
 MOMENT_MS = 1_772_416_800_000  # 2026-03-02T02:00:00Z
 
 

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.primitives.chain.validators import Validator, Validators, faulty_of, quorum_of
+from p2pledger.primitives.chain.validators import Validator, Validators, max_faulty_weight, quorum_of
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.hashing import tagged_hash
@@ -22,7 +22,7 @@ def seats(*weights: int) -> Validators:
 
 @pytest.mark.parametrize("n", range(1, 41))
 def test_quorums_of_n_equal_validators(n: int) -> None:
-    f, quorum = faulty_of(n), quorum_of(n)
+    f, quorum = max_faulty_weight(n), quorum_of(n)
     assert 3 * f < n <= 3 * (f + 1)  # as many as can be tolerated, and no more
     assert 2 * quorum - n > f, "two quorums share an honest validator"
     assert n - f >= quorum, "the honest ones alone are a quorum"
@@ -32,14 +32,14 @@ def test_quorums_of_n_equal_validators(n: int) -> None:
 
 
 def test_well_known_sizes() -> None:
-    assert [(n, faulty_of(n), quorum_of(n)) for n in (1, 2, 3, 4, 5, 6, 7, 10, 40)] == [
+    assert [(n, max_faulty_weight(n), quorum_of(n)) for n in (1, 2, 3, 4, 5, 6, 7, 10, 40)] == [
         (1, 0, 1), (2, 0, 2), (3, 0, 3), (4, 1, 3), (5, 1, 4), (6, 1, 5), (7, 2, 5), (10, 3, 7), (40, 13, 27),
     ]  # fmt: skip
 
 
 @given(st.integers(1, 2**80))
 def test_quorums_are_safe_and_live_for_any_total_weight(total: int) -> None:
-    f, quorum = faulty_of(total), quorum_of(total)
+    f, quorum = max_faulty_weight(total), quorum_of(total)
     assert 3 * f < total
     assert 2 * quorum - total > f
     assert total - f >= quorum
@@ -52,7 +52,7 @@ def test_any_two_quorums_of_weighted_validators_share_an_honest_one(weights: lis
     everybody = range(len(weights))
     subsets = [set(chosen) for size in range(len(weights) + 1) for chosen in itertools.combinations(everybody, size)]
     quorums = [chosen for chosen in subsets if validators.weight_of(chosen) >= validators.quorum]
-    tolerated = faulty_of(validators.total_weight)
+    tolerated = max_faulty_weight(validators.total_weight)
     for first, second in itertools.product(quorums, quorums):
         assert validators.weight_of(first & second) > tolerated
     for faulty in subsets:
@@ -64,7 +64,7 @@ def test_validators_are_ordered_by_key_and_lead_in_turn() -> None:
     validators = Validators.of(3, [Validator(key(9), 2, "z"), Validator(key(1), 5, "a"), Validator(key(4), 1, "m")])
     assert [member.name for member in validators.members] == ["a", "m", "z"]
     assert [validators.leader(view) for view in range(1, 8)] == [1, 2, 0, 1, 2, 0, 1]
-    assert [validators.signer_of(key(number)) for number in (1, 4, 9, 5)] == [0, 1, 2, None]
+    assert [validators.signer_index(key(number)) for number in (1, 4, 9, 5)] == [0, 1, 2, None]
     assert (len(validators), validators.total_weight, validators.quorum) == (3, 8, 6)
     assert validators.weight_of([2, 0]) == 7
     assert validators.weight_of([]) == 0

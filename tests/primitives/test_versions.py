@@ -9,7 +9,7 @@ import pytest
 
 import p2pledger
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.primitives.chain.transactions import Operation, Transfer, _by_code
+from p2pledger.primitives.chain.transactions import Operation, Transfer, _index_by_code
 from p2pledger.primitives.chain.versions import RULES_VERSIONS, Gate
 
 PACKAGE = Path(p2pledger.__file__).parent
@@ -88,9 +88,9 @@ def operation(**attributes):
 )
 def test_a_listed_operation_states_its_version_and_has_its_own_code(attributes, error):
     with pytest.raises(TypeError, match=error):
-        _by_code([Transfer, operation(**attributes)])
+        _index_by_code([Transfer, operation(**attributes)])
 
 
 def test_an_operation_outside_the_ledger_needs_no_version():
     made = operation(code=200)(7)
-    assert (made.values(), made.needed_rules()) == ((200, 7), 1)
+    assert (made.values(), made.min_rules_version()) == ((200, 7), 1)

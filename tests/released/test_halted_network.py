@@ -14,7 +14,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.rules import rules_standing
 from p2pledger.lab.load.chain import wait_agreement
@@ -116,7 +116,7 @@ async def test_a_halted_network_continues_with_this_release_and_upgrades_its_rul
         ledger = await cluster.ledger("broker-1")
         (await ledger.trade("broker-3", "broker-4", BOND, 5, price=f"500 {CASH}")).check()
         assert (await ledger.holdings("broker-1"))[CASH] == 10_000_000 - 1_000
-        assert (await rules_standing(Remote(folder))).in_force == 4
+        assert (await rules_standing(RemoteNetwork(folder))).in_force == 4
 
         for number, version in enumerate(range(5, NEWEST_RULES + 1), 1):  # A vote activates only the next version.
             (tmp_path / "rules.toml").write_text(

@@ -81,7 +81,7 @@ def test_drafts_of_both_formats_keep_their_content_and_bytes(facts):
 
 def test_an_outbox_has_its_outcome_and_its_unsent_transaction(facts):
     with closing(Outbox(Path("broker.outbox"))) as outbox:
-        settled, unsent = outbox.named("T-1"), outbox.named("T-2")
+        settled, unsent = outbox.find_by_key("T-1"), outbox.find_by_key("T-2")
         assert (settled.id.hex(), settled.outcome.height) == (facts["outbox"]["T-1"], facts["outbox"]["height"])
         assert (unsent.id.hex(), unsent.outcome) == (facts["outbox"]["T-2"], None)
         assert list(outbox.transactions) == [unsent.id]
@@ -95,7 +95,7 @@ def test_a_call_has_the_digest_that_a_stored_outbox_has_for_it(release, tmp_path
     with sync.Cluster(directory="pruned", processes=False), sync.connect("pruned", outbox="new.outbox") as ledger:
         ledger.transfer("broker-7", "broker-8", BOND, 17, once="T-1").check()
     with closing(Outbox(Path("broker.outbox"))) as stored, closing(Outbox(Path("new.outbox"))) as new:
-        assert new.named("T-1").request == stored.named("T-1").request != b""
+        assert new.find_by_key("T-1").request == stored.find_by_key("T-1").request != b""
 
 
 def test_the_inbox_has_its_messages(facts):

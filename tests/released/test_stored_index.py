@@ -6,7 +6,7 @@ from math import inf
 import pytest
 
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history.packed import ROOTS, SUBTREES
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
@@ -23,7 +23,7 @@ def test_a_stored_index_is_migrated(market, expected, tmp_path):
     with closing(IndexReader(node / INDEX_FOLDER, genesis.network_id)) as reader:
         stored = list(reader.entries_between(1, reader.height))
     with (
-        closing(Finals(node, genesis.network_id, load_keypair(node).public_key)) as finals,
+        closing(FinalBlockReader(node, genesis.network_id, load_keypair(node).public_key)) as finals,
         closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
     ):
         assert not Migration(node, genesis, finals, index).step(inf)
@@ -42,7 +42,7 @@ def test_format_5_gives_the_same_answers_before_and_after_its_migration_and_as_a
     with closing(IndexReader(node / INDEX_FOLDER, genesis.network_id)) as reader:
         stored = content(reader)
     with (
-        closing(Finals(node, genesis.network_id, load_keypair(node).public_key)) as finals,
+        closing(FinalBlockReader(node, genesis.network_id, load_keypair(node).public_key)) as finals,
         closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
         closing(Index(tmp_path / "rebuilt", genesis.network_id)) as rebuilt,
     ):

@@ -173,7 +173,7 @@ async def transact(cluster: Cluster, operation: ActivateRules) -> int:
 async def use_what_is_new(cluster: Cluster) -> None:
     """An operation that version 1 lacks: it succeeds, and every node has its row."""
     keys = [load_node_key(cluster.directory, seat) for seat in cluster.genesis.validators]
-    operation = ActivateRules.approved(cluster.genesis.network_id, NEWEST_RULES + 1, 1_000_000, keys)
+    operation = ActivateRules.with_approvals(cluster.genesis.network_id, NEWEST_RULES + 1, 1_000_000, keys)
     await wait_agreement(cluster, PATIENCE_S, await transact(cluster, operation))
     for node in cluster.nodes:
         async with cluster.connect(node=node) as client:

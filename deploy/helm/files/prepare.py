@@ -11,10 +11,10 @@ from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
-from p2pledger.client.access.cards import Card
+from p2pledger.client.access.cards import InstitutionCard
 from p2pledger.client.access.consortium import has_genesis
 from p2pledger.client.access.directory import is_institution
-from p2pledger.client.access.founding import Founding
+from p2pledger.client.access.founding import FoundingFile
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.network_file import NetworkFile
@@ -67,7 +67,7 @@ def prepare_institution() -> dict[str, Any]:
         key, directory = MOUNTS / f"ledger-{name}/member.json", LEDGERS / name
         if not is_institution(directory):
             p2pledger("node", "init", "--kind=client", f"--member-key={key}", "-d", directory, "--", ledger["member"])
-        Institution.load(directory).take_member_key(key)
+        Institution.load(directory).import_member_key(key)
         p2pledger("node", "join", key.with_name("network.json"), "-d", directory)
     return {"address": own["address"], "region": own["region"]}
 
@@ -77,15 +77,17 @@ def derived(purpose: str) -> bytes:
     return hmac.digest((MOUNTS / "seed/seed").read_bytes(), purpose.encode(), "sha256")
 
 
-def prepare_test_member(number: int, *, has_node: bool) -> Card:
+def prepare_test_member(number: int, *, has_node: bool) -> InstitutionCard:
     """Found the test network from its seed, as every pod does, and make the directory of one founder."""
     network, cards, keys = PLAN["test_network"], [], []
     for index, host in enumerate(network["hosts"]):
         member, node = (Keypair.from_seed(derived(f"{purpose} {index}")) for purpose in ("member", "node"))
         public, address = (member.public_key.hex(), node.public_key.hex()), f"{host}:{NODE_PORT}"
-        cards.append(Card(f"member-{index}", "validator", ("depository",), *public, address, registers=(f"R{index}",)))
+        cards.append(
+            InstitutionCard(f"member-{index}", "validator", ("depository",), *public, address, registers=(f"R{index}",))
+        )
         keys.append((member, node))
-    founding = Founding.make({"name": network["name"], "time_ms": FOUNDED_MS}, network["parameters"], cards)
+    founding = FoundingFile.make({"name": network["name"], "time_ms": FOUNDED_MS}, network["parameters"], cards)
     signatures = {key.public_key: key.sign(founding.message) for pair in keys for key in pair}
     card, (member, node) = cards[number], keys[number]
     if not has_node:
@@ -97,10 +99,10 @@ def prepare_test_member(number: int, *, has_node: bool) -> Card:
     institution = Institution(DIRECTORY, card)
     if not has_genesis(DIRECTORY):
         if has_node:
-            write_keypair(institution.folder, node)
-            mark_original(institution.folder)
+            write_keypair(institution.node_folder, node)
+            mark_original(institution.node_folder)
         institution.save_card()
-        institution.join(NetworkFile.founded(founding, signatures), {})
+        institution.join(NetworkFile.from_founding(founding, signatures), {})
     elif institution.network().genesis.hash != founding.genesis.hash:
         sys.exit("a test network cannot change its validators, parameters or seed: uninstall it first")
     return card
@@ -108,7 +110,7 @@ def prepare_test_member(number: int, *, has_node: bool) -> Card:
 
 def configure(listen: str, announced: dict[str, Any]) -> None:
     """Write config.json anew, so that a setting which is taken out of the values returns to its default."""
-    folder, (host, port) = Institution.load(DIRECTORY).folder, host_and_port(listen)
+    folder, (host, port) = Institution.load(DIRECTORY).node_folder, host_and_port(listen)
     before = json.loads((folder / CONFIG_FILE).read_bytes())
     values = {name: before[name] for name in ("schema", "name", "read_only", "degree", "seeds") if name in before}
     values |= PLAN["settings"] | announced | {"listen_host": host, "listen_port": port}

@@ -37,14 +37,14 @@ def serve(
 
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.keeper import service
 
     if host in ("", "0.0.0.0", "::") and not address:
         raise InvalidInput("wallets cannot reach a wildcard address", hint="Add --address HOST:PORT", code="usage")
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
     account, keypairs = remote.consortium.account(keeper), list(remote.consortium.member_keys.values())
     own_node, folder = remote.node_of(account), store or directory / "keepers" / account.hex()[:16]
     settings = service.Settings(account, keypairs, folder, host, port, address, quota, bool(own_node), remote.ahead_ms)
@@ -53,7 +53,7 @@ def serve(
         async with remote.connect("" if own_node else keeper, own_node) as client, trio.open_nursery() as nursery:
             published = await nursery.start(service.serve, client, settings, runner.probe)
             print(f"The keeper's service is at {published}", flush=True)
-            runner.started()
+            runner.notify_started()
 
     runner = Runner("keeper", metrics)
     runner.run(run, logging.INFO)

@@ -43,23 +43,23 @@ def open_transaction(
     import trio
 
     from p2pledger.client.access.keyfiles import KeyFile
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.prefixes import is_whole
-    from p2pledger.client.api.references import line_named
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.prefixes import is_full_id
+    from p2pledger.client.api.references import find_unique_match
     from p2pledger.client.confidential.disclosing import write_opening
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.engine.storage.files import write_durably
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     keypairs = [KeyFile.load(path).keypair for path in old_keys or ()]
     keypairs += remote.consortium.keypairs(party) if party else []
 
     async def run() -> bytes:
         async with remote.connect(party, common.node) as client:
-            if is_whole(transaction):
+            if is_full_id(transaction):
                 identifier = bytes.fromhex(transaction)
             else:
-                identifier = (await line_named(client, "transaction", transaction)).id
+                identifier = (await find_unique_match(client, "transaction", transaction)).id
             return await write_opening(client, identifier, keypairs, with_change=with_change)
 
     data = trio.run(run)
@@ -105,14 +105,14 @@ def verify(
 
 def _print(opening: Opening) -> None:
     from p2pledger.primitives.text.dates import time_text
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
 
     print(f"transaction {opening.transaction.hex()}")
     print(f"settled at height {opening.height}, {time_text(opening.time_ms)}; its proofs are valid")
     for leg in opening.legs:
         for line in _lines(leg):
-            print(visible(line))
-    print(visible(f"signed by {', '.join(opening.finality.signers)}"))
+            print(escape_invisible(line))
+    print(escape_invisible(f"signed by {', '.join(opening.finality.signers)}"))
     print(f"genesis {opening.finality.genesis_hash.hex()}")
 
 
@@ -187,14 +187,14 @@ def audit(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.confidential.audit import audit_pool, pooled_assets
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.names import asset_id, asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     async def run() -> list[PoolAudit]:
-        async with Remote(directory).connect(reader, node) as client:
+        async with RemoteNetwork(directory).connect(reader, node) as client:
             assets = [asset_id(asset)] if asset else await pooled_assets(client)
             if not assets:
                 raise InvalidInput("the node lists no pool, so nothing was checked", code="unknown_pool")

@@ -14,7 +14,7 @@ from p2pledger.cli.output import command, emit, list_command, print_rows, say
 from p2pledger.cli.shared.sending import DraftSending
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.confidential.oversight import RegisterEntry
     from p2pledger.primitives.market.confidential import PoolKey
     from p2pledger.primitives.responses.confidential import PoolLine
@@ -34,11 +34,11 @@ def pools(common: Common) -> None:
     \b
     Example: p2pledger confidential pools
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     found = _pools(remote, common.node).values()
     rows = [
         (asset_text(pool.asset), pool.status, _name(remote, pool.keeper), pool.address, _name(remote, pool.regulator))
@@ -65,9 +65,9 @@ def key(
     \b
     Example: p2pledger confidential key CND100000017@CSDC CSDC
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
-    made = _next_key(Remote(directory), asset, party, node)
+    made = _next_key(RemoteNetwork(directory), asset, party, node)
     print((made.key + made.proof + made.box_key).hex())
 
 
@@ -93,12 +93,12 @@ def enable(
 
     import trio
 
-    from p2pledger.client.access.remote import Remote, decimals_of, issuer_of, keeper_of
+    from p2pledger.client.access.remote import RemoteNetwork, decimals_of, issuer_of, keeper_of
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.confidential import OpenPool, PoolKey
     from p2pledger.primitives.names import asset_id
 
-    remote, named = Remote(sending.directory), asset_id(asset)
+    remote, named = RemoteNetwork(sending.directory), asset_id(asset)
 
     async def ask() -> tuple[bytes, bytes | None]:
         async with remote.connect(node=sending.node) as client:
@@ -139,10 +139,10 @@ def replace_key(asset: AssetArgument, party: _Reader, sending: DraftSending) -> 
     \b
     Example: p2pledger confidential replace-key CND100000017@CSDC CSRC
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.market.confidential import ReplacePoolKey
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     account, pool = remote.consortium.account(party), _pool(remote, asset, sending.node)
     address = pool.address if account == pool.keeper else ""
     operation = ReplacePoolKey(account, pool.asset, _next_key(remote, asset, party, sending.node), address)
@@ -156,10 +156,10 @@ def register(asset: AssetArgument, party: _Reader, common: Common) -> None:
     \b
     Example: p2pledger confidential register CND100000017@CSDC CSRC
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     reader, pool = remote.consortium.account(party), _pool(remote, asset, common.node)
     entries = _entries(remote, pool, reader, common.node)
     entries = sorted((each for each in entries if each.amount or each.key is None), key=lambda each: each.account)
@@ -204,10 +204,10 @@ def freeze(
     """
     import os
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.market.confidential import FreezeNotes
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     second, pool = remote.consortium.account(approver), _pool(remote, asset, sending.node)
     parts = _parts([entry.line.id for entry in _owned(remote, pool, owner, sending.node)])
     orders = [FreezeNotes(pool.regulator, second, os.urandom(16), pool.asset, part, _hash(document)) for part in parts]
@@ -230,11 +230,11 @@ def release(
     \b
     Example: p2pledger confidential release CND100000017@CSDC broker-1 --approver PBOC
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.confidential import ReleaseNotes
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     second, pool = remote.consortium.account(approver), _pool(remote, asset, sending.node)
     lines = [entry.line for entry in _owned(remote, pool, owner, sending.node)]
     freezes = sorted({each for line in lines for each in line.frozen_by if each.hex().startswith(order.lower())})
@@ -271,24 +271,24 @@ def claw_back(
     \b
     Example: p2pledger confidential claw-back CND100000017@CSDC broker-1 broker-2 --approver PBOC --amount 40
     """
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.confidential.oversight import seizures
-    from p2pledger.primitives.text.amounts import units_of
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.confidential.oversight import build_seizure_orders
+    from p2pledger.primitives.text.amounts import parse_amount
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     second, receiver = map(remote.consortium.account, (approver, target))
     pool = _pool(remote, asset, sending.node)
     entries = _owned(remote, pool, owner, sending.node, pool.keeper if as_keeper else b"")
-    units = units_of(amount, pool.decimals, asset) if amount else sum(entry.amount for entry in entries)
-    orders = seizures(pool.asset, entries, units, (pool.regulator, second), receiver, _hash(document))
+    units = parse_amount(amount, pool.decimals, asset) if amount else sum(entry.amount for entry in entries)
+    orders = build_seizure_orders(pool.asset, entries, units, (pool.regulator, second), receiver, _hash(document))
     sending.send(remote, [_name(remote, pool.regulator), approver], [], lambda _: orders)
 
 
-def _name(remote: Remote, account: bytes) -> str:
+def _name(remote: RemoteNetwork, account: bytes) -> str:
     return remote.names.name_of(account) or account.hex()
 
 
-def _pools(remote: Remote, node: str) -> dict[bytes, PoolLine]:
+def _pools(remote: RemoteNetwork, node: str) -> dict[bytes, PoolLine]:
     import trio
 
     from p2pledger.client.confidential.reading import all_pools
@@ -300,29 +300,29 @@ def _pools(remote: Remote, node: str) -> dict[bytes, PoolLine]:
     return trio.run(ask)
 
 
-def _pool(remote: Remote, asset: str, node: str) -> PoolLine:
+def _pool(remote: RemoteNetwork, asset: str, node: str) -> PoolLine:
     from p2pledger.client.confidential.reading import pool_of
     from p2pledger.primitives.names import asset_id
 
     return pool_of(_pools(remote, node), asset_id(asset))
 
 
-def _next_key(remote: Remote, asset: str, party: str, node: str) -> PoolKey:
+def _next_key(remote: RemoteNetwork, asset: str, party: str, node: str) -> PoolKey:
     import trio
 
-    from p2pledger.client.confidential.oversight import next_key
+    from p2pledger.client.confidential.oversight import next_pool_key
     from p2pledger.primitives.names import asset_id
 
     account, keypairs = remote.consortium.account(party), remote.consortium.keypairs(party)
 
     async def ask() -> PoolKey:
         async with remote.connect(node=node) as client:
-            return await next_key(client, asset_id(asset), account, keypairs)
+            return await next_pool_key(client, asset_id(asset), account, keypairs)
 
     return trio.run(ask)
 
 
-def _entries(remote: Remote, pool: PoolLine, reader: bytes, node: str) -> list[RegisterEntry]:
+def _entries(remote: RemoteNetwork, pool: PoolLine, reader: bytes, node: str) -> list[RegisterEntry]:
     import trio
 
     from p2pledger.client.confidential.oversight import read_register
@@ -334,7 +334,7 @@ def _entries(remote: Remote, pool: PoolLine, reader: bytes, node: str) -> list[R
     return trio.run(ask)
 
 
-def _owned(remote: Remote, pool: PoolLine, owner: str, node: str, reader: bytes = b"") -> list[RegisterEntry]:
+def _owned(remote: RemoteNetwork, pool: PoolLine, owner: str, node: str, reader: bytes = b"") -> list[RegisterEntry]:
     """Return the note with this identifier, or else this account's notes, by default as the regulator reads them."""
     from p2pledger.primitives.errors import InvalidInput
 

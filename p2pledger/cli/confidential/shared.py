@@ -12,7 +12,7 @@ import typer
 from p2pledger.cli.output import emit, say, say_refusal
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Outcome
     from p2pledger.client.api.ledger import Ledger
 
@@ -41,18 +41,20 @@ def is_confidential(confidential: bool, once: str, simulate: bool, max_fee: int 
 
 @asynccontextmanager
 async def wallet_ledger(
-    remote: Remote, parties: Sequence[str], assets: Sequence[str], node: str
+    remote: RemoteNetwork, parties: Sequence[str], assets: Sequence[str], node: str
 ) -> AsyncIterator[Ledger]:
     """Connect to the party's own node, or else to an asset keeper's, so that no other node sees its activity."""
     from p2pledger.client.access.remote import open_wallet
     from p2pledger.client.api.ledger import Ledger
-    from p2pledger.primitives.names import account_named, asset_id, asset_text
+    from p2pledger.primitives.names import asset_id, asset_text, genesis_account_id
 
     if remote.institution is None or not remote.institution.card.has_node:
         keepers = {register.code: register.depository for register in remote.consortium.genesis.registers}
         named = (keepers.get(asset_text(asset_id(asset)).partition("@")[2], "") for asset in assets)
-        node = node or next(filter(None, (remote.node_of(account_named(keeper)) for keeper in named if keeper)), "")
-        member = next(filter(None, map(remote.if_here, parties)), "")
+        node = node or next(
+            filter(None, (remote.node_of(genesis_account_id(keeper)) for keeper in named if keeper)), ""
+        )
+        member = next(filter(None, map(remote.member_if_local, parties)), "")
     else:
         member = ""
     async with remote.connect(member, node) as client:
@@ -60,7 +62,7 @@ async def wallet_ledger(
 
 
 def settle(
-    remote: Remote,
+    remote: RemoteNetwork,
     parties: Sequence[str],
     assets: Sequence[str],
     node: str,

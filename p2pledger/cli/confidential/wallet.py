@@ -12,7 +12,7 @@ from p2pledger.cli.output import command, emit, print_rows, say
 from p2pledger.cli.shared.sending import PlainSending, TimeoutOption
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Outcome
     from p2pledger.client.api.wallets import NoteBalance
 
@@ -36,10 +36,10 @@ def enter(
     \b
     Example: p2pledger confidential enter broker-1 CND100000017@CSDC 500
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
     settle(
-        Remote(directory),
+        RemoteNetwork(directory),
         [party],
         [asset],
         node,
@@ -65,10 +65,10 @@ def leave(
     \b
     Example: p2pledger confidential leave broker-1 CND100000017@CSDC 100
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
     settle(
-        Remote(directory),
+        RemoteNetwork(directory),
         [party],
         [asset],
         node,
@@ -95,9 +95,9 @@ def lodge(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
     remote.consortium.account(party)  # An unknown name is reported first.
 
     async def run() -> None:
@@ -118,10 +118,10 @@ def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending) -> None
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
     async def run() -> list[Outcome]:
-        async with wallet_ledger(Remote(sending.directory), [party], [], sending.node) as ledger:
+        async with wallet_ledger(RemoteNetwork(sending.directory), [party], [], sending.node) as ledger:
             return await ledger.withdraw_notes(party, asset, timeout_s=sending.timeout)
 
     if not (outcomes := trio.run(run)):
@@ -129,7 +129,7 @@ def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending) -> None
     report(outcomes, as_json=sending.as_json)
 
 
-def show_holdings(remote: Remote, member: str, node: str, *, as_json: bool, has_other_options: bool) -> None:
+def show_holdings(remote: RemoteNetwork, member: str, node: str, *, as_json: bool, has_other_options: bool) -> None:
     from dataclasses import asdict
 
     import trio

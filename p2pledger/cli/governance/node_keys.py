@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 from p2pledger.cli.output import say
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
 
-def tell_time_lock(remote: Remote, node: str, message: bytes) -> None:
+def tell_time_lock(remote: RemoteNetwork, node: str, message: bytes) -> None:
     """Say when the change that ``message`` approves takes effect, if the ledger has entered it as a proposal."""
     from contextlib import suppress
 

@@ -10,7 +10,7 @@ from p2pledger.client.api.proposals import change_text, option_names
 from p2pledger.primitives.market.governance import Option
 from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatement, ProposalStatus, VoterLine
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 __all__ = ["options_text", "proposal_text", "standing_text"]
 
@@ -28,27 +28,27 @@ def standing_text(line: ProposalLine) -> str:
         text = f"accepted at height {line.decided_height}, but failed"
     if line.status.is_pending and line.earliest_height:
         text += f"; not enacted before height {line.earliest_height}"
-    return f"{text} ({visible(line.why)})" if line.why else text
+    return f"{text} ({escape_invisible(line.why)})" if line.why else text
 
 
 def options_text(options: Sequence[Option], names: Names) -> str:
     lines = []
     for number, option in enumerate(options, start=1):
         if options[1:]:
-            lines.append(f"option {number}: {visible(option.name)}")
+            lines.append(f"option {number}: {escape_invisible(option.name)}")
         lines += [f"  {change_text(change, names)}" for change in option.changes]
     return "\n".join(lines)
 
 
 def proposal_text(told: ProposalStatement, names: Names) -> str:
     line = told.proposal
-    head = visible(f"{'decree' if line.is_decree else 'proposal'} {line.number} of {line.by}: {line.title}")
+    head = escape_invisible(f"{'decree' if line.is_decree else 'proposal'} {line.number} of {line.by}: {line.title}")
     parts = [f"{head}\n{standing_text(line)}", options_text(told.options, names)]
     return "\n\n".join(parts if line.is_decree else [*parts, *_count(told)])
 
 
 def _count(told: ProposalStatement) -> Iterator[str]:
-    called = [visible(name) for name in option_names(told.options)]
+    called = [escape_invisible(name) for name in option_names(told.options)]
 
     def vote(voter: VoterLine) -> str:
         return "-" if voter.ranking is None else " > ".join(called[at] for at in voter.ranking) or "abstain"

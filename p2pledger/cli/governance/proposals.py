@@ -18,11 +18,11 @@ from p2pledger.cli.shared.views import emit_statement, number_named, plain_of, r
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.proposals import ProposalFile
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.market.governance import CastVote, Decree, Option, Propose, WithdrawProposal
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement
@@ -97,14 +97,14 @@ def vote(
     """
     from itertools import takewhile
 
-    from p2pledger.client.api.proposals import ranking_of
+    from p2pledger.client.api.proposals import parse_ranking
     from p2pledger.primitives.market.governance import CastVote
 
     number = number_named(sending.directory, sending.node, "proposal", proposal)
 
     async def operation(client: Client, account: bytes, names: Names) -> CastVote:
         told = (await client.proposal(number)).statement
-        ranking = ranking_of(choice, told.options)
+        ranking = parse_ranking(choice, told.options)
         if not unknown_rules:
             _require_known_rules(told.options[at - 1] for at in takewhile(bool, ranking))
         return CastVote(account, told.proposal.id, ranking)
@@ -167,18 +167,18 @@ def show(
     Example: p2pledger network proposal show 1 --wait
     """
     from p2pledger.cli.governance.proposal_text import proposal_text
-    from p2pledger.client.api.proposals import change_plain
+    from p2pledger.client.api.proposals import change_to_table
 
     number = number_named(common.directory, common.node, "proposal", proposal)
 
-    async def ask(client: Questions, names: Names) -> Viewed[ProposalStatement]:
+    async def ask(client: Queries, names: Names) -> Viewed[ProposalStatement]:
         return await (_ended(client, number, timeout) if wait else client.proposal(number))
 
     answer, names = read_view(common.directory, common.node, ask)
     told = answer.statement
     if common.as_json:
         options = [
-            {"name": option.name, "changes": [change_plain(change, names) for change in option.changes]}
+            {"name": option.name, "changes": [change_to_table(change, names) for change in option.changes]}
             for option in told.options
         ]
         rules = [
@@ -204,7 +204,7 @@ def listed(common: Common) -> None:
 
     lines: list[ProposalLine] = []
 
-    async def ask(client: Questions, names: Names) -> Viewed[Proposals]:
+    async def ask(client: Queries, names: Names) -> Viewed[Proposals]:
         while True:
             page = await client.proposals(after=lines[-1].number if lines else 0)
             lines.extend(page.statement.lines)
@@ -227,7 +227,7 @@ def listed(common: Common) -> None:
     say(f"{counted(len(lines), 'proposal')} at height {answer.height}")
 
 
-async def _ended(client: Questions, number: int, timeout_s: float) -> Viewed[ProposalStatement]:
+async def _ended(client: Queries, number: int, timeout_s: float) -> Viewed[ProposalStatement]:
     """Wait until the proposal has ended or governs the next block, and return it."""
     import trio
 
@@ -283,7 +283,7 @@ def _require_known_rules(options: Iterable[Option]) -> None:
 
 
 async def _confirm_risks(
-    remote: Remote,
+    remote: RemoteNetwork,
     client: Client,
     operation: Propose | Decree | CastVote | WithdrawProposal,
     names: Names,
@@ -340,21 +340,21 @@ def _send(
 
     from p2pledger.cli.governance.proposal_text import standing_text
     from p2pledger.cli.shared.waiting import print_waits
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.ledger import signed_by
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.ledger import find_payer_and_keys
     from p2pledger.primitives.market.governance import Decree, Propose
-    from p2pledger.primitives.names import account_named, account_of_key
+    from p2pledger.primitives.names import account_of_key, genesis_account_id
     from p2pledger.primitives.schema.forms import operation_name
 
     refuse_simulated_draft(sending.simulate, sending.draft)
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     members, nodes = remote.consortium.member_keys, remote.consortium.node_keys
 
     async def run() -> Draft | tuple[Ending, str, ProposalLine | None]:
         async with remote.connect(node=sending.node) as client:
             names = await known_names(client, remote)
             # A seat without a member votes with its node key.
-            if by in nodes and names.party_name(account_named(by)) is None:
+            if by in nodes and names.party_name(genesis_account_id(by)) is None:
                 account, keys = account_of_key(nodes[by].public_key), nodes
             else:
                 account, keys = account_named_by(names, by), members
@@ -362,7 +362,7 @@ def _send(
             await _confirm_risks(remote, client, operation, names, is_accepted=accept_risk or sending.simulate)
             if sending.draft is not None:
                 return await write_draft(client, [operation], names, sending.draft, account, None)
-            payer, keypairs = await signed_by(client, [operation], keys.values(), names)
+            payer, keypairs = await find_payer_and_keys(client, [operation], keys.values(), names)
             transaction = await client.draft([operation], payer)
             ending = await finish(client, transaction, keypairs, simulate=sending.simulate, timeout_s=sending.timeout)
             called = operation_name(type(operation))

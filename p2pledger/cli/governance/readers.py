@@ -11,7 +11,7 @@ from p2pledger.cli.shared.sending import DirectSending, Sending
 from p2pledger.cli.shared.views import PublicQuery, ReaderOption, emit_statement, read_view
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.responses.views import Readers
     from p2pledger.primitives.schema.forms import Operation
 
@@ -80,9 +80,9 @@ def open_again(keepers: KeepersArgument = None, *, sending: DirectSending) -> No
 def _decide(named: list[str] | None, closed: bool, sending: Sending) -> None:
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     keepers = named or trio.run(_keepers_here, remote, sending.node)
     operations, signers = trio.run(_operations, remote, sending.node, keepers, closed)
     if not operations:
@@ -97,7 +97,7 @@ def _decide(named: list[str] | None, closed: bool, sending: Sending) -> None:
         say(f"waits for further keepers to {'close' if closed else 'open'} it")
 
 
-async def _keepers_here(remote: Remote, node: str) -> list[str]:
+async def _keepers_here(remote: RemoteNetwork, node: str) -> list[str]:
     """Return the register keepers whose keys are in the directory. Raises InvalidInput if there is none."""
     from p2pledger.primitives.errors import InvalidInput
 
@@ -112,7 +112,9 @@ async def _keepers_here(remote: Remote, node: str) -> list[str]:
     return found
 
 
-async def _operations(remote: Remote, node: str, keepers: list[str], closed: bool) -> tuple[list[Operation], list[str]]:
+async def _operations(
+    remote: RemoteNetwork, node: str, keepers: list[str], closed: bool
+) -> tuple[list[Operation], list[str]]:
     """Return the operations for the keepers' vote, and the keepers that must sign them."""
     from p2pledger.cluster.readers import decision
 

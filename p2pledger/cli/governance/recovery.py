@@ -197,7 +197,7 @@ def _policy(keys: Sequence[str], needed: int) -> str:
 
 
 def _text(told: Recovery, names: Names) -> str:
-    from p2pledger.client.api.drafts import aligned
+    from p2pledger.client.api.drafts import format_columns
 
     def keys(threshold: int, lines: Sequence[KeyLine]) -> str:
         return f"{threshold} of " + ", ".join(one.key.hex() + f":{one.weight}" * (one.weight > 1) for one in lines)
@@ -218,4 +218,4 @@ def _text(told: Recovery, names: Names) -> str:
         rows += [(f"recovery {line.number}", f"{line.status}, {how}"), ("new keys", keys(line.threshold, line.keys))]
         rows += [("document", line.document.hex())] if line.document else []
         rows.append(("end of time lock", time_text(line.effective_ms)))
-    return aligned(rows)
+    return format_columns(rows)

@@ -39,11 +39,11 @@ def show(common: Common) -> None:
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.rules import rules_standing
     from p2pledger.primitives.chain.activation import NEWEST_RULES, RULES_VERSIONS
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     standing = trio.run(rules_standing, remote, common.node)
     blocks = remote.consortium.genesis.parameters.epoch_blocks
     if common.as_json:
@@ -95,14 +95,14 @@ def propose(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.rules import rules_standing
     from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
     from p2pledger.engine.server.rules_file import RulesProposal
     from p2pledger.primitives.chain.activation import NEWEST_RULES
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     standing = trio.run(rules_standing, remote, common.node)
     newest = max([standing.in_force, *(version for version, _ in standing.to_come)])
     if newest >= NEWEST_RULES:
@@ -173,7 +173,7 @@ def submit(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.cluster.approving import require_network
     from p2pledger.cluster.rules import lay_out, require_quorum, rules_standing
@@ -181,7 +181,7 @@ def submit(
     from p2pledger.primitives.chain.activation import rules_message
     from p2pledger.primitives.chain.versions import Gate
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     proposal = RulesProposal.load(file)
     require_network(proposal, file, remote.consortium)
     operation = proposal.operation()

@@ -49,11 +49,11 @@ def stake_show(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote, table_rows
+    from p2pledger.client.access.remote import RemoteNetwork, table_rows
     from p2pledger.engine.ledger.elections.pos import coin_age
     from p2pledger.engine.ledger.tables import Native, Stake, Table
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     consortium, names = remote.consortium, remote.names
     wanted = set()
     if member:
@@ -172,13 +172,13 @@ def delegates_show(common: Common) -> None:
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote, TableReader, table_rows
-    from p2pledger.engine.ledger.elections.dpos import Schedule, last_epoch, shuffled
+    from p2pledger.client.access.remote import RemoteNetwork, TableReader, table_rows
+    from p2pledger.engine.ledger.elections.dpos import Schedule, last_epoch, shuffle_keys
     from p2pledger.engine.ledger.tables import Staked, Table
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     consortium, parameters = remote.consortium, remote.consortium.genesis.parameters
     if consortium.genesis.engine != "dpos":
         raise InvalidInput(f"there are no delegates under {consortium.genesis.engine}", code="wrong_engine")
@@ -198,13 +198,13 @@ def delegates_show(common: Common) -> None:
     state = TableReader({**tables, Table.SHARED: {}})  # Without the ranking, an election reads the stakes.
     schedule = Schedule.read(state, parameters)
     # Worked out here, from the seed and the keys alone: the same as anybody else would.
-    order = shuffled([delegate.key for delegate in schedule.delegates], schedule.seed, schedule.round)
+    order = shuffle_keys([delegate.key for delegate in schedule.delegates], schedule.seed, schedule.round)
     mine = [header for header in headers if header.view // parameters.delegates == schedule.round]
     wrong = [header for header in mine if order[header.view % parameters.delegates % len(order)] != header.proposer]
     staked = {key: Staked.decode(row).amount for key, row in tables[Table.STAKED].items()}
     past_epoch, past = last_epoch(state)
     names = [remote.names.node_name(key) for key in order]
-    following = [remote.names.node_name(key) for key in schedule.order(schedule.round + 1)]
+    following = [remote.names.node_name(key) for key in schedule.producer_order(schedule.round + 1)]
     lines = [
         {
             "delegate": remote.names.node_name(each.key),
@@ -257,10 +257,10 @@ def delegates_show(common: Common) -> None:
 def _stake(member: str, amount: int, key: str, sending: Sending) -> None:
     import os
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.chain.transactions import Stake
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     operation = Stake(remote.consortium.account(member), amount, os.urandom(16), remote.names.node_key(key))
     identifier = operation.id.hex()
     sending.send(remote, [member], [], lambda decimals: [operation], stake=identifier)
@@ -269,11 +269,11 @@ def _stake(member: str, amount: int, key: str, sending: Sending) -> None:
 
 
 def _unstake(member: str, stake: str, sending: Sending) -> None:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.chain.transactions import Unstake
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     if re.fullmatch(r"[0-9a-fA-F]{4,63}", stake):
         stake = line_of(sending.directory, sending.node, "stake", stake).id.hex()
     if not re.fullmatch(r"[0-9a-fA-F]{64}", stake):

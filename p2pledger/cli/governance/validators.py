@@ -20,7 +20,7 @@ from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 from p2pledger.cli.shared.sending import DirectSending
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.proposal import Proposal
 
 __all__ = ["app", "validator_sets"]  # noqa: F822 (moved)
@@ -43,10 +43,10 @@ def show(common: Common) -> None:
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.validator_sets import validator_sets
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     height, epoch, sets, culprits = trio.run(validator_sets, remote, common.node)
     genesis = remote.consortium.genesis
     if common.as_json:
@@ -107,12 +107,12 @@ def attendance(common: Common) -> None:
 
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.engine.server.attendance import Attendance
     from p2pledger.primitives.codec import Fields
 
     async def ask() -> tuple[str, Fields]:
-        async with Remote(common.directory).connect(node=common.node) as client:
+        async with RemoteNetwork(common.directory).connect(node=common.node) as client:
             return client.node.name, Fields(await client.query("attendance"), what="attendance", count=3)
 
     asked, answer = trio.run(ask)
@@ -156,13 +156,13 @@ def propose(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.proposal import Proposal, changed
     from p2pledger.cluster.validator_sets import validator_sets
     from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
     from p2pledger.primitives.errors import InvalidInput
 
-    remote = Remote(common.directory)
+    remote = RemoteNetwork(common.directory)
     genesis = remote.consortium.genesis
     if genesis.engine != "simplex":
         raise InvalidInput(f"this command cannot change the validators under {genesis.engine}", code="wrong_engine")
@@ -208,11 +208,11 @@ def submit(
     \b
     Example: p2pledger network validators submit change.json
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.proposal import Proposal
     from p2pledger.primitives.chain.transactions import approval_message
 
-    remote, proposal = Remote(sending.directory), Proposal.load(file)
+    remote, proposal = RemoteNetwork(sending.directory), Proposal.load(file)
     operation = proposal.operation()
     _confirm_risks(proposal, remote, sending.node, is_accepted=accept_risk or sending.simulate)
     sending.send(remote, [remote.payer(payer)], [], lambda decimals: [operation])
@@ -220,7 +220,9 @@ def submit(
         tell_time_lock(remote, sending.node, approval_message(proposal.network_id, proposal.epoch, proposal.seats))
 
 
-def _confirm_risks(proposal: Proposal, remote: Remote, node: str, *, is_accepted: bool, is_early: bool = False) -> None:
+def _confirm_risks(
+    proposal: Proposal, remote: RemoteNetwork, node: str, *, is_accepted: bool, is_early: bool = False
+) -> None:
     import trio
 
     from p2pledger.cluster.risks import seat_risks
@@ -232,7 +234,7 @@ def _confirm_risks(proposal: Proposal, remote: Remote, node: str, *, is_accepted
     confirm(trio.run(ask), is_accepted=is_accepted)
 
 
-def _show(proposal: Proposal, file: Path, remote: Remote | None, as_json: bool) -> None:
+def _show(proposal: Proposal, file: Path, remote: RemoteNetwork | None, as_json: bool) -> None:
     approved = {key for key, _ in proposal.approvals}
     values: dict[str, Any] = {
         "file": str(file),

@@ -53,9 +53,9 @@ def cast(
 @list_command
 def votes(asset: Annotated[str, typer.Argument(metavar="ASSET", help="A share class.")], query: Query) -> None:
     """List the holders' votes of a share class, the latest record date first."""
-    from p2pledger.client.api.ballots import votes_of
+    from p2pledger.client.api.ballots import fetch_votes
 
-    answer, _ = query.read(lambda client, _: votes_of(client, asset), lists="votes")
+    answer, _ = query.read(lambda client, _: fetch_votes(client, asset), lists="votes")
     if query.as_json:
         emit_statement("votes", answer)
         return
@@ -84,13 +84,13 @@ def _result_text(line: HoldersVote) -> str:
 @command
 def show(vote: _VoteArgument, query: Query) -> None:
     """Show the terms, the count and the result of a holders' vote."""
-    from p2pledger.client.api.ballots import vote_named, vote_of
+    from p2pledger.client.api.ballots import resolve_vote, to_vote
 
-    answer, names = query.read(lambda client, _: vote_named(client, vote))
+    answer, names = query.read(lambda client, _: resolve_vote(client, vote))
     if query.as_json:
         emit_statement("vote", answer)
         return
-    line, count = answer.statement, vote_of(answer.statement)
+    line, count = answer.statement, to_vote(answer.statement)
     facts = {
         "question": line.question,
         "vote": line.vote.hex(),
@@ -134,12 +134,12 @@ def ballots(
 
     Customers of an omnibus account appear only to readers who may look through it.
     """
-    from p2pledger.client.api.ballots import ballots_of
+    from p2pledger.client.api.ballots import fetch_ballots
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
     answer, names = query.read(
-        lambda client, names: ballots_of(client, vote, account_named_by(names, who) if who else b"")
+        lambda client, names: fetch_ballots(client, vote, account_named_by(names, who) if who else b"")
     )
     if query.as_json:
         emit_statement("ballots", answer)

@@ -18,7 +18,7 @@ from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, day_text, 
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.cap_table import Viewer
+    from p2pledger.client.api.cap_table import ViewSource
     from p2pledger.client.api.client import Client
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.cap_table import CapTable, RecordLine
@@ -33,10 +33,10 @@ LabelArgument = Annotated[str, typer.Argument(metavar="LABEL", help="Its label, 
 def _with_client(query: Query, company: str, work: Callable[[Client, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
     async def run() -> tuple[_T, Names]:
-        remote = Remote(query.directory)
+        remote = RemoteNetwork(query.directory)
         async with remote.connect(query.reader, query.node) as client:
             names = await known_names(client, remote)
             return await work(client, account_named_by(names, company)), names
@@ -44,15 +44,15 @@ def _with_client(query: Query, company: str, work: Callable[[Client, bytes], Awa
     return trio.run(run)
 
 
-def _read(query: Query, company: str, ask: Callable[[Viewer, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
+def _read(query: Query, company: str, ask: Callable[[ViewSource, bytes], Awaitable[_T]]) -> tuple[_T, Names]:
     """Read the cap table at a date from the journal, which includes imported history; at other moments from an
     index.
     """
     from p2pledger.client.api.client import RequestFailed
-    from p2pledger.client.api.index import read_moment
+    from p2pledger.client.api.index import parse_moment
     from p2pledger.services.ocf.replay import replayed
 
-    kind, day = read_moment(query.at) if query.at else ("", 0)
+    kind, day = parse_moment(query.at) if query.at else ("", 0)
 
     async def work(client: Client, account: bytes) -> _T:
         unreadable: RequestFailed | None = None
@@ -197,9 +197,9 @@ def records(company: CompanyArgument, query: _Query) -> None:
     \b
     Example: p2pledger captable records "Acme Holdings Limited"
     """
-    from p2pledger.client.api.cap_table import records_of
+    from p2pledger.client.api.cap_table import fetch_records
 
-    answer, names = _read(query, company, records_of)
+    answer, names = _read(query, company, fetch_records)
     if query.as_json:
         return emit_statement("cap_table_records", answer)
     return _print_records(answer.statement.lines, names)
@@ -212,9 +212,9 @@ def chain(company: CompanyArgument, label: LabelArgument, query: _Query) -> None
     \b
     Example: p2pledger captable chain "Acme Holdings Limited" OA-7
     """
-    from p2pledger.client.api.cap_table import chain_of
+    from p2pledger.client.api.cap_table import fetch_certificate_chain
 
-    answer, names = _read(query, company, lambda source, account: chain_of(source, account, label))
+    answer, names = _read(query, company, lambda source, account: fetch_certificate_chain(source, account, label))
     if query.as_json:
         return emit_statement("certificate_chain", answer)
     print_list(
@@ -241,10 +241,10 @@ def grants(company: CompanyArgument, query: _Query) -> None:
     \b
     Example: p2pledger captable grants "Acme Holdings Limited"
     """
-    from p2pledger.client.api.cap_table import grants_of
+    from p2pledger.client.api.cap_table import fetch_grants
     from p2pledger.primitives.names import asset_text
 
-    answer, names = _read(query, company, grants_of)
+    answer, names = _read(query, company, fetch_grants)
     if query.as_json:
         return emit_statement("option_grants", answer)
     return print_list(
@@ -270,10 +270,10 @@ def vesting(company: CompanyArgument, label: LabelArgument, query: _Query) -> No
     \b
     Example: p2pledger captable vesting "Acme Holdings Limited" EC-1
     """
-    from p2pledger.client.api.cap_table import vesting_of
+    from p2pledger.client.api.cap_table import fetch_vesting
 
     try:
-        answer, _ = _read(query, company, lambda source, account: vesting_of(source, account, label))
+        answer, _ = _read(query, company, lambda source, account: fetch_vesting(source, account, label))
     except P2PLedgerError as error:
         if error.code == "unknown_grant":
             error.hint = "This shows only grants. For the vesting of shares and warrants: p2pledger captable records"
@@ -303,9 +303,9 @@ def history(company: CompanyArgument, query: CurrentQuery) -> None:
     \b
     Example: p2pledger captable history "Acme Holdings Limited"
     """
-    from p2pledger.client.api.cap_table import journal_of
+    from p2pledger.client.api.cap_table import fetch_journal
 
-    lines, names = _with_client(query, company, journal_of)
+    lines, names = _with_client(query, company, fetch_journal)
     if query.as_json:
         return emit("p2pledger.cap_table_journal/1", {"lines": [plain_of(line) for line in lines]})
     return print_list(

@@ -11,7 +11,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_statement, plain_of, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions
+    from p2pledger.client.api.queries import Queries
     from p2pledger.client.replica.entries import Entry
     from p2pledger.primitives.notation.operations import Names
 
@@ -63,7 +63,7 @@ def entries(
     from p2pledger.client.replica.entries import Cursor, EntriesPruned
     from p2pledger.client.replica.feed import Feed
 
-    async def read(client: Questions, names: Names) -> tuple[list[Entry], bool]:
+    async def read(client: Queries, names: Names) -> tuple[list[Entry], bool]:
         assert isinstance(client, Client)
         found: deque[Entry] = deque(maxlen=last)
         light, account = LightClient(client.genesis), account_named_by(names, owner)

@@ -195,7 +195,7 @@ def _provable(source: Source) -> Source:
     if engine != "simplex":
         hint = "Export the 'ledger' table with it instead"
         raise InvalidInput(f"blocks have no finality certificates under {engine}", hint=hint, code="wrong_engine")
-    if not 0 < last == source.past.finals.newest():
+    if not 0 < last == source.past.finals.newest_height():
         return source
     say(f"height {last} can be proved only after the next block; height {last - 1} answers")
     return Source(source.past, replace(source.selection, last=last - 1))
@@ -244,7 +244,7 @@ def sql(
               p2pledger report sql "select asset, sum(amount) from movements group by asset" --format csv
     """
     from p2pledger.oversight.data.sql import Limits, Session
-    from p2pledger.primitives.text.saved_text import text_of
+    from p2pledger.primitives.text.saved_text import decode_text
 
     if query is None:
         from p2pledger.oversight.data.tables import TABLES
@@ -259,7 +259,7 @@ def sql(
     if query == "-":
         from p2pledger.engine.storage.files import read_stream
 
-        query = text_of(read_stream(sys.stdin.buffer, "stdin"), "stdin")
+        query = decode_text(read_stream(sys.stdin.buffer, "stdin"), "stdin")
     with (
         closing(Session(Limits(seconds, memory_mib))) as session,
         selected(directory, node, reader, first, last, asset, party) as (folder, source),

@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING, Final
 from p2pledger.cli.options import SecurityArgument
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say, short_id
 from p2pledger.cli.shared.views import Query, plain_of, time_of, who_text
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions
+    from p2pledger.client.api.queries import Queries
     from p2pledger.market.conditions.instruments import InstrumentRow
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.queries import AssetLine
@@ -23,8 +23,8 @@ _PAGE: Final = 1_000
 def parties(query: Query) -> None:
     """List all parties by name, with their roles, countries and LEIs."""
 
-    async def ask(client: Questions, names: Names) -> tuple[list[DirectoryLine], dict[str, object]]:
-        found = await all_pages(client.directory, key=lambda line: line.name.casefold())
+    async def ask(client: Queries, names: Names) -> tuple[list[DirectoryLine], dict[str, object]]:
+        found = await fetch_all_pages(client.directory, key=lambda line: line.name.casefold())
         return [line for line in found.statement.lines if line.name], {"height": found.height, **time_of(client)}
 
     (lines, state), _ = query.read(ask)
@@ -48,7 +48,7 @@ def assets(query: Query) -> None:
     from p2pledger.primitives.names import AssetKind, asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> tuple[list[AssetLine], dict[str, object]]:
+    async def ask(client: Queries, names: Names) -> tuple[list[AssetLine], dict[str, object]]:
         lines: list[AssetLine] = []
         while True:
             page = await client.assets(after=lines[-1].asset if lines else b"", limit=_PAGE)
@@ -84,12 +84,12 @@ def show_asset(asset: SecurityArgument, query: Query) -> None:
     from p2pledger.primitives.names import AssetKind, asset_id, asset_text
     from p2pledger.primitives.text.amounts import amount_text
     from p2pledger.primitives.text.dates import day_text
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
 
     wanted = asset_id(asset)
     before = (int.from_bytes(wanted, "big") - 1).to_bytes(len(wanted), "big")
 
-    async def ask(client: Questions, names: Names) -> tuple[AssetLine, InstrumentRow | None, dict[str, object]]:
+    async def ask(client: Queries, names: Names) -> tuple[AssetLine, InstrumentRow | None, dict[str, object]]:
         require_asset(names.decimals, wanted)
         page = await client.assets(after=before, limit=1)
         if not page.lines or page.lines[0].asset != wanted:
@@ -126,6 +126,6 @@ def show_asset(asset: SecurityArgument, query: Query) -> None:
         return
     for name, value in (*facts.items(), *described.items(), *(("document", each) for each in documents)):
         if value:
-            print(f"{name.replace('_', ' '):<14} {visible(value)}")
+            print(f"{name.replace('_', ' '):<14} {escape_invisible(value)}")
     if row is None:
         say("it has no reference data; 'p2pledger asset describe' enters them")

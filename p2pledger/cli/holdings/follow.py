@@ -51,12 +51,12 @@ def follow(
 
     import trio
 
-    from p2pledger.client.access.remote import Remote, decimals_of
+    from p2pledger.client.access.remote import RemoteNetwork, decimals_of
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.primitives.names import asset_id
 
-    remote = Remote(directory)
-    member = reader or remote.if_here(who)
+    remote = RemoteNetwork(directory)
+    member = reader or remote.member_if_local(who)
 
     async def run() -> None:
         async with remote.connect(member, node) as client:
@@ -113,12 +113,12 @@ def index(common: Common) -> None:
     """Show which node has an index, its height, and its size on disk."""
     import trio
 
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.index import index_of
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.index import connect_index
 
     async def run() -> tuple[str, IndexStatus]:
-        async with Remote(common.directory).connect(node=common.node) as client:
-            found = await index_of(client)
+        async with RemoteNetwork(common.directory).connect(node=common.node) as client:
+            found = await connect_index(client)
             return found.node.name, await found.index_status()
 
     name, status = trio.run(run)

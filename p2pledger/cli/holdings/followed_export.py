@@ -12,7 +12,7 @@ from dataclasses import asdict
 import trio
 
 from p2pledger.cli.output import counted, emit, say
-from p2pledger.engine.server.monitoring import Metrics, Status, blocked, serving
+from p2pledger.engine.server.monitoring import Metrics, Status, blocked_status, serving_status
 from p2pledger.engine.server.runner import STOP_SIGNALS, Runner
 from p2pledger.oversight.data.follow import Reached, Waiting, Written
 
@@ -45,7 +45,7 @@ def report(
                     counts["rows"] += event.rows
 
     async def check() -> Status:
-        return blocked(fault) if fault else serving()
+        return blocked_status(fault) if fault else serving_status()
 
     def measure(metrics: Metrics) -> None:
         metrics.add("export_complete_height", "Height up to which the data set is complete.", max(height, 0))
@@ -58,10 +58,10 @@ def report(
             signal.signal(number, signal.SIG_DFL)
 
     async def run() -> None:
-        runner.started()
+        runner.notify_started()
         await trio.to_thread.run_sync(export)
 
     runner.on_stop = ask_to_stop
-    runner.probe.watch(check, measure)
+    runner.probe.set_callbacks(check, measure)
     runner.run(run)
     say(f"the data set is complete up to height {height}" if height >= 0 else "stopped before the first round")

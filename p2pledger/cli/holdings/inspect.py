@@ -12,7 +12,7 @@ from p2pledger.cli.shared.views import CurrentQuery, Query, asked_at, number_nam
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from p2pledger.client.api.block_contents import Ended
+    from p2pledger.client.api.block_contents import TransactionWithCode
     from p2pledger.client.api.client import BlockAnswer, Client, HoldingsAnswer
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.notation.operations import Names
@@ -43,11 +43,11 @@ def holdings(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote, decimals_of
+    from p2pledger.client.access.remote import RemoteNetwork, decimals_of
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = Remote(query.directory)
+    remote = RemoteNetwork(query.directory)
     if confidential:
         from p2pledger.cli.confidential.wallet import show_holdings
 
@@ -59,7 +59,7 @@ def holdings(
 
     async def run() -> tuple[HoldingsAnswer, dict[bytes, int], dict[str, str], dict[str, int]]:
         async with (
-            remote.connect(query.reader or remote.if_here(member), query.node) as client,
+            remote.connect(query.reader or remote.member_if_local(member), query.node) as client,
             asked_at(client, query.at) as asked,
         ):
             answer = await asked.holdings(account)
@@ -132,30 +132,35 @@ def show(
     import trio
 
     from p2pledger.cli.shared.names import known_names
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.block_contents import filled_in, kept_block, taken_in, transactions_of
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.block_contents import (
+        fetch_block_fills,
+        fetch_taken_offers,
+        fetch_transactions,
+        fetch_unpruned_block,
+    )
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.reasons import Reason
     from p2pledger.primitives.text.amounts import amount_text
 
     height = number_named(query.directory, query.node, "block", block, query.reader)
-    remote = Remote(query.directory)
+    remote = RemoteNetwork(query.directory)
     consortium = remote.consortium
 
-    async def run() -> tuple[BlockAnswer, Block, int, list[Ended], Names, list[SettledLine]]:
+    async def run() -> tuple[BlockAnswer, Block, int, list[TransactionWithCode], Names, list[SettledLine]]:
         async with remote.connect(query.reader, query.node) as client:
             answer = await client.block(height)
             found = Block.decode(answer.block)
             before_ms = 0
-            if height and (below := await kept_block(client, height - 1)):
+            if height and (below := await fetch_unpruned_block(client, height - 1)):
                 before_ms = Block.decode(below.block).header.time_ms
-            ended = await transactions_of(client, consortium.genesis, answer)
+            ended = await fetch_transactions(client, consortium.genesis, answer)
             names = await known_names(client, remote)
             settled = await _settled(client, height)
-            settled += await taken_in(client, consortium.genesis, height, ended, names.decimals)
+            settled += await fetch_taken_offers(client, consortium.genesis, height, ended, names.decimals)
             if height and await _has_books(client):
-                if (fills := await filled_in(client, height)) is None:
+                if (fills := await fetch_block_fills(client, height)) is None:
                     say("trades in order books are not shown: no index has this block")
                 settled += fills or ()
             return answer, found, before_ms, ended, names, settled

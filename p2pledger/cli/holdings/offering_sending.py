@@ -16,7 +16,7 @@ from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_text import decode_text
 
 _HEX_32: Final = re.compile(r"[0-9a-fA-F]{64}")
 _Quantity = Annotated[str, typer.Argument(metavar="QUANTITY", help="In whole units, such as 100 or 2.5.")]
@@ -89,7 +89,7 @@ def secret(file: _SecretFile, as_json: JsonOption = False) -> None:
 @sends("reveal_secret")
 def reveal(who: SignerArgument, offering: OfferingArgument, file: _SecretFile) -> dict[str, Any]:
     """Reveal your secret of a lottery. It is sent only when it is due: the issuer's first, then the witness's."""
-    text = text_of(read_bounded(file, 1_024), str(file)).strip()
+    text = decode_text(read_bounded(file, 1_024), str(file)).strip()
     if not _HEX_32.fullmatch(text):
         hint = "Name the file that 'p2pledger company offering secret' wrote"
         raise InvalidInput(f"{file} does not contain a secret", hint=hint, code="bad_field")

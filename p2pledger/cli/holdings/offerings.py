@@ -37,9 +37,9 @@ def offerings(
     query: Query,
 ) -> None:
     """List the offerings and campaigns, the latest close first."""
-    from p2pledger.client.api.offerings import offerings_of
+    from p2pledger.client.api.offerings import fetch_offerings
 
-    answer, _ = query.read(lambda client, _: offerings_of(client, security), lists="offerings")
+    answer, _ = query.read(lambda client, _: fetch_offerings(client, security), lists="offerings")
     if query.as_json:
         emit_statement("offerings", answer)
         return
@@ -99,9 +99,9 @@ def _facts(line: OfferingLine, names: Names) -> dict[str, object]:
 @command
 def show(offering: OfferingArgument, query: Query) -> None:
     """Show the terms and the results of an offering."""
-    from p2pledger.client.api.offerings import offering_named
+    from p2pledger.client.api.offerings import resolve_offering
 
-    answer, names = query.read(lambda client, _: offering_named(client, offering))
+    answer, names = query.read(lambda client, _: resolve_offering(client, offering))
     if query.as_json:
         emit_statement("offering", answer)
         return
@@ -113,9 +113,9 @@ def show(offering: OfferingArgument, query: Query) -> None:
 @command
 def campaign(campaign: CampaignArgument, query: Query) -> None:
     """Show a campaign's terms, money, milestones and votes."""
-    from p2pledger.client.api.offerings import campaign_named
+    from p2pledger.client.api.offerings import resolve_campaign
 
-    answer, names = query.read(lambda client, _: campaign_named(client, campaign))
+    answer, names = query.read(lambda client, _: resolve_campaign(client, campaign))
     if query.as_json:
         emit_statement("campaign", answer)
         return
@@ -164,9 +164,9 @@ def subscriptions(
     query: Query,
 ) -> None:
     """List the subscriptions to an offering with their results, or a party's in all running offerings and campaigns."""
-    from p2pledger.client.api.offerings import subscriptions_of
+    from p2pledger.client.api.offerings import fetch_subscriptions
 
-    answer, names = query.read(lambda client, names: subscriptions_of(client, names, offering, party))
+    answer, names = query.read(lambda client, names: fetch_subscriptions(client, names, offering, party))
     if query.as_json:
         emit_statement("subscriptions", answer)
         return
@@ -203,9 +203,9 @@ def draw(offering: OfferingArgument, query: CurrentQuery) -> None:
 
     Winners are shown by the numbers of their subscriptions, so anybody may do this, in a closed network too.
     """
-    from p2pledger.client.api.offerings import checked_draw
+    from p2pledger.client.api.offerings import recompute_lottery
 
-    found, _ = query.read(lambda client, _: checked_draw(client, offering))
+    found, _ = query.read(lambda client, _: recompute_lottery(client, offering))
     if query.as_json:
         emit("p2pledger.draw/1", asdict(found))
     else:

@@ -85,13 +85,13 @@ def holders(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote, decimals_of
+    from p2pledger.client.access.remote import RemoteNetwork, decimals_of
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.text.amounts import amount_text
 
     named = asset_id(asset)
 
-    remote = Remote(query.directory)
+    remote = RemoteNetwork(query.directory)
 
     async def ask() -> tuple[HoldersAnswer, int, dict[bytes, str], dict[str, str]]:
         """Fetch the holders, and look up only their names, since the ledger may have a million parties."""

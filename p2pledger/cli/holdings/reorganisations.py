@@ -33,11 +33,11 @@ def show(
     \b
     Example: p2pledger asset action show 5c1f9e02
     """
-    from p2pledger.client.api.reorganisations import reorganisation_named
+    from p2pledger.client.api.reorganisations import resolve_reorganisation
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.responses.reorganisations import status_text
 
-    answer, names = query.read(lambda client, _: reorganisation_named(client, action))
+    answer, names = query.read(lambda client, _: resolve_reorganisation(client, action))
     if query.as_json:
         emit_statement("reorganisation", answer)
         return
@@ -65,10 +65,10 @@ def outturns(who: WhoArgument, query: Query) -> None:
     \b
     Example: p2pledger asset action outturns broker-2
     """
-    from p2pledger.client.api.reorganisations import outturns_of
+    from p2pledger.client.api.reorganisations import fetch_outturns
     from p2pledger.primitives.names import asset_text
 
-    answer, names = query.read(lambda client, names: outturns_of(client, account_named_by(names, who)))
+    answer, names = query.read(lambda client, names: fetch_outturns(client, account_named_by(names, who)))
     if query.as_json:
         emit_statement("outturns", answer)
         return

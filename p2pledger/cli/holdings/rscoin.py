@@ -38,13 +38,13 @@ _MAX_RECEIPT_BYTES = 65_536
 def _as_party(who: str, asset: str, target: Target, work: Callable[[Party], Awaitable[_T]]) -> _T:
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.services.rscoin.party import Party
 
     async def run() -> _T:
-        remote = Remote(target.directory)
-        async with remote.connect(remote.if_here(who), target.node) as client:
+        remote = RemoteNetwork(target.directory)
+        async with remote.connect(remote.member_if_local(who), target.node) as client:
             keypairs = remote.consortium.member_keys.values()
             return await work(await Party.of(Ledger(client, ()), who, asset, *keypairs))
 
@@ -344,7 +344,7 @@ def mintette(
     """
     import signal
 
-    from p2pledger.client.access.remote import Remote, issuer_of
+    from p2pledger.client.access.remote import RemoteNetwork, issuer_of
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.market.rscoin import scheme_id
@@ -354,10 +354,10 @@ def mintette(
 
     def announce(address: MintetteAddress) -> None:
         print(address_text(address), flush=True)
-        runner.started()
+        runner.notify_started()
 
     async def run() -> None:
-        async with Remote(directory).connect("", node) as client:
+        async with RemoteNetwork(directory).connect("", node) as client:
             names = await Ledger(client, ()).names()
             money = asset_named(names, asset)
             bank = KEY_PREFIX + bank_key if bank_key else (await issuer_of(client, money) or b"").hex()

@@ -17,7 +17,7 @@ from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.report_options import CsvOption, one_format, print_csv
 from p2pledger.cli.shared.views import CurrentQuery, WhoArgument, time_text
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.client.api.account_statement import AccountStatement, Balance, Line
@@ -56,12 +56,12 @@ def statement(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote, require_asset
+    from p2pledger.client.access.remote import RemoteNetwork, require_asset
     from p2pledger.client.api.account_statement import account_statement
     from p2pledger.primitives.names import asset_id
 
     show = {"json": _print_json, "csv": _print_csv, "table": _print}[one_format(query.as_json, as_csv)]
-    remote = Remote(query.directory)
+    remote = RemoteNetwork(query.directory)
 
     async def run() -> bool:
         async with remote.connect(query.reader, query.node) as client:
@@ -72,7 +72,7 @@ def statement(
             async with account_statement(client, account, first, last, asset=asset) as found:
                 show(found, _called(names))
                 _say(who, found)
-                return not found.faults
+                return not found.unreconciled_balances
 
     if not trio.run(run):
         raise SystemExit(1)
@@ -95,7 +95,7 @@ def _say(who: str, found: AccountStatement) -> None:
     if count := found.count_unexplained():
         why = "an earlier release indexed them, and their blocks are pruned or not migrated yet"
         say(f"no business cause for {count:,} of the lines: {why}")
-    for fault in found.faults:
+    for fault in found.unreconciled_balances:
         say(
             f"DOES NOT ADD UP: {fault.bucket} {fault.asset}: {fault.opening:,f} and movements of {fault.moved:+,f} are "
             f"not {fault.closing:,f}, which the ledger says"
@@ -108,7 +108,7 @@ def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
     place, moved = next(lines, (None, iter(())))
     for holding, parts in groupby(found.balances, lambda each: (each.account, each.asset)):
         balances = list(parts)
-        print(f"{balances[0].asset}  {visible(called.get(holding[0], holding[0].hex()))}")
+        print(f"{balances[0].asset}  {escape_invisible(called.get(holding[0], holding[0].hex()))}")
         rows = _ends("opening", ((each.bucket, each.opening) for each in balances))
         if place == holding:
             while page := list(islice(moved, _PAGE - len(rows))):
@@ -124,7 +124,7 @@ def _print(found: AccountStatement, called: dict[bytes, str]) -> None:
         debts = [
             (
                 time_text(each.since_ms).removesuffix(" UTC"),
-                *(visible(called.get(side, side.hex()[:16])) for side in (each.debtor, each.creditor)),
+                *(escape_invisible(called.get(side, side.hex()[:16])) for side in (each.debtor, each.creditor)),
                 each.cause.replace("_", " "),
                 f"{Decimal(each.amount):,f}",
                 asset_text(each.asset),
@@ -221,7 +221,12 @@ def _print_json(found: AccountStatement, called: dict[bytes, str]) -> None:
         }
         for span in found.spans
     ]
-    head = {"schema": "p2pledger.statement/1", "adds_up": not found.faults, "spans": spans, **stale_field()}
+    head = {
+        "schema": "p2pledger.statement/1",
+        "adds_up": not found.unreconciled_balances,
+        "spans": spans,
+        **stale_field(),
+    }
     sys.stdout.write(json.dumps(head, ensure_ascii=False)[:-1])
     balances = (plain(each, name=called.get(each.account, "")) for each in found.balances)
     movements = (plain(line, time=time_text(line.time_ms)) for line in found.lines())

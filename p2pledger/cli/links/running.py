@@ -162,7 +162,7 @@ def relay(
             done = relayer.done
             report_relayer(relayer, runner.probe)
             say(f"Relaying between {' and '.join(linked.ledgers)}. Ctrl-C ends it.")
-            runner.started()
+            runner.notify_started()
 
     runner.run(run, logging.INFO if verbose else logging.WARNING, "%(asctime)s %(message)s")
     say(f"relayed {', '.join(f'{kind}: {count:,}' for kind, count in done.items()) or 'nothing'}")

@@ -72,14 +72,14 @@ def read_network(path: Path) -> str:
     from p2pledger.engine.network.topology import Topology
     from p2pledger.engine.storage.files import read_bounded
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.text.saved_text import text_of
+    from p2pledger.primitives.text.saved_text import decode_text
 
     try:
         data = read_bounded(path)
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the network's description cannot be read", where=str(path), why=why, code="usage") from None
-    text = text_of(data, str(path), code="usage")
+    text = decode_text(data, str(path), code="usage")
     Topology.parse(text, where=str(path))
     return text
 

@@ -38,7 +38,7 @@ def costs(
 
     from p2pledger.lab.bench.costs.comparison import METHOD, compare
     from p2pledger.lab.bench.costs.registers import ASSUMPTIONS
-    from p2pledger.primitives.text.display import plain_of
+    from p2pledger.primitives.text.display import to_json_value
 
     found = trio.run(partial(compare, trades, seed=seed, validators=validators, rate_per_s=rate, say=say))
     problems = found.problems
@@ -55,7 +55,7 @@ def costs(
             "method": METHOD,
             "assumptions": ASSUMPTIONS,
         }
-        emit("p2pledger.report.costs/1", plain_of(report))
+        emit("p2pledger.report.costs/1", to_json_value(report))
     elif not problems:
         _print(found)
         for title, lines in (("Method", METHOD), ("Assumptions of the T+1 model", ASSUMPTIONS)):

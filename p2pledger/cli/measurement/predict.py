@@ -86,7 +86,7 @@ def predict(
             progress=watched,
         )
     if as_json:
-        asked = {"rate": rate, "objective_ms": objective, "network": topology.manifest(), "parameters": overrides}
+        asked = {"rate": rate, "objective_ms": objective, "network": topology.to_manifest(), "parameters": overrides}
         emit("p2pledger.sim.predict/1", asked | asdict(report))
     else:
         print(report_text(report, rate, objective))

@@ -111,14 +111,14 @@ def up(
               p2pledger cluster up --start 2020-03-02T09:00+08:00
     """
     from p2pledger.client.access.consortium import load_genesis
-    from p2pledger.client.access.development import chosen
+    from p2pledger.client.access.development import resolve_profile_and_engine
     from p2pledger.client.access.directory import is_cluster
     from p2pledger.cluster.times import start_ms
-    from p2pledger.primitives.chain.parameters import unused_under
+    from p2pledger.primitives.chain.parameters import unused_parameter_warnings
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.services.web.launcher import is_installed, require_installed
 
-    _, new_engine = chosen(profile, engine)
+    _, new_engine = resolve_profile_and_engine(profile, engine)
     if degree == 1:
         raise InvalidInput("one peer per node is too few to connect the network", hint="Use 2 or more", code="usage")
     is_asked_for = explorer or (explorer is None and explorer_port > 0)
@@ -131,7 +131,9 @@ def up(
         index = True
     port = explorer_port if has_explorer else None
     overrides = read_overrides(settings)
-    if unused := unused_under(load_genesis(directory).engine if is_cluster(directory) else new_engine, overrides):
+    if unused := unused_parameter_warnings(
+        load_genesis(directory).engine if is_cluster(directory) else new_engine, overrides
+    ):
         raise InvalidInput("; ".join(unused), hint="Leave it out, or choose another --engine", code="usage")
     if explorer is False and explorer_port:
         say("warning: --explorer-port has no effect with --no-explorer")
@@ -224,9 +226,9 @@ def _foreground(directory: Path, plan: _Plan, market: dict[str, Any], ready_fd: 
 def _detach(directory: Path, plan: _Plan, as_json: bool) -> None:
     from p2pledger.cli.shared.detaching import start_detached
     from p2pledger.client.access.control import running_state
-    from p2pledger.client.access.directory import refuse_foreign
+    from p2pledger.client.access.directory import require_no_foreign_files
 
-    refuse_foreign(directory)
+    require_no_foreign_files(directory)
     directory.mkdir(mode=0o700, parents=True, exist_ok=True)
     arguments = ["cluster", "up", "--directory", str(directory.absolute())]
     asked = {"validators": plan.validators, "seed": plan.seed, "profile": plan.profile, "engine": plan.engine}
@@ -374,10 +376,10 @@ def _word(value: object) -> object:
 
 def _warn(state: ClusterState, genesis: Genesis, seats: Validators, health: dict[str, tuple[str, str]]) -> None:
     """Warn of failed, unhealthy and non-voting nodes while the cluster is running."""
-    from p2pledger.client.access.development import needed_weight
+    from p2pledger.client.access.development import weight_for_finality
     from p2pledger.cluster.node_health import NO_ANSWER
     from p2pledger.cluster.seats import external_validators
-    from p2pledger.engine.server.health import HEALTHY
+    from p2pledger.engine.server.health import HEALTHY_STATES
 
     if not state.supervisor.is_alive:
         return
@@ -390,7 +392,7 @@ def _warn(state: ClusterState, genesis: Genesis, seats: Validators, health: dict
                 f"warning: {node.name} does not vote: its vote log (votes.db) was lost, so a new vote could "
                 "contradict an earlier one. It only observes until the validators give it a new key"
             )
-        elif node.name in health and health[node.name][0] not in HEALTHY:
+        elif node.name in health and health[node.name][0] not in HEALTHY_STATES:
             say(f"warning: {node.name} is not healthy: {health[node.name][1]}")
     external = external_validators(seats, (bytes.fromhex(node.key) for node in state.nodes))
     if external:
@@ -398,7 +400,7 @@ def _warn(state: ClusterState, genesis: Genesis, seats: Validators, health: dict
     hung = {name for name, (told, _) in health.items() if told == NO_ANSWER}
     keys = {node.key for node in state.nodes if node.is_alive and node.votes and node.name not in hung}
     voting = [seat.weight for seat in seats.members if seat.key.hex() in keys]
-    validators, needed = len(seats) - len(external), needed_weight(genesis, seats)
+    validators, needed = len(seats) - len(external), weight_for_finality(genesis, seats)
     if len(voting) < validators and any(node.state == "running" for node in state.nodes):
         enough = sum(voting) >= needed
         told = "a quorum, so the ledger goes on" if enough else "fewer than a quorum, so nothing becomes final"
@@ -417,19 +419,19 @@ def ps(directory: DirectoryOption = DEFAULT_DIRECTORY, as_json: JsonOption = Fal
     import trio
 
     from p2pledger.client.access.consortium import load_genesis
-    from p2pledger.client.access.directory import ClusterState, refuse_institution
-    from p2pledger.client.access.remote import heights_of
+    from p2pledger.client.access.directory import ClusterState, require_not_institution
+    from p2pledger.client.access.remote import fetch_node_heights
     from p2pledger.cluster.node_health import states_of
     from p2pledger.primitives.errors import InvalidInput
 
     load_genesis(directory)
-    refuse_institution(directory)
+    require_not_institution(directory)
     state = ClusterState.load(directory)
     if state is None:
         raise InvalidInput("this cluster was never started", where=str(directory), code="not_running")
-    heights = trio.run(heights_of, directory, state) if state.supervisor.is_alive else {}
+    heights = trio.run(fetch_node_heights, directory, state) if state.supervisor.is_alive else {}
     _show(state, directory, as_json, heights, trio.run(states_of, directory))
-    for node in state.leftovers:
+    for node in state.orphaned_nodes:
         assert node.process is not None
         say(f"left behind by an earlier run: {node.name}, process {node.process.pid}; end it with cluster down")
 
@@ -506,14 +508,14 @@ def ask(directory: Path, do: str, node: str, as_json: bool, **details: Any) -> N
 
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.control import request, running_state
-    from p2pledger.client.access.remote import heights_of
+    from p2pledger.client.access.remote import fetch_node_heights
 
     load_genesis(directory)
     timeout_s = 90.0 + details.get("timeout_s", 0.0)
     note = trio.run(partial(request, directory, do, node, timeout_s=timeout_s, details=details, on_progress=say))
     state = running_state(directory)
     answering = replace(state, nodes=tuple(node for node in state.nodes if node.state == "running"))
-    _show(state, directory, as_json, trio.run(heights_of, directory, answering))
+    _show(state, directory, as_json, trio.run(fetch_node_heights, directory, answering))
     if note:
         say(note)
 
@@ -533,11 +535,11 @@ def down(
 
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.control import request
-    from p2pledger.client.access.directory import ClusterState, refuse_institution
+    from p2pledger.client.access.directory import ClusterState, require_not_institution
     from p2pledger.primitives.errors import P2PLedgerError
 
     load_genesis(directory)
-    refuse_institution(directory)
+    require_not_institution(directory)
     state = ClusterState.load(directory)
     ended: list[str] = []
     if state is not None:
@@ -548,7 +550,7 @@ def down(
             if state.faults:
                 say(f"these faults end with the cluster: {'; '.join(state.faults)}")
         else:
-            for node in state.leftovers:
+            for node in state.orphaned_nodes:
                 assert node.process is not None
                 say(f"ending {node.name}, process {node.process.pid}, left behind by an earlier run")
                 node.process.kill()

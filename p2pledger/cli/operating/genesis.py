@@ -14,7 +14,7 @@ from p2pledger.cli.shared.overrides import SetOption, read_overrides
 from p2pledger.cli.shared.risks import AcceptRiskOption, confirm, warn
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.founding import Founding
+    from p2pledger.client.access.founding import FoundingFile
 
 __all__ = ["app", "write_new"]
 
@@ -44,20 +44,22 @@ def draft(
     \b
     Example: p2pledger network genesis draft founding.toml cards/*.toml --name bonds --set epoch_blocks=100
     """
-    from p2pledger.client.access.cards import Card, cards_in, read_toml
-    from p2pledger.client.access.development import chosen
-    from p2pledger.client.access.founding import Founding
+    from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
+    from p2pledger.client.access.development import resolve_profile_and_engine
+    from p2pledger.client.access.founding import FoundingFile
 
     # The defaults of a founding file never change, so a new file states the safer values.
-    safer = {"voted_powers": 1} | ({"coin_age_cap": 30} if chosen(profile, engine)[1] == "pos" else {})
+    safer = {"voted_powers": 1} | (
+        {"coin_age_cap": 30} if resolve_profile_and_engine(profile, engine)[1] == "pos" else {}
+    )
     parameters = {**safer, **read_overrides(settings)}
-    members: list[Card] = []
+    members: list[InstitutionCard] = []
     for path in cards:
-        members += cards_in(values := read_toml(path, "card"), str(path))
+        members += parse_cards(values := read_toml(path, "card"), str(path))
         if others := sorted(values.keys() - {"members"}):
             warn(f"only the [[members]] of {path} are taken, not {', '.join(others)}")
     head = {"name": name, "time_ms": time.time_ns() // 1_000_000, "profile": profile, "engine": engine}
-    founding = Founding.make(head, parameters, members)
+    founding = FoundingFile.make(head, parameters, members)
     confirm(_risks(founding), is_accepted=accept_risk)
     write_new(file, founding.text.encode())
     _show(founding, file, as_json)
@@ -72,9 +74,9 @@ def draft(
 @command
 def show(file: FoundingArgument, as_json: JsonOption = False) -> None:
     """Check a founding file, and show its founders, quorum and hash."""
-    from p2pledger.client.access.founding import Founding
+    from p2pledger.client.access.founding import FoundingFile
 
-    founding = Founding.load(file)
+    founding = FoundingFile.load(file)
     confirm(_risks(founding), is_accepted=True)
     _show(founding, file, as_json)
 
@@ -93,13 +95,13 @@ def sign(
     \b
     Example: p2pledger network genesis sign founding.toml -d alpha
     """
-    from p2pledger.client.access.founding import Founding
+    from p2pledger.client.access.founding import FoundingFile
     from p2pledger.client.access.institution import Institution
 
-    founding, institution = Founding.load(file), Institution.load(directory)
+    founding, institution = FoundingFile.load(file), Institution.load(directory)
     confirm(_risks(founding), is_accepted=accept_risk)
     out = out or Path(f"{institution.card.name}.signature")
-    write_new(out, founding.signed_by(institution.card, institution.keypairs()).encode())
+    write_new(out, founding.sign_as_founder(institution.card, institution.keypairs()).encode())
     _show(founding, out, as_json)
     say(f"next: send {out} to whoever runs 'p2pledger network genesis assemble'")
 
@@ -119,12 +121,12 @@ def assemble(
     \b
     Example: p2pledger network genesis assemble founding.toml *.signature
     """
-    from p2pledger.client.access.founding import Founding, Signature, agreed
+    from p2pledger.client.access.founding import FoundingFile, Signature, verify_founder_signatures
     from p2pledger.client.access.network_file import NetworkFile
 
-    founding = Founding.load(file)
-    signed = agreed(founding, [Signature.load(path) for path in signatures or ()])
-    write_new(out, NetworkFile.founded(founding, signed).encode())
+    founding = FoundingFile.load(file)
+    signed = verify_founder_signatures(founding, [Signature.load(path) for path in signatures or ()])
+    write_new(out, NetworkFile.from_founding(founding, signed).encode())
     _show(founding, out, as_json)
     say(f"next: send {out} to all founders; each runs 'p2pledger node join'")
 
@@ -143,11 +145,11 @@ def write_new(path: Path, data: bytes) -> None:
             ) from None
 
 
-def _risks(founding: Founding) -> list[str]:
-    return founding.risks(time.time_ns() // 1_000_000)
+def _risks(founding: FoundingFile) -> list[str]:
+    return founding.risk_warnings(time.time_ns() // 1_000_000)
 
 
-def _show(founding: Founding, file: Path, as_json: bool) -> None:
+def _show(founding: FoundingFile, file: Path, as_json: bool) -> None:
     from dataclasses import asdict
 
     from p2pledger.primitives.chain.parameters import Parameters
@@ -156,7 +158,7 @@ def _show(founding: Founding, file: Path, as_json: bool) -> None:
     quorum, weight = genesis.validator_set.quorum, genesis.validator_set.total_weight
     if not genesis.registers:
         say("warning: no founder keeps a register, so assets need a vote first ('node init --register')")
-    for sentence in founding.unused():
+    for sentence in founding.unused_setting_warnings():
         warn(sentence)
     if not founding.parameters.voted_powers and any("operator" in card.roles for card in founding.members):
         say("warning: without voted_powers an operator can appoint regulators alone (see 'p2pledger docs governance')")

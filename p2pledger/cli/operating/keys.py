@@ -53,7 +53,7 @@ def new(
     import os
 
     from p2pledger.client.access.keyfiles import KeyFile, development_keypair
-    from p2pledger.engine.signers.passphrases import for_new_key
+    from p2pledger.engine.signers.passphrases import passphrase_for_new_key
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.keys import Keypair
 
@@ -68,7 +68,7 @@ def new(
     else:
         keypair = development_keypair(seed, "member", owner)
         say(f"DEV KEY from seed {seed}: anybody can compute it. Never use it for anything of value.")
-    KeyFile(owner, keypair).save(path, for_new_key(path) if encrypted else None)
+    KeyFile(owner, keypair).save(path, passphrase_for_new_key(path) if encrypted else None)
     _show_new(KeyFile.load(path), path, as_json)
 
 
@@ -90,7 +90,7 @@ def encrypt(
     Example: p2pledger keys encrypt alice.json
     """
     from p2pledger.client.access.keyfiles import KeyFile
-    from p2pledger.engine.signers.passphrases import for_new_key, from_file, typed_twice
+    from p2pledger.engine.signers.passphrases import from_file, passphrase_for_new_key, prompt_new_passphrase
     from p2pledger.primitives.errors import BadConfiguration
 
     is_plain = _protection(KeyFile.load(path)) == "plain"
@@ -99,7 +99,7 @@ def encrypt(
         if new_passphrase_file:
             return from_file(new_passphrase_file)
         try:  # For a key that is encrypted, the environment holds the old passphrase.
-            return for_new_key(path) if is_plain else typed_twice(path)
+            return passphrase_for_new_key(path) if is_plain else prompt_new_passphrase(path)
         except BadConfiguration as error:
             error.hint = "Give the new one with --new-passphrase-file"
             raise
@@ -214,9 +214,9 @@ def token_of(module: str, token: str, excluded: dict[str, object]) -> Pkcs11Toke
 def _destination(path: Path, name: str) -> tuple[Path, str]:
     """Return the file and the name of a new key."""
     from p2pledger.client.access.keyfiles import key_path, require_no_key
-    from p2pledger.primitives.names import account_named
+    from p2pledger.primitives.names import genesis_account_id
 
-    account_named(name or path.stem)  # Refuses an invalid text before anything is written.
+    genesis_account_id(name or path.stem)  # Refuses an invalid text before anything is written.
     file = key_path(path, name) if name and path.is_dir() else path
     require_no_key(file)  # Before a key is generated in a token.
     return file, name or path.stem
@@ -240,13 +240,13 @@ def _protection(key: KeyFile) -> str:
 
 def _show(key: KeyFile, path: Path, as_json: bool) -> None:
     from p2pledger.engine.signers.hardware import Pkcs11Key
-    from p2pledger.primitives.names import account_named
+    from p2pledger.primitives.names import genesis_account_id
 
     name, public_key, place = key.name, key.keypair.public_key.hex(), {}
     if isinstance(key.keypair, Pkcs11Key):
         place = {"module": key.keypair.location, "token": key.keypair.token.label, "label": key.keypair.label}
     if as_json:
-        account = account_named(name).hex()  # A released field. The account exists only for a member of this name.
+        account = genesis_account_id(name).hex()  # A released field. The account exists only for a member of this name.
         told = {"name": name, "public_key": public_key, "account": account, "path": str(path)}
         emit("p2pledger.keys/1", {**told, "protection": _protection(key), **place})
     else:

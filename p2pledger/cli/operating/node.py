@@ -15,7 +15,7 @@ from p2pledger.cli.output import command, emit, listing, say
 from p2pledger.cli.shared.risks import warn
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.cards import Card
+    from p2pledger.client.access.cards import InstitutionCard
     from p2pledger.client.access.institution import Institution
 
 __all__ = ["app"]
@@ -67,11 +67,13 @@ def init(
     \b
     Example: p2pledger node init Alpha --role bank --address ledger.alpha.example:7400 -d alpha
     """
-    from p2pledger.client.access.cards import Card
+    from p2pledger.client.access.cards import InstitutionCard
     from p2pledger.client.access.directory import CARD_FILE
     from p2pledger.client.access.institution import Institution
 
-    card = Card(name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ()))
+    card = InstitutionCard(
+        name, kind, tuple(roles or ()), address=address, region=region, registers=tuple(registers or ())
+    )
     place = token_of(module, token, {"--encrypt": encrypt})
     made = Institution.make(
         directory,
@@ -136,11 +138,11 @@ def join(
     settings: dict[str, Any] = {"from_snapshot": True} if from_snapshot else {}
     if keep is not None:
         settings["keep_blocks"] = keep
-    before = load_config(institution.folder) if institution.card.has_node else None
+    before = load_config(institution.node_folder) if institution.card.has_node else None
     institution.join(network, settings)
     _warn_without_node(institution.card, {"--from-snapshot": from_snapshot, "--keep": keep is not None})
     if before is not None:
-        if from_snapshot and (institution.folder / CHAIN_FILE).exists():
+        if from_snapshot and (institution.node_folder / CHAIN_FILE).exists():
             warn(f"--from-snapshot has no effect while {CHAIN_FILE} holds blocks")
         if before.degree not in (0, network.degree):
             warn(f"degree is now {network.degree}, as in the network file, and no longer {before.degree}")
@@ -152,7 +154,7 @@ def join(
     card = institution.card
     named = [network.genesis.validator_set, *(restart.validators for restart in network.genesis.restarts)]
     for one in institution.contacts():
-        if all(validators.signer_of(one.key) is None for validators in named):
+        if all(validators.signer_index(one.key) is None for validators in named):
             say(f"only this file says that {one.name!r} at {one.address} is a validator; the genesis does not name it")
     for founder in network.genesis.members:
         if founder.name == card.name and card.member_key not in [key.hex() for key, _ in founder.policy.keys]:
@@ -181,7 +183,7 @@ def run(
     from p2pledger.primitives.errors import NodeStopped
 
     institution = Institution.load(directory)
-    genesis, folder, card = institution.node_genesis(), institution.folder, institution.card
+    genesis, folder, card = institution.node_genesis(), institution.node_folder, institution.card
     if verify and (folder / CHAIN_FILE).exists():
         audit = audit_store(genesis, folder, node_key=bytes.fromhex(card.node_key), name=card.name)
         if audit.findings:
@@ -189,7 +191,7 @@ def run(
             raise NodeStopped("the store is damaged", where=str(folder), why=why, hint=hint, code="damaged_store")
         say(f"the store is sound up to height {audit.height:,}")
     config = load_config(folder)
-    for sentence in config.unused():
+    for sentence in config.unused_setting_warnings():
         warn(f"config.json: {sentence}")
     run_in_foreground(replace(config, metrics=metrics or config.metrics), say)
 
@@ -306,7 +308,7 @@ def backup(
 
     institution = Institution.load(directory)
     height = back_up(institution, file)
-    if findings := Progress.load(institution.folder).findings:
+    if findings := Progress.load(institution.node_folder).findings:
         say(f"keep your older backups, since this one has the node's damage: {findings[0]}")
     if as_json:
         emit("p2pledger.node.backup/1", {"file": str(file), "height": height, "bytes": file.stat().st_size})
@@ -398,8 +400,8 @@ def moved(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     from p2pledger.engine.directory.restore_detection import mark_original
 
     institution = Institution.load(directory)
-    with institution.stopped():
-        mark_original(institution.folder)
+    with institution.lock_node_directory():
+        mark_original(institution.node_folder)
     say(f"{institution.card.name} votes from this directory; delete the one that it came from")
 
 
@@ -415,14 +417,14 @@ def clear_stop(
     A node stops for safety when it sees a fork or a differing state root. Without --yes the command only prints the
     reason for the stop.
     """
-    from p2pledger.client.access.consortium import node_directory, suggestion
+    from p2pledger.client.access.consortium import node_directory, suggest_name
     from p2pledger.client.access.institution import stored_nodes
     from p2pledger.engine.server import safety_stop
     from p2pledger.primitives.errors import InvalidInput
 
     names = list(stored_nodes(directory))
     if node and node not in names:
-        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, names), code="unknown_node")
+        raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, names), code="unknown_node")
     folders = {name: node_directory(directory, name) for name in ([node] if node else names)}
     stops = {name: reason for name, folder in folders.items() if (reason := safety_stop.recorded_stop(folder))}
     if not stops:
@@ -449,17 +451,17 @@ def report_stop(directory: InstitutionOption = DEFAULT_DIRECTORY) -> None:
     from p2pledger.engine.server import metrics
     from p2pledger.engine.server.safety_stop import stop_in_force
 
-    config = load_config(Institution.load(directory).folder)
+    config = load_config(Institution.load(directory).node_folder)
     if not stop_in_force(config.directory):
         say("this node has no safety stop")
     elif not config.metrics:
         say("this node has a safety stop, and no setting metrics")
     else:
         say(f"reporting the safety stop at {config.metrics}")
-        trio.run(metrics.report_stop, config)
+        trio.run(metrics.serve_stopped_status, config)
 
 
-def _warn_without_node(card: Card, options: Mapping[str, object]) -> None:
+def _warn_without_node(card: InstitutionCard, options: Mapping[str, object]) -> None:
     for option, value in options.items():
         if value and not card.has_node:
             warn(f"{option} has no effect: a client has no node")
@@ -472,10 +474,10 @@ def _tell_new_key(what: str, institution: Institution, as_json: bool, **more: ob
 
     proposal, engine = write_admission(institution, is_new_key=True), institution.network().genesis.engine
     _show(what, institution, as_json, **more, proposal=proposal and str(proposal))
-    if isinstance(key := load_keypair(institution.folder), ExternalSigner):
+    if isinstance(key := load_keypair(institution.node_folder), ExternalSigner):
         say(f"the new key is held by an external signer: {key.location}")
     else:
-        say(f"the new key is in the file {institution.folder / KEY_FILE}, and not in a signer or hardware module")
+        say(f"the new key is in the file {institution.node_folder / KEY_FILE}, and not in a signer or hardware module")
     if institution.card.is_validator and engine == "poa":
         say("warning: the validators of a poa network never change, so the new key can only follow")
     elif institution.card.is_validator and engine in ("pos", "dpos"):

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 from p2pledger.cli.output import counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.faults import ParkedTasks
 
@@ -24,9 +24,9 @@ def parked(who: WhoArgument, query: Query) -> None:
     Example: p2pledger party parked broker-1
     """
 
-    async def ask(client: Questions, names: Names) -> Viewed[ParkedTasks]:
+    async def ask(client: Queries, names: Names) -> Viewed[ParkedTasks]:
         party = account_named_by(names, who)
-        return await all_pages(partial(client.parked_tasks, party))
+        return await fetch_all_pages(partial(client.parked_tasks, party))
 
     answer, names = query.read(ask)
     if query.as_json:

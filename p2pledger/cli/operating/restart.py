@@ -91,13 +91,13 @@ def propose(
     \b
     Example: p2pledger network restart propose draft.restart *.report --validator cards.toml -d alpha
     """
-    from p2pledger.client.access.cards import cards_in, read_toml
+    from p2pledger.client.access.cards import parse_cards, read_toml
     from p2pledger.client.access.institution import Institution
     from p2pledger.cluster import restarting
 
     institution, genesis = Institution.load(directory), restarting.restartable_genesis(directory)
     _require_new(file)
-    cards = [card for path in validators for card in cards_in(read_toml(path, "card"), str(path))]
+    cards = [card for path in validators for card in parse_cards(read_toml(path, "card"), str(path))]
     plan = restarting.make_plan(institution, [restarting.load_report(path, genesis) for path in reports], cards)
     risks = _risks(plan, genesis)
     confirm(risks + plan.stall_risks(), is_accepted=accept_risk)
@@ -242,10 +242,10 @@ def _risks(plan: Plan, genesis: Genesis) -> list[str]:
 
 def _show(plan: Plan, file: Path, risks: list[str], as_json: bool, **more: object) -> None:
     from p2pledger.primitives.chain.validators import quorum_of
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
 
     restart, record = plan.restart, plan.record
-    signed, needed = restart.approving(record.members), quorum_of(len(record.members))
+    signed, needed = restart.approving_members(record.members), quorum_of(len(record.members))
     addresses = {contact.key: contact.address for contact in record.contacts}
     seats = sorted(restart.validators.members, key=lambda seat: seat.name)
     if as_json:
@@ -279,5 +279,8 @@ def _show(plan: Plan, file: Path, risks: list[str], as_json: bool, **more: objec
     print(f"final trades  {'may be lost' if risks else 'are all kept, if the reports are truthful'}")
     print(f"signed        {len(signed)} of {len(record.members)} members, {needed} needed")
     if signed and (unsigned := sorted(record.members.keys() - set(signed))):
-        print(f"not signed    {visible(', '.join(unsigned[:_MAX_NAMES]))}{', ...' * (len(unsigned) > _MAX_NAMES)}")
+        print(
+            f"not signed    {escape_invisible(', '.join(unsigned[:_MAX_NAMES]))}"
+            f"{', ...' * (len(unsigned) > _MAX_NAMES)}"
+        )
     print(f"genesis hash  {plan.new_hash.hex()}")

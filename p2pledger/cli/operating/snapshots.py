@@ -66,10 +66,10 @@ def restore(
     \b
     Example: p2pledger cluster restore opening
     """
-    from p2pledger.client.access.directory import ClusterState, refuse_institution
+    from p2pledger.client.access.directory import ClusterState, require_not_institution
     from p2pledger.cluster.snapshots import restore_at_rest, world_of
 
-    refuse_institution(directory)
+    require_not_institution(directory)
     state = ClusterState.load(directory)
     if state is not None and state.supervisor.is_alive:
         ask(directory, "restore", name, as_json)

@@ -59,11 +59,11 @@ def prune(
     from p2pledger.engine.server.disk_usage import usage_of
     from p2pledger.engine.server.pruning import prune_directory
     from p2pledger.engine.storage.holds import lowest_hold
-    from p2pledger.primitives.names import suggestion
+    from p2pledger.primitives.names import suggest_name
 
     folders = _folders(directory)
     if node not in folders:
-        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(folders)), code="unknown_node")
+        raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, list(folders)), code="unknown_node")
     before = usage_of(folders[node])
     try:
         blocks = prune_directory(folders[node], keep) if before.final_height else 0
@@ -82,7 +82,7 @@ def prune(
     if after.final_height - after.first_height < keep:
         return
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= after.first_height:
-        say(f"More blocks stay than --keep asks for: {hold.waiting()}.")
+        say(f"More blocks stay than --keep asks for: {hold.to_error()}.")
     else:
         say(
             "More blocks stay than --keep asks for: a node prunes only below a snapshot (see 'p2pledger docs storage')."
@@ -108,11 +108,11 @@ def prune_index(
     """
     from p2pledger.engine.storage.holds import lowest_hold
     from p2pledger.market.index import pruning
-    from p2pledger.primitives.names import suggestion
+    from p2pledger.primitives.names import suggest_name
 
     folders = _folders(directory)
     if node not in folders:
-        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(folders)), code="unknown_node")
+        raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, list(folders)), code="unknown_node")
     try:
         base, freed = pruning.prune_index(folders[node], keep_days)
     except P2PLedgerError as error:
@@ -124,7 +124,7 @@ def prune_index(
     else:
         print(f"{node}: {freed / _MIB:,.1f} MiB freed; its index answers from height {base + 1} on")
     if (hold := lowest_hold(folders[node])) is not None and hold.height <= base + 1:
-        say(f"More history may stay than --keep-days asks for: {hold.waiting()}.")
+        say(f"More history may stay than --keep-days asks for: {hold.to_error()}.")
 
 
 def _folders(directory: Path) -> dict[str, Path]:

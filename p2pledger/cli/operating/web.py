@@ -91,7 +91,7 @@ def web(
     def listening(address: str) -> None:
         say(f"Listening on {address}/{', for members with a token' if members_only else ''}. Ctrl-C ends it.")
         runner.on_stop = stop
-        runner.started()
+        runner.notify_started()
 
     give_way()
     runner.run(lambda: serve(folder, listening_on(host, port), listening, ended.wait, reach, runner.probe))

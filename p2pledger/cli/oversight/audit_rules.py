@@ -113,10 +113,10 @@ def check(
 
 
 def _require_rule(found: ExceptionsList, rule: str) -> None:
-    from p2pledger.primitives.names import suggestion
+    from p2pledger.primitives.names import suggest_name
 
     if rule and rule not in (known := found.rules()):
-        raise InvalidInput(f"no rule {rule!r} was run", hint=suggestion(rule, known), code="unknown_rule")
+        raise InvalidInput(f"no rule {rule!r} was run", hint=suggest_name(rule, known), code="unknown_rule")
 
 
 @list_command

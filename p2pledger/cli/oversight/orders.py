@@ -14,7 +14,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, plain_of, state_of, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import OrderLine, OrderRecord, OrderRecords
 
@@ -56,7 +56,7 @@ def orders_list(
     """
     from p2pledger.primitives.responses.views import OrderRecords
 
-    async def ask(client: Questions, names: Names) -> Viewed[OrderRecords]:
+    async def ask(client: Queries, names: Names) -> Viewed[OrderRecords]:
         who = account_named_by(names, party) if party else b""
         answer = await client.order_records(party=who)
         lines, after = list(answer.statement.lines), answer.statement.next

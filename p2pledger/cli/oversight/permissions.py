@@ -11,7 +11,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import PublicQuery, emit_statement
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
 
 __all__ = ["permissions_app"]
@@ -41,13 +41,13 @@ def permissions_explain(
     """
     from p2pledger.primitives.names import asset_id
     from p2pledger.primitives.notation.operations import operation_kind
-    from p2pledger.primitives.text.amounts import units_of
+    from p2pledger.primitives.text.amounts import parse_amount
 
     kind = operation_kind(what)
     named = asset_id(asset) if asset else b""
 
-    async def ask(client: Questions, names: Names) -> Viewed[Any]:
-        units = units_of(amount, names.decimals.get(named, 0), asset) if amount else 0
+    async def ask(client: Queries, names: Names) -> Viewed[Any]:
+        units = parse_amount(amount, names.decimals.get(named, 0), asset) if amount else 0
         return await client.explain(account_named_by(names, who), kind.code, named, units)
 
     answer, _ = query.read(ask)

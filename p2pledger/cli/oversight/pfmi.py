@@ -42,7 +42,7 @@ def pfmi(
     from p2pledger.oversight.pfmi.operator_file import QUESTIONS, read_answers, template
     from p2pledger.oversight.pfmi.page import page_of
     from p2pledger.oversight.reports.period import height_of
-    from p2pledger.primitives.text.display import plain_of
+    from p2pledger.primitives.text.display import to_json_value
 
     if only_template:
         if common.as_json:
@@ -61,4 +61,4 @@ def pfmi(
         unstated = sum(not each.operator_statement for each in applying)
         say(f"wrote {out}: {len(applying)} principles apply, and {unstated} await the operator's statement")
     if common.as_json:
-        emit("p2pledger.report.pfmi/1", plain_of(disclosure))
+        emit("p2pledger.report.pfmi/1", to_json_value(disclosure))

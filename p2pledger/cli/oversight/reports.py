@@ -13,7 +13,7 @@ from p2pledger.cli.output import command, counted, say
 from p2pledger.cli.shared.report_options import FromOption, Report, Source, ToOption, plain, print_lines
 from p2pledger.cli.shared.views import AtOption
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.oversight.reports.valued_exposure import ValuedReport
@@ -161,7 +161,7 @@ def exposure(
                 f"at {source.about['time']}{'' if source.about['whole_market'] else f', as {report.reader} sees it'}"
             )
             graph.write_text(exposure_svg(valued, captions_of(valued, about)), encoding="utf-8")
-            say(visible(f"wrote {graph}"))
+            say(escape_invisible(f"wrote {graph}"))
         _print_valued(form, source, valued)
 
 
@@ -224,8 +224,8 @@ def transactions(
         Supplement,
         completed_report,
     )
-    from p2pledger.primitives.market.instruments import mic_is_valid
-    from p2pledger.primitives.text.saved_text import text_of
+    from p2pledger.primitives.market.instruments import is_valid_mic
+    from p2pledger.primitives.text.saved_text import decode_text
     from p2pledger.services.iso20022.financing import financing_test
 
     form = report.form
@@ -236,7 +236,7 @@ def transactions(
     if supplement is not None:
         if not supplement.is_file():
             raise InvalidInput(f"there is no file {supplement}", code="no_file")
-        own = Supplement.read(text_of(read_bounded(supplement), str(supplement)), str(supplement))
+        own = Supplement.read(decode_text(read_bounded(supplement), str(supplement)), str(supplement))
     with (
         report.opened(first, last) as source,
         financing_test(report.directory, source.past.genesis.network_id) as is_financing,
@@ -244,7 +244,7 @@ def transactions(
         mics = {}
         for given in mic or ():
             venue, _, code = given.rpartition("=")
-            if not venue or not mic_is_valid(code):
+            if not venue or not is_valid_mic(code):
                 raise InvalidInput(
                     f"{given!r} is not a venue with a MIC", hint="Write it as VENUE-A=XSHG", code="usage"
                 )
@@ -265,7 +265,7 @@ def transactions(
             print_lines(form, "report.transactions", about, CompletedTrade, completed, flags=INDICATOR_COLUMNS)
             if unused := own.unused:
                 named = ", ".join(key[:60] for key in unused[:10])
-                say(visible(f"{counted(len(unused), 'row')} of {supplement} met no trade, such as {named}"))
+                say(escape_invisible(f"{counted(len(unused), 'row')} of {supplement} met no trade, such as {named}"))
             if own.not_debt:
                 say(f"field 35 is for debt only, and was left out for {counted(len(own.not_debt), 'trade')}")
             return

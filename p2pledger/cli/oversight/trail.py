@@ -25,7 +25,7 @@ from p2pledger.cli.shared.report_options import (
 from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.oversight.reports.trail.contracts import Execution
@@ -143,7 +143,7 @@ def verify(
             if as_json:
                 values = {"file": str(path), "ok": False, "reason": fault.code, "sentence": str(fault)}
                 emit("p2pledger.audit.verify/1", values)
-            say(visible(f"{path} proves nothing ({fault.code}): {fault}"))
+            say(escape_invisible(f"{path} proves nothing ({fault.code}): {fault}"))
             raise SystemExit(1) from None
         about = {"ok": True, "genesis_known": known is not None, **_about(path, found)}
         _print(form, "audit.verify", about, proved_steps(file))
@@ -167,9 +167,9 @@ def _about(path: Path, found: ProvedTrail) -> dict[str, Any]:
 
 def _say(path: Path, found: ProvedTrail, of_genesis: str) -> None:
     subject, heights = found.subject, f"after height {found.after} up to height {found.height}"
-    say(visible(f"{path}: {counted(found.steps, 'step')} of {subject.kind} {subject.name}, {heights}"))
+    say(escape_invisible(f"{path}: {counted(found.steps, 'step')} of {subject.kind} {subject.name}, {heights}"))
     say(f"  proved:     {_PROVED}\n  not proved: {_NOT_PROVED}")
-    say(visible(f"  signed by:  {', '.join(found.finality.signers)}"))
+    say(escape_invisible(f"  signed by:  {', '.join(found.finality.signers)}"))
     say(f"  genesis:    {found.finality.genesis_hash.hex()} ({of_genesis})\n  SHA-256:    {found.digest.hex()}")
 
 
@@ -183,9 +183,9 @@ def _print(form: str, schema: str, about: Mapping[str, Any], steps: Iterable[Ste
             _COLUMNS, ((Decimal(each.height), time_text(each.time_ms), *row) for each in steps for row in _rows(each))
         )
     else:
-        print(visible(f"{about['kind']} {about['subject']}"))
+        print(escape_invisible(f"{about['kind']} {about['subject']}"))
         for step in steps:
-            print("", *map(visible, _lines(step)), sep="\n")
+            print("", *map(escape_invisible, _lines(step)), sep="\n")
 
 
 def _authority_text(authority: Authority) -> str:

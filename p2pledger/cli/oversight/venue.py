@@ -13,7 +13,7 @@ from p2pledger.cli.shared.views import Query, emit_statement, reference_of
 from p2pledger.cli.trading.instructions import instruction_columns, instruction_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import ReasonLine, VenueReport
 
@@ -46,7 +46,7 @@ def venue_report(
     behind = reference_of("after", after) if after else b""
     lines: list[ReasonLine] = []
 
-    async def ask(client: Questions, names: Names) -> Viewed[VenueReport]:
+    async def ask(client: Queries, names: Names) -> Viewed[VenueReport]:
         account = account_named_by(names, venue)
         if not query.as_json:
             lines.extend((await instruction_pages(client, b"", account, "", behind, limit)).statement.lines)

@@ -15,7 +15,7 @@ from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.client.api.program_results import Verification
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.values import Names
 
 
@@ -71,18 +71,18 @@ def verify(
 
     It prints the constructor's arguments, and warns of a template with a known fault. Exit code 1 if anything differs.
     """
-    from p2pledger.client.api.program_calls import verified
-    from p2pledger.client.api.program_files import program_named
-    from p2pledger.client.programs.values import plain_value, value_text
+    from p2pledger.client.api.program_calls import verify_source
+    from p2pledger.client.api.program_files import resolve_program
+    from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
 
-    async def ask(client: Questions, names: Names) -> tuple[Verification, Viewed[ProgramLine]]:
-        line = await client.view(ProgramLine, "program", (await program_named(client, names, program)).program)
-        return await verified(client, names, line.statement, file or ""), line
+    async def ask(client: Queries, names: Names) -> tuple[Verification, Viewed[ProgramLine]]:
+        line = await client.view(ProgramLine, "program", (await resolve_program(client, names, program)).program)
+        return await verify_source(client, names, line.statement, file or ""), line
 
     (found, viewed), _ = query.read(ask)
     if query.as_json:
-        values = {"ok": found.ok, "differences": found.differences, "arguments": plain_value(found.arguments)}
+        values = {"ok": found.ok, "differences": found.differences, "arguments": to_json_value(found.arguments)}
         emit("p2pledger.program_verification/1", {**state_of(viewed), **values, "warnings": found.warnings})
     else:
         print("\n".join(f"DIFFERS: {each}" for each in found.differences) or "verified: the program is this source")

@@ -35,12 +35,12 @@ from p2pledger.cli.shared.views import (
 )
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import DEFAULT_GAS
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.client.api.program_files import OpenedProgram
     from p2pledger.client.api.program_results import Program, Run, Simulation
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.values import Names
 
 _T = TypeVar("_T")
@@ -48,21 +48,23 @@ _SinceOption = Annotated[int, typer.Option("--since", min=0, metavar="HEIGHT", h
 _OnlyOption = Annotated[str, typer.Option("--caller", metavar="WHO", help="Only the calls of this party or account.")]
 
 
-def _read(target: Target, who: str, ask: Callable[[Questions, Names], Awaitable[_T]], at: str = "") -> _T:
+def _read(target: Target, who: str, ask: Callable[[Queries, Names], Awaitable[_T]], at: str = "") -> _T:
     """Run a query as ``who`` if its key is in the directory, and otherwise as the default reader.
 
     A call can thus be simulated for a caller whose key is elsewhere.
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
 
-    return read_view(target.directory, target.node, ask, Remote(target.directory).if_here(who) if who else "", at=at)[0]
+    return read_view(
+        target.directory, target.node, ask, RemoteNetwork(target.directory).member_if_local(who) if who else "", at=at
+    )[0]
 
 
-async def _opened(client: Questions, names: Names, program: str, who: str, time_ms: int = 0) -> OpenedProgram:
-    from p2pledger.client.api.program_files import open_program, program_named
+async def _opened(client: Queries, names: Names, program: str, who: str, time_ms: int = 0) -> OpenedProgram:
+    from p2pledger.client.api.program_files import open_program, resolve_program
 
     caller = account_named_by(names, who) if who else b""
-    return await open_program(client, names, await program_named(client, names, program), time_ms, caller)
+    return await open_program(client, names, await resolve_program(client, names, program), time_ms, caller)
 
 
 @list_command
@@ -72,9 +74,9 @@ def programs(
     query: Query,
 ) -> None:
     """List programs, the newest first."""
-    from p2pledger.client.api.program_files import programs_of
+    from p2pledger.client.api.program_files import fetch_programs
 
-    answer, names = query.read(lambda client, names: programs_of(client, names, who))
+    answer, names = query.read(lambda client, names: fetch_programs(client, names, who))
     if query.as_json:
         emit_statement("programs", answer)
         return
@@ -101,30 +103,30 @@ def show(
     """Show a program's terms, the results of its getters, and its functions."""
     from dataclasses import asdict, replace
 
-    from p2pledger.client.api.program_calls import described
-    from p2pledger.client.api.program_files import warning_of
-    from p2pledger.client.programs.values import plain_value, value_text
+    from p2pledger.client.api.program_calls import describe_program
+    from p2pledger.client.api.program_files import expelled_deployer_warning
+    from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.responses.programs import ProgramLine
 
-    async def ask(client: Questions, names: Names) -> tuple[Program, Viewed[ProgramLine]]:
+    async def ask(client: Queries, names: Names) -> tuple[Program, Viewed[ProgramLine]]:
         opened = await _opened(client, names, program, who, 0 if at else now_ms(common.directory))
         line = await client.view(ProgramLine, "program", opened.line.program)
         caller = account_named_by(names, who) if who else b""
-        return await described(client, replace(opened, line=line.statement), caller), line
+        return await describe_program(client, replace(opened, line=line.statement), caller), line
 
     found, viewed = _read(common, who, ask, at)
     if common.as_json:
-        emit("p2pledger.program/1", {**state_of(viewed), **asdict(replace(found, state=plain_value(found.state)))})
+        emit("p2pledger.program/1", {**state_of(viewed), **asdict(replace(found, state=to_json_value(found.state)))})
     elif source:
         if not found.source:
             raise InvalidInput("the program's source is not published", code="unknown_file")
         for line in found.source.removesuffix("\n").split("\n"):
-            print("\t".join(map(visible, line.split("\t"))))
+            print("\t".join(map(escape_invisible, line.split("\t"))))
     else:
         terms = [("program", found.id), ("name", found.name), ("deployer", found.deployer), ("status", found.status)]
-        terms += [("warning", warning_of(viewed.statement))]
+        terms += [("warning", expelled_deployer_warning(viewed.statement))]
         terms += [("heir", found.heir), ("wakes", time_text(found.wake_up_ms)), ("failed", found.wake_up_failure)]
-        print("\n".join(f"{label:<8}  {visible(text)}" for label, text in terms if text))
+        print("\n".join(f"{label:<8}  {escape_invisible(text)}" for label, text in terms if text))
         if found.state:
             print("\n" + table(("getter", "value"), [(name, value_text(each)) for name, each in found.state.items()]))
         if found.functions:
@@ -147,27 +149,27 @@ def read(
     Example: p2pledger program read jar total
     """
     from p2pledger.client.api import program_calls
-    from p2pledger.client.programs.values import plain_value, value_text
+    from p2pledger.client.programs.values import to_json_value, value_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[Any]:
+    async def ask(client: Queries, names: Names) -> Viewed[Any]:
         terms = 0 if at else now_ms(common.directory), who, program, function, values or ()
-        return await program_calls.viewed_result(
+        return await program_calls.read_with_height(
             client, await program_calls.prepare_call(client, names, *terms, arrange=arguments_of)
         )
 
     result = _read(common, who, ask, at)
     if common.as_json:
-        emit("p2pledger.program_read/1", {**state_of(result), "result": plain_value(result.statement)})
+        emit("p2pledger.program_read/1", {**state_of(result), "result": to_json_value(result.statement)})
     else:
         print(value_text(result.statement))
 
 
 def _runs(program: str, caller: str, since: int, query: Query) -> list[Run]:
-    from p2pledger.client.api.program_history import runs_of
+    from p2pledger.client.api.program_history import fetch_runs
 
-    async def ask(client: Questions, names: Names) -> list[Run]:
+    async def ask(client: Queries, names: Names) -> list[Run]:
         opened = await _opened(client, names, program, query.reader)
-        return await runs_of(client, opened, account_named_by(names, caller) if caller else b"", since)
+        return await fetch_runs(client, opened, account_named_by(names, caller) if caller else b"", since)
 
     return query.read(ask)[0]
 
@@ -196,12 +198,12 @@ def calls(program: ProgramArgument, since: _SinceOption = 0, caller: _OnlyOption
     """List a program's deployment, calls and wake-ups, failed ones too. It needs a node with an index."""
     from dataclasses import replace
 
-    from p2pledger.client.programs.values import plain_value, value_text
+    from p2pledger.client.programs.values import to_json_value, value_text
 
     found = _runs(program, caller, since, query)
     if query.as_json:
         lines = [
-            {**plain_of(replace(run, events=(), result=plain_value(run.result))), "events": events_plain(run.events)}
+            {**plain_of(replace(run, events=(), result=to_json_value(run.result))), "events": events_plain(run.events)}
             for run in found
         ]
         emit("p2pledger.program_calls/1", {"lines": lines})
@@ -236,18 +238,20 @@ def trace(
     Example: p2pledger program trace jar take_out 5 --as broker-2
     Example: p2pledger program trace jar --run 17.0
     """
-    from p2pledger.client.api.program_calls import prepare_call, simulation_of
-    from p2pledger.client.api.program_history import traced_run
+    from p2pledger.client.api.program_calls import prepare_call, simulate_with_details
+    from p2pledger.client.api.program_history import trace_past_run
 
     if bool(run) == bool(function) or (function and not who) or (run and allow):
         hint = "Give a function and its caller (--as), or only --run"
         raise InvalidInput("it is not clear which call to trace", hint=hint, code="usage")
 
-    async def ask(client: Questions, names: Names) -> Simulation:
+    async def ask(client: Queries, names: Names) -> Simulation:
         if run:
-            return await traced_run(client, await _opened(client, names, program, who), run)
+            return await trace_past_run(client, await _opened(client, names, program, who), run)
         terms = now_ms(common.directory), who, program, function, values or (), allow or (), gas
-        return await simulation_of(client, await prepare_call(client, names, *terms, arrange=arguments_of), traces=True)
+        return await simulate_with_details(
+            client, await prepare_call(client, names, *terms, arrange=arguments_of), traces=True
+        )
 
     found = _read(common, who, ask)
     listed = [

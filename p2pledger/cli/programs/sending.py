@@ -30,33 +30,33 @@ from p2pledger.cli.trading.book_sending import sends
 from p2pledger.cli.trading.market import send_operation
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_SLOTS, DeployProgram, WakeProgram
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.program_calls import Prepared
+    from p2pledger.client.api.program_calls import PreparedCall
     from p2pledger.primitives.notation.values import Names
 
 _Source = Annotated[Path, typer.Argument(metavar="FILE", help="The Vyper source.")]
 
 
-def _send(who: str, sending: Sending, prepare: Callable[[Client, Names], Awaitable[Prepared]]) -> None:
+def _send(who: str, sending: Sending, prepare: Callable[[Client, Names], Awaitable[PreparedCall]]) -> None:
     import trio
 
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.program_calls import simulation_of
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.program_calls import simulate_with_details
 
     refuse_simulated_draft(sending.simulate, sending.draft)
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
 
     async def run() -> Callable[[], None]:
-        async with remote.connect(remote.if_here(who), sending.node) as client:
+        async with remote.connect(remote.member_if_local(who), sending.node) as client:
             prepared = await prepare(client, await known_names(client, remote))
             if prepared.warning:
                 say(f"Warning: {prepared.warning}")
             if sending.simulate:
-                found = await simulation_of(client, prepared, traces=False)
+                found = await simulate_with_details(client, prepared, traces=False)
                 return lambda: tell_simulation(found, as_json=sending.as_json)
             if sending.draft is not None:
                 return await _drafted(sending, client, prepared, sending.draft)
@@ -65,7 +65,7 @@ def _send(who: str, sending: Sending, prepare: Callable[[Client, Names], Awaitab
     trio.run(run)()
 
 
-async def _drafted(sending: Sending, client: Client, prepared: Prepared, path: Path) -> Callable[[], None]:
+async def _drafted(sending: Sending, client: Client, prepared: PreparedCall, path: Path) -> Callable[[], None]:
     first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
     draft = await write_draft(client, first, prepared.coder.names, path, prepared.operation.by, sending.max_fee)
     if later:
@@ -73,18 +73,21 @@ async def _drafted(sending: Sending, client: Client, prepared: Prepared, path: P
     return lambda: tell_draft(draft, path, as_json=sending.as_json)
 
 
-async def _sent(sending: Sending, client: Client, prepared: Prepared, remote: Remote) -> Callable[[], None]:
+async def _sent(sending: Sending, client: Client, prepared: PreparedCall, remote: RemoteNetwork) -> Callable[[], None]:
     from p2pledger.client.api.drafts import allowances_text
-    from p2pledger.client.api.ledger import signed_by
+    from p2pledger.client.api.ledger import find_payer_and_keys
     from p2pledger.client.api.outcomes import Outcome
-    from p2pledger.client.api.program_calls import forecast, outcome_of
+    from p2pledger.client.api.program_calls import forecast_run, outcome_of
 
     operation, names = prepared.operation, prepared.coder.names
     first, *later = prepared.transactions(client.genesis.parameters.max_transaction_bytes)
     if not isinstance(operation, WakeProgram):
-        say(f"{visible(prepared.name)} may take {allowances_text(operation, names)}")
-    payer, keys = await signed_by(client, [operation], remote.consortium.member_keys.values(), names)
-    expected, transaction = await forecast(client, prepared), await client.draft(first, payer, max_fee=sending.max_fee)
+        say(f"{escape_invisible(prepared.name)} may take {allowances_text(operation, names)}")
+    payer, keys = await find_payer_and_keys(client, [operation], remote.consortium.member_keys.values(), names)
+    expected, transaction = (
+        await forecast_run(client, prepared),
+        await client.draft(first, payer, max_fee=sending.max_fee),
+    )
     ending = await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)
     for files in () if ending.code else later:
         transaction = await client.draft(files, payer, max_fee=sending.max_fee)
@@ -134,7 +137,7 @@ def deploy(
     compiled = compile_file(file)
     arguments = arguments_of(compiled.interface.constructor, values or ())
 
-    async def prepare(_: Client, names: Names) -> Prepared:
+    async def prepare(_: Client, names: Names) -> PreparedCall:
         return prepare_deployment(
             names, now_ms(sending.directory), who, compiled, arguments, allow or (), name=name, slots=slots
         )
@@ -160,7 +163,7 @@ def call(
     """
     from p2pledger.client.api.program_calls import prepare_call
 
-    async def prepare(client: Client, names: Names) -> Prepared:
+    async def prepare(client: Client, names: Names) -> PreparedCall:
         terms = program, function, values or (), allow or (), gas
         return await prepare_call(client, names, now_ms(sending.directory), who, *terms, arrange=arguments_of)
 
@@ -172,7 +175,7 @@ def wake(who: SignerArgument, program: ProgramArgument, sending: Sending) -> Non
     """Run a failed wake-up again now, with the most gas. Anybody may do that."""
     from p2pledger.client.api.program_calls import prepare_call
 
-    async def prepare(client: Client, names: Names) -> Prepared:
+    async def prepare(client: Client, names: Names) -> PreparedCall:
         return await prepare_call(client, names, now_ms(sending.directory), who, program, None, ())
 
     _send(who, sending, prepare)
@@ -190,13 +193,13 @@ def publish(
     """Publish the source and the ABI whose hashes a deployment has stated. 'program deploy' usually does it."""
     from hashlib import sha256
 
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.program_files import program_named
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.program_files import resolve_program
     from p2pledger.client.programs.compiler import compile_file
 
-    compiled, reader = compile_file(file, is_deployed=True), Remote(directory).if_here(who)
-    line, _ = read_view(directory, node, lambda client, names: program_named(client, names, program), reader)
-    abis = [(each, line.abi, line.has_abi) for each in dict.fromkeys(compiled.abis)]
+    compiled, reader = compile_file(file, is_deployed=True), RemoteNetwork(directory).member_if_local(who)
+    line, _ = read_view(directory, node, lambda client, names: resolve_program(client, names, program), reader)
+    abis = [(each, line.abi, line.has_abi) for each in dict.fromkeys(compiled.abi_versions)]
     files = *abis, (compiled.source, line.source, line.has_source)
     if not (missing := [data for data, stated, is_there in files if not is_there and sha256(data).digest() == stated]):
         why = "the program's files are already published, or it was deployed with different ones"

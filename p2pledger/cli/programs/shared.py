@@ -13,11 +13,11 @@ import typer
 from p2pledger.cli.output import say
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import MAX_GAS
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.client.api.program_results import Failure, ProgramOutcome, Simulation
-    from p2pledger.client.programs.interface import Entry
+    from p2pledger.client.programs.interface import AbiEntry
     from p2pledger.client.programs.values import Event
 
 ProgramArgument = Annotated[
@@ -44,7 +44,7 @@ def now_ms(directory: Path) -> int:
     return time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
 
 
-def arguments_of(entry: Entry, texts: Sequence[str]) -> dict[str, str]:
+def arguments_of(entry: AbiEntry, texts: Sequence[str]) -> dict[str, str]:
     """Parse a function's arguments, and return them by name. One without ``NAME=`` fills the first unset parameter."""
     from p2pledger.client.programs.values import signature_text
 
@@ -63,13 +63,13 @@ def arguments_of(entry: Entry, texts: Sequence[str]) -> dict[str, str]:
 
 
 def events_plain(events: Iterable[Event]) -> list[dict[str, Any]]:
-    from p2pledger.client.programs.values import plain_value
+    from p2pledger.client.programs.values import to_json_value
 
-    return [{"name": each.name, "fields": plain_value(each.fields)} for each in events]
+    return [{"name": each.name, "fields": to_json_value(each.fields)} for each in events]
 
 
 def run_plain(run: Simulation | ProgramOutcome) -> dict[str, Any]:
-    from p2pledger.client.programs.values import plain_value
+    from p2pledger.client.programs.values import to_json_value
 
     failure = run.failure and {
         "reason": run.failure.reason,
@@ -78,7 +78,7 @@ def run_plain(run: Simulation | ProgramOutcome) -> dict[str, Any]:
         "error": run.failure.error and events_plain([run.failure.error])[0],
     }
     events = None if run.events is None else events_plain(run.events)
-    return {"gas_used": run.gas_used, "result": plain_value(run.result), "events": events, "failure": failure}
+    return {"gas_used": run.gas_used, "result": to_json_value(run.result), "events": events, "failure": failure}
 
 
 def print_run(run: Simulation | ProgramOutcome) -> None:
@@ -105,7 +105,7 @@ def _say_failure(failure: Failure, rule: str) -> None:
 def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
     """Print the result of a simulated call. Exit with code 1 if the call fails."""
     from p2pledger.cli.output import emit, say_refusal
-    from p2pledger.client.programs.values import plain_value, value_text
+    from p2pledger.client.programs.values import to_json_value, value_text
     from p2pledger.primitives.reasons import Reason
 
     reason = Reason(found.code).title
@@ -114,7 +114,7 @@ def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
             {
                 "source": each.source,
                 "target": each.target,
-                "amount": plain_value(each.amount),
+                "amount": to_json_value(each.amount),
                 "asset": each.amount.asset,
             }
             for each in found.payments
@@ -124,7 +124,10 @@ def tell_simulation(found: Simulation, *, as_json: bool, **more: Any) -> None:
     else:
         print("succeeds" if found.ok else f"fails: {reason}")
         for each in found.payments:
-            print(f"moves  {value_text(each.amount)} from {visible(each.source)} to {visible(each.target)}")
+            print(
+                f"moves  {value_text(each.amount)} from {escape_invisible(each.source)} "
+                f"to {escape_invisible(each.target)}"
+            )
         if not found.ok:
             say_refusal(found.code, found.rule)
         print_run(found)

@@ -13,7 +13,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, counted, emit
 
 if TYPE_CHECKING:
-    from p2pledger.engine.ledger.finality import Finality, Trusted
+    from p2pledger.engine.ledger.finality import Finality, TrustedGenesis
 
 __all__ = ["certificate", "check_file", "checked", "export_finality", "read_proof"]  # noqa: F822 (moved)
 
@@ -37,7 +37,7 @@ def certificate(
     Examples: p2pledger proof certificate --height 7 --out block-7.final
               p2pledger verify --certificate block-7.final
     """
-    from p2pledger.client.access.consortium import load_genesis, node_directory, suggestion
+    from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
     from p2pledger.client.access.institution import stored_nodes
     from p2pledger.engine.ledger.finality import check_finality
     from p2pledger.oversight.verification.finality import finality_in
@@ -46,7 +46,7 @@ def certificate(
     genesis = load_genesis(directory)
     seats = stored_nodes(directory)
     if node and node not in seats:
-        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
+        raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, list(seats)), code="unknown_node")
     name = node or sorted(seats)[0]
     proof = finality_in(genesis, node_directory(directory, name), seats[name].key, height)
     data = proof.encode()
@@ -70,13 +70,13 @@ def read_proof(path: Path) -> bytes:
 def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: bool) -> Found:
     """Verify a file and return the result. If it is invalid, print why (as ``schema`` with --json) and exit with 1."""
     from p2pledger.primitives.errors import PeerFault
-    from p2pledger.primitives.text.saved_text import spoilt
+    from p2pledger.primitives.text.saved_text import diagnose_corruption
 
     data = read_proof(path)
     try:
         return check(data)
     except PeerFault as fault:
-        why = spoilt(data)
+        why = diagnose_corruption(data)
         if as_json:
             values = {"file": str(path), "ok": False, "reason": fault.code, "sentence": str(fault)}
             emit(schema, {**values, "spoilt": why})
@@ -87,7 +87,7 @@ def checked(path: Path, check: Callable[[bytes], Found], schema: str, as_json: b
         raise SystemExit(1) from None
 
 
-def check_file(path: Path, genesis_hash: Trusted, *, as_json: bool) -> None:
+def check_file(path: Path, genesis_hash: TrustedGenesis, *, as_json: bool) -> None:
     """Print what a file proves. If it is invalid, print the reason and exit with code 1."""
     from p2pledger.engine.ledger.finality import check_finality
 

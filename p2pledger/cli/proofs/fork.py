@@ -10,7 +10,7 @@ import typer
 from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption, NodeOption
 from p2pledger.cli.output import command, counted, emit, list_command, print_rows, say, short_id, table
 from p2pledger.cli.shared.views import PublicQuery, emit_statement, plain_of
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 
 if TYPE_CHECKING:
     from p2pledger.oversight.verification.divergence import Divergence
@@ -43,10 +43,10 @@ def show(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import ForkLine, HeadAnswer
 
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
 
     async def run() -> tuple[str, HeadAnswer, tuple[ForkLine, ...]]:
         async with remote.connect(node=node) as client:
@@ -113,7 +113,7 @@ def evidence(query: PublicQuery) -> None:
     \b
     Example: p2pledger network fork evidence
     """
-    answer, _ = query.read(lambda asked, names: all_pages(asked.evidence))
+    answer, _ = query.read(lambda asked, names: fetch_all_pages(asked.evidence))
     found = answer.statement
     if query.as_json:
         emit_statement("fork.evidence", answer, found)

@@ -150,11 +150,11 @@ def _reach(
 ) -> tuple[Genesis, AbstractAsyncContextManager[Client]]:
     from p2pledger.client.access.consortium import load_genesis
     from p2pledger.client.access.keyfiles import KeyFile
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
 
     if genesis is None and key is None:
-        remote = Remote(directory)
+        remote = RemoteNetwork(directory)
         return remote.consortium.genesis, remote.connect(node=node)
     place = re.fullmatch(r"(?:([0-9a-fA-F]{64})@)?\[?([^@\[\]\s]+?)\]?:([0-9]{1,5})", node)
     if genesis is None or key is None or place is None or not 0 < int(place[3]) < 65_536:

@@ -14,7 +14,7 @@ from p2pledger.cli.shared.views import LookOption, read_view
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions
+    from p2pledger.client.api.queries import Queries
     from p2pledger.market.proofs.holding_proof import ProvedHolding
     from p2pledger.market.proofs.record_proof import ProvedRecord
     from p2pledger.primitives.notation.operations import Names
@@ -46,21 +46,21 @@ def holdings(
     import trio
 
     from p2pledger.cli.shared.names import known_names
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.cluster.proofs import fetch_holding_proof
     from p2pledger.engine.ledger.finality import FinalityProof
     from p2pledger.market.proofs.holding_proof import check_holding
     from p2pledger.primitives.names import asset_id
-    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.notation.operations import parse_field
     from p2pledger.primitives.schema.forms import Account
 
-    remote, named = Remote(common.directory), asset_id(asset)
+    remote, named = RemoteNetwork(common.directory), asset_id(asset)
     genesis = remote.consortium.genesis
     turns = () if certificate is None else FinalityProof.decode(read_proof(certificate)).turns
 
     async def run() -> bytes:
         async with remote.connect(node=common.node) as client:
-            account = value_of(Account("account"), who, await known_names(client, remote))
+            account = parse_field(Account("account"), who, await known_names(client, remote))
             return await fetch_holding_proof(client, genesis, account, named, turns)
 
     data = trio.run(run)
@@ -92,15 +92,15 @@ def record(
     Examples: p2pledger proof record T-1 --out trade.proof
               p2pledger proof verify trade.proof
     """
-    from p2pledger.client.api.references import record_named
+    from p2pledger.client.api.references import resolve_retired_record
     from p2pledger.client.api.retired import fetch_record_proof
     from p2pledger.market.proofs.record_proof import check_record
-    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.notation.operations import parse_field
     from p2pledger.primitives.schema.forms import Account
 
-    async def ask(client: Questions, names: Names) -> tuple[bytes, ProvedRecord]:
-        maker = value_of(Account("by"), by, names) if by else b""
-        data = await fetch_record_proof(client, await record_named(client, names, what, by=maker))
+    async def ask(client: Queries, names: Names) -> tuple[bytes, ProvedRecord]:
+        maker = parse_field(Account("by"), by, names) if by else b""
+        data = await fetch_record_proof(client, await resolve_retired_record(client, names, what, by=maker))
         return data, check_record(data, client.genesis.hash)
 
     (data, found), names = read_view(directory, node, ask, reader)
@@ -115,7 +115,7 @@ def _tell_record(
     from dataclasses import asdict
 
     from p2pledger.oversight.reports.trail.rows import retired_lines, sides_of
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
 
     lines, finality = retired_lines(found), found.finality
     if as_json:
@@ -129,9 +129,9 @@ def _tell_record(
         for line in side:
             indent = "  " if heading else ""
             values = ", ".join(f"{each.name} {parties.get(each.value, each.value)}" for each in line.fields)
-            print(visible(f"{indent}{line.record} {line.of}, retired at height {line.height}"))
-            print(visible(f"{indent}  {values}"))
-    print(visible(f"signed by {', '.join(finality.signers)}"))
+            print(escape_invisible(f"{indent}{line.record} {line.of}, retired at height {line.height}"))
+            print(escape_invisible(f"{indent}  {values}"))
+    print(escape_invisible(f"signed by {', '.join(finality.signers)}"))
     print(f"genesis {finality.genesis_hash.hex()}")
     say("Amounts are in smallest units: 10050 is 100.50 of a currency with two decimals.")
 
@@ -156,7 +156,7 @@ def verify_proof(
     from p2pledger.market.proofs.holding_proof import check_holding
     from p2pledger.market.proofs.record_proof import check_record, is_record_proof
     from p2pledger.primitives.names import asset_text
-    from p2pledger.primitives.text.amounts import units_of
+    from p2pledger.primitives.text.amounts import parse_amount
 
     known = known_genesis(genesis, directory)
     if is_record_proof(read_proof(path)):
@@ -170,7 +170,7 @@ def verify_proof(
         return
     found = checked(path, lambda data: check_holding(data, known), "p2pledger.proof.verify/1", as_json)
     asset = asset_text(found.asset)
-    units = units_of(amount, found.decimals, asset) if amount else 0
+    units = parse_amount(amount, found.decimals, asset) if amount else 0
     ok = not amount or found.is_unencumbered(units)
     if as_json:
         emit(

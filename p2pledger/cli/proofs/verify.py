@@ -12,7 +12,7 @@ from p2pledger.cli.options import DEFAULT_DIRECTORY, DirectoryOption, JsonOption
 from p2pledger.cli.output import command, emit, say, table
 
 if TYPE_CHECKING:
-    from p2pledger.engine.ledger.finality import Trusted
+    from p2pledger.engine.ledger.finality import TrustedGenesis
 
 __all__ = ["doctor", "verify"]  # noqa: F822 (moved)
 
@@ -111,7 +111,7 @@ def verify(
         raise SystemExit(1)
 
 
-def known_genesis(text: str, directory: Path) -> Trusted:
+def known_genesis(text: str, directory: Path) -> TrustedGenesis:
     """Return the trust anchor for a verification: the genesis hash in ``text``, or else the directory's genesis.
 
     Unlike its hash alone, the genesis can also verify files from before a network restart.

@@ -9,12 +9,12 @@ from p2pledger.cli.output import emit, say, table
 from p2pledger.oversight.verification.exports import audit_export
 
 if TYPE_CHECKING:
-    from p2pledger.engine.ledger.finality import Trusted
+    from p2pledger.engine.ledger.finality import TrustedGenesis
 
 __all__ = ["check_export"]
 
 
-def check_export(out: Path, known: Trusted, *, as_json: bool) -> None:
+def check_export(out: Path, known: TrustedGenesis, *, as_json: bool) -> None:
     """Prints a verdict for each file. Exit code 1 unless all are proved."""
     found = audit_export(out, known)
     verdicts, genesis_hash, block = found.verdicts, found.genesis_hash, found.block.hex()

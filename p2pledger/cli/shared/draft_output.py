@@ -27,19 +27,19 @@ async def write_draft(
     client: Client, operations: Sequence[Operation], names: Names, path: Path, payer: bytes, max_fee: int | None
 ) -> Draft:
     """Write an unsigned draft of these operations. Without ``payer``, the first required signer pays."""
-    from p2pledger.client.api.ledger import drafted
+    from p2pledger.client.api.ledger import build_draft
 
-    draft = await drafted(client, operations, names, payer=payer, max_fee=max_fee)
+    draft = await build_draft(client, operations, names, payer=payer, max_fee=max_fee)
     draft.save(path)
     return draft
 
 
 def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
     """Print a draft's contents and the next step."""
-    from p2pledger.client.api.drafts import agreed_drafts
+    from p2pledger.client.api.drafts import posted_drafts_signed_by
 
     body = draft.transaction
-    agreed = {identifier.hex(): operations for identifier, _, operations in agreed_drafts(draft)}
+    agreed = {identifier.hex(): operations for identifier, _, operations in posted_drafts_signed_by(draft)}
     if as_json:
         operations = operations_plain(body.operations, draft.names)
         told = {"id": draft.id.hex(), "network": body.network_id.hex(), "valid_until": body.valid_until}
@@ -58,10 +58,12 @@ def tell_draft(draft: Draft, path: Path, *, as_json: bool) -> None:
 
 def operations_plain(operations: Sequence[Operation], names: Names) -> list[dict[str, Any]]:
     """Convert operations to JSON values."""
-    from p2pledger.primitives.notation.operations import operation_plain
+    from p2pledger.primitives.notation.operations import format_operation_fields
     from p2pledger.primitives.schema.forms import operation_name
 
-    return [{"operation": operation_name(type(one)), "fields": operation_plain(one, names)} for one in operations]
+    return [
+        {"operation": operation_name(type(one)), "fields": format_operation_fields(one, names)} for one in operations
+    ]
 
 
 def print_term_sheets(operations: Sequence[Operation], names: Names) -> None:

@@ -113,21 +113,21 @@ def selected(
 def _asset(books: Books, text: str) -> bytes:
     """Resolve an asset's name. An ISIN or a currency alone suffices if only one register has it."""
     from p2pledger.engine.ledger.tables import Asset
-    from p2pledger.primitives.names import asset_text, suggestion
+    from p2pledger.primitives.names import asset_text, suggest_name
 
     known, typed = {asset_text(key): key for key, _ in books.rows(Asset)}, text.strip().upper()
     found = [name for name in known if typed in (name, name.partition("@")[0])]
     if len(found) > 1:
         raise InvalidInput(f"{text} is in several registers", hint=f"Give {' or '.join(found)}", code="bad_asset_name")
     if not found:
-        raise InvalidInput(f"there is no asset {text}", hint=suggestion(typed, list(known)), code="unknown_asset")
+        raise InvalidInput(f"there is no asset {text}", hint=suggest_name(typed, list(known)), code="unknown_asset")
     return known[found[0]]
 
 
 def _last(past: Past, text: str, register: bytes, final: int) -> int:
-    from p2pledger.client.api.index import read_moment
+    from p2pledger.client.api.index import parse_moment
 
-    kind, number = read_moment(text)
+    kind, number = parse_moment(text)
     found = _moment(past, kind, number, register, final)
     if kind == "height" and number > found.height:
         say(f"height {number} is not final yet; showing the newest final height, {found.height}")
@@ -137,9 +137,9 @@ def _last(past: Past, text: str, register: bytes, final: int) -> int:
 
 
 def _first(past: Past, text: str, register: bytes, final: int) -> int:
-    from p2pledger.client.api.index import read_moment
+    from p2pledger.client.api.index import parse_moment
 
-    kind, number = read_moment(text)
+    kind, number = parse_moment(text)
     if kind == "height":
         return number
     before = _moment(past, kind, number - 1, register, final)

@@ -16,14 +16,14 @@ _WRITTEN_WITHIN_S: Final = 2.0
 
 def ends_earlier(past: Past, last: str) -> bool:
     """Return whether a period that ends at this height, time or day lies wholly in the index."""
-    from p2pledger.client.api.index import read_moment
+    from p2pledger.client.api.index import parse_moment
     from p2pledger.market.index.past import NotKept
     from p2pledger.primitives.errors import InvalidInput
 
     if not last or past.index.height < 0:
         return False
     try:
-        kind, number = read_moment(last)
+        kind, number = parse_moment(last)
         if kind == "height":
             return number <= past.index.height
         return past.moment(kind, number, b"", final=past.index.height).height < past.index.height
@@ -38,9 +38,9 @@ def check_current(folder: Path, past: Past) -> None:
     from p2pledger.client.api.client import Client
     from p2pledger.cluster.index_folder import places_of
     from p2pledger.engine.directory.config import KEY_FILE, load_config, load_keypair
-    from p2pledger.engine.rpc.failover import PATIENCE_S, SILENCE_S
+    from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, SILENCE_TIMEOUT_S
     from p2pledger.engine.rpc.staleness import StaleAnswer
-    from p2pledger.engine.signers.passphrases import configured
+    from p2pledger.engine.signers.passphrases import passphrase_from_environment
     from p2pledger.primitives.errors import P2PLedgerError
     from p2pledger.primitives.keys import Keypair
     from p2pledger.primitives.responses.freshness import Staleness
@@ -49,7 +49,7 @@ def check_current(folder: Path, past: Past) -> None:
 
     async def ask() -> int | None:
         for place in places_of(config, keypair.public_key):
-            with trio.move_on_after(PATIENCE_S + 2 * SILENCE_S):
+            with trio.move_on_after(FAILOVER_TIMEOUT_S + 2 * SILENCE_TIMEOUT_S):
                 try:
                     async with Client.connect(
                         place.host, place.port, past.genesis, keypair, name=config.name, node_key=place.node_key
@@ -61,11 +61,15 @@ def check_current(folder: Path, past: Past) -> None:
                     break
         return None
 
-    would_prompt = type(keypair) is not Keypair and not keypair.is_external and not configured(folder / KEY_FILE)
+    would_prompt = (
+        type(keypair) is not Keypair and not keypair.is_external and not passphrase_from_environment(folder / KEY_FILE)
+    )
     height = None if would_prompt else trio.run(ask)
     if height is None:
-        note(Staleness(config.name, "unchecked" if would_prompt else "unreachable", past.finals.newest_durable()))
+        note(
+            Staleness(config.name, "unchecked" if would_prompt else "unreachable", past.finals.newest_durable_height())
+        )
         return
     until_s = time.monotonic() + _WRITTEN_WITHIN_S
-    while past.finals.newest_durable() < height and time.monotonic() < until_s:
+    while past.finals.newest_durable_height() < height and time.monotonic() < until_s:
         time.sleep(0.02)

@@ -10,7 +10,7 @@ from p2pledger.cli.output import say
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.keys import Keypair
@@ -19,34 +19,34 @@ if TYPE_CHECKING:
 __all__ = ["account_named_by", "keys_named", "known_names", "members_of"]
 
 
-def members_of(remote: Remote) -> Mapping[str, bytes]:
+def members_of(remote: RemoteNetwork) -> Mapping[str, bytes]:
     """Return the account of each genesis member, by name."""
     return {member.name: member.account for member in remote.consortium.genesis.members}
 
 
 async def known_names(
-    client: Client, remote: Remote, operation: str = "", texts: Mapping[str, str] | None = None
+    client: Client, remote: RemoteNetwork, operation: str = "", texts: Mapping[str, str] | None = None
 ) -> Names:
     """Return the resolver for all parties, nodes and assets."""
     from dataclasses import replace
 
-    from p2pledger.client.api.ledger import all_names
-    from p2pledger.primitives.notation.operations import assets_named
+    from p2pledger.client.api.ledger import fetch_all_names
+    from p2pledger.primitives.notation.operations import referenced_assets
 
-    names = remote.names = remote.with_local_names(await all_names(client))
+    names = remote.names = remote.with_local_names(await fetch_all_names(client))
     accounts, decimals = {**members_of(remote), **names.accounts}, names.decimals  # A founder's first name is shown.
     if operation and texts is not None:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
-        decimals = {**dict.fromkeys(assets_named(operation, texts), 0), **decimals}
+        decimals = {**dict.fromkeys(referenced_assets(operation, texts), 0), **decimals}
     return replace(names, accounts=accounts, decimals=decimals, say=say)
 
 
 def account_named_by(names: Names, who: str) -> bytes:
     """Return the account that ``who`` identifies, as a party's name or in hexadecimal."""
-    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.notation.operations import parse_field
     from p2pledger.primitives.schema.forms import Account
 
-    account: bytes = value_of(Account("account"), who, names)
+    account: bytes = parse_field(Account("account"), who, names)
     return account
 
 
@@ -54,12 +54,12 @@ def keys_named(draft: Draft, who: str, directory: Path) -> list[Keypair]:
     """Return the key file of this name, or else the local keys that the draft needs from this party. Needs no node."""
     from p2pledger.client.access.keyfiles import KeyFile, key_path, load_keys
     from p2pledger.primitives.errors import BadConfiguration
-    from p2pledger.primitives.names import as_known
+    from p2pledger.primitives.names import match_known_name
 
     if (path := key_path(directory / "keys", who)).exists():
         return [KeyFile.load(path).keypair]
     keys = load_keys(directory)
-    if (name := as_known(who, keys)) in keys:
+    if (name := match_known_name(who, keys)) in keys:
         return [keys[name]]
     policy = draft.asked.get(draft.names.find_account(who) or b"")
     if found := [key for key in keys.values() if policy and key.public_key in dict(policy.keys)]:

@@ -21,7 +21,7 @@ from p2pledger.cli.shared.local_node import check_current, ends_earlier
 from p2pledger.cli.shared.views import LookOption
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.dates import day_text, time_text
-from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.display import to_json_value
 
 if TYPE_CHECKING:
     from p2pledger.market.index.past import Past
@@ -117,7 +117,7 @@ def plain(value: Any, name: str = "") -> Any:
         return (time_text if name.endswith("_ms") else day_text)(value) if value else None
     if is_dataclass(value):
         return {each.name.removesuffix("_ms"): plain(getattr(value, each.name), each.name) for each in fields(value)}
-    return plain_of(value)
+    return to_json_value(value)
 
 
 def print_lines(

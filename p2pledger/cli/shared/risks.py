@@ -21,16 +21,16 @@ def confirm(risks: Sequence[str], *, is_accepted: bool, override: str = "pass --
     If the user has accepted them, only print a warning.
     """
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
 
     if risks and not is_accepted:
         hint = f"Nothing was done. Remove the cause, or {override}"
-        raise InvalidInput(visible("; ".join(risks)), hint=hint, code="risk_not_accepted")
+        raise InvalidInput(escape_invisible("; ".join(risks)), hint=hint, code="risk_not_accepted")
     for risk in risks:
         warn(risk)
 
 
 def warn(risk: str) -> None:
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
 
-    say(f"warning: {visible(risk)}")
+    say(f"warning: {escape_invisible(risk)}")

@@ -18,7 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client, Outcome, SimulationAnswer
     from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.chain.transactions import Operation, Transaction
@@ -55,7 +55,7 @@ class Sending(Target):
 
     def send(
         self,
-        remote: Remote,
+        remote: RemoteNetwork,
         signers: Sequence[str],
         assets: Sequence[bytes],
         operations: Callable[[dict[bytes, int]], Sequence[Operation]],
@@ -107,7 +107,7 @@ class Ending:
     @property
     def values(self) -> dict[str, Any]:
         """Return the outcome as JSON fields, without the operation."""
-        from p2pledger.primitives.reasons import Reason, sentence_of
+        from p2pledger.primitives.reasons import Reason, reason_message
 
         return {
             "id": self.id.hex(),
@@ -116,7 +116,7 @@ class Ending:
             "height": self.height,
             "code": self.code,
             "reason": Reason(self.code).title,
-            "sentence": sentence_of(self.code),
+            "sentence": reason_message(self.code),
             "rule": self.rule,
             "seconds": round(self.seconds, 4),
             "short": plain_of(self.short),
@@ -165,7 +165,7 @@ async def ended(
     import time
 
     from p2pledger.primitives.errors import P2PLedgerError
-    from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, rule_named
+    from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
     from p2pledger.primitives.schema.forms import operation_name
 
     begun = time.monotonic()
@@ -187,7 +187,7 @@ async def ended(
     seconds = 0.0 if simulate else time.monotonic() - begun
     at = found.operation
     refused = "" if at == WHOLE_TRANSACTION else operation_name(type(transaction.operations[at]))
-    rule = rule_named(found.code, found.rule, refused)
+    rule = refusing_rule_name(found.code, found.rule, refused)
     short = await _short_of(client, transaction) if found.code == Reason.INSUFFICIENT_FREE else ()
     waits = () if found.code or simulate else await waits_for(client, transaction.operations)
     result = found.height, found.code, at, rule, simulate, seconds, short, waits
@@ -214,7 +214,7 @@ def refuse_simulated_draft(simulate: bool, draft: Path | None) -> None:
 
 
 def send(
-    remote: Remote,
+    remote: RemoteNetwork,
     signers: Sequence[str],
     assets: Sequence[bytes],
     operations: Callable[[dict[bytes, int]], Sequence[Operation]],
@@ -248,7 +248,7 @@ def send(
         return
 
     async def run() -> Ending:
-        async with remote.connect(remote.if_here(signers[0]), node) as client:
+        async with remote.connect(remote.member_if_local(signers[0]), node) as client:
             keypairs = await remote.keypairs(client, signers)
             todo = operations(await decimals_of(client, assets))
             transaction = await client.draft(todo, remote.consortium.account(signers[0]), max_fee=max_fee)

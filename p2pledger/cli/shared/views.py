@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from p2pledger.client.api.client import Client
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.history import Moment
     from p2pledger.primitives.responses.identifiers import IdentifierLine
@@ -79,7 +79,7 @@ class Query(Common):
     at: AtOption = ""
 
     def read(
-        self, ask: Callable[[Questions, Names], Awaitable[_T]], *, asset: bytes = b"", lists: str = ""
+        self, ask: Callable[[Queries, Names], Awaitable[_T]], *, asset: bytes = b"", lists: str = ""
     ) -> tuple[_T, Names]:
         """Call ``read_view`` with these options."""
         return read_view(self.directory, self.node, ask, self.reader, self.at, asset, lists)
@@ -92,7 +92,7 @@ PublicQuery = Annotated[Query, Only("directory", "node", "as_json", "at")]
 
 
 @asynccontextmanager
-async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator[Questions]:
+async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator[Queries]:
     """Choose the source for a query: the node for the newest state, or an index for a height, time or day.
 
     A day ends by the calendar of the register of ``asset``, where the question is about one.
@@ -100,9 +100,9 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
     if not at:
         yield client
         return
-    from p2pledger.client.api.index import earlier
+    from p2pledger.client.api.index import open_historical
 
-    async with earlier(client, at, register=asset[12:]) as past:
+    async with open_historical(client, at, register=asset[12:]) as past:
         found = past.of
         if at.strip().isdecimal() and int(at) > found.height:
             say(f"height {at} is not final yet; showing the newest final height")
@@ -113,14 +113,14 @@ async def asked_at(client: Client, at: str, asset: bytes = b"") -> AsyncIterator
         yield past
 
 
-def time_of(asked: Questions) -> dict[str, str]:
+def time_of(asked: Queries) -> dict[str, str]:
     """Return the JSON field ``time`` for a query about an earlier state; no field for the newest state."""
     from p2pledger.primitives.text.dates import time_text
 
     return {"time": time_text(moment.time_ms)} if (moment := _moment_of(asked)) else {}
 
 
-def _moment_of(asked: Questions) -> Moment | None:
+def _moment_of(asked: Queries) -> Moment | None:
     """Return the earlier moment that a query is about, or None.
 
     A query of the node avoids importing the index's client.
@@ -137,7 +137,7 @@ def _moment_of(asked: Questions) -> Moment | None:
 def read_view(
     directory: Path,
     node: str,
-    ask: Callable[[Questions, Names], Awaitable[_T]],
+    ask: Callable[[Queries, Names], Awaitable[_T]],
     reader: str = "",
     at: str = "",
     asset: bytes = b"",
@@ -150,10 +150,10 @@ def read_view(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.queries import Viewed
 
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
 
     async def run() -> tuple[_T, Names]:
         async with remote.connect(reader, node) as client:
@@ -177,10 +177,10 @@ def read_view(
     return trio.run(run)
 
 
-async def _say_retirement(asked: Questions, lists: str) -> None:
-    from p2pledger.client.api.retired import retirement_of
+async def _say_retirement(asked: Queries, lists: str) -> None:
+    from p2pledger.client.api.retired import fetch_retention_status
 
-    if (last := await retirement_of(asked)).height:
+    if (last := await fetch_retention_status(asked)).height:
         say(
             f"Finished {lists} retire after {counted(last.days, 'business day')}, and are then not listed. "
             "An index still has them: give --at with an earlier day, or ask for one by its identifier."
@@ -193,12 +193,12 @@ def line_of(directory: Path, node: str, kind: str, text: str, reader: str = "") 
     """Look up the record, transaction or block of this ``kind`` by a prefix of its identifier, over a new session."""
     import trio
 
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.references import line_named
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.references import find_unique_match
 
     async def run() -> IdentifierLine:
-        async with Remote(directory).connect(reader, node) as client:
-            return await line_named(client, kind, text)
+        async with RemoteNetwork(directory).connect(reader, node) as client:
+            return await find_unique_match(client, kind, text)
 
     line = trio.run(run)
     if line.id.hex() != text.lower():
@@ -224,10 +224,10 @@ def number_named(directory: Path, node: str, kind: str, text: str | int, reader:
 
 
 def reference_of(field: str, text: str) -> bytes:
-    from p2pledger.primitives.notation.operations import Names, value_of
+    from p2pledger.primitives.notation.operations import Names, parse_field
     from p2pledger.primitives.schema.forms import Reference
 
-    identifier: bytes = value_of(Reference(field), text, Names())
+    identifier: bytes = parse_field(Reference(field), text, Names())
     return identifier
 
 
@@ -263,7 +263,7 @@ def plain_of(item: Any) -> Any:
     """Convert a response to JSON values: fields by name, bytes in hexadecimal, and assets by their names."""
     from p2pledger.primitives.text import display as shown
 
-    return shown.plain_of(item)
+    return shown.to_json_value(item)
 
 
 def emit_statement(what: str, answer: Viewed[Any], part: object = None, **more: Any) -> None:

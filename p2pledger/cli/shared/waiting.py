@@ -54,10 +54,10 @@ async def waits_for(client: Client, operations: Iterable[Operation]) -> tuple[st
 
 
 def print_waits(phrases: Iterable[str]) -> None:
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
 
     for phrase in phrases:
-        print(f"waits for {visible(phrase)}")
+        print(f"waits for {escape_invisible(phrase)}")
 
 
 async def _instruction(client: Client, operation: Any) -> str:

@@ -24,13 +24,13 @@ from p2pledger.cli.trading.contract_files import (
     values_of,
 )
 from p2pledger.cli.trading.market import send_operation
-from p2pledger.client.api.references import identifier_named
+from p2pledger.client.api.references import resolve_identifier
 
 if TYPE_CHECKING:
     from collections.abc import Callable
     from pathlib import Path
 
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.market.contracts.observed import Observed
     from p2pledger.market.contracts.running import Event
     from p2pledger.market.contracts.schedules import BusinessDays
@@ -73,10 +73,10 @@ def agree(
     """
     import os
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.market.contracts import AgreeContract
 
-    remote, terms = Remote(sending.directory), _terms_in(file)
+    remote, terms = RemoteNetwork(sending.directory), _terms_in(file)
     if terms.given.get("initialExchangeDate", terms.statusDate + 1) <= terms.statusDate:
         say("initialExchangeDate is not after statusDate: the ledger treats the principal as already paid")
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
@@ -173,9 +173,9 @@ def status(
 
     calendars: dict[str, BusinessDays] = {}
 
-    async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
+    async def ask(client: Queries, names: Names) -> Viewed[Contracts]:
         calendars.update(await ledger_calendars(client))
-        return await client.contract(await identifier_named(client, "contract", identifier))
+        return await client.contract(await resolve_identifier(client, "contract", identifier))
 
     answer, names = query.read(ask)
     if query.as_json:
@@ -316,7 +316,7 @@ def _contracts_of(
 ) -> tuple[Viewed[Contracts], Names]:
     """Return a member's contracts, and fill ``calendars`` with the ledger's calendars."""
 
-    async def ask(client: Questions, names: Names) -> Viewed[Contracts]:
+    async def ask(client: Queries, names: Names) -> Viewed[Contracts]:
         if calendars is not None:
             calendars.update(await ledger_calendars(client))
         return await client.contracts(account_named_by(names, who))

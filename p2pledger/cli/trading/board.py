@@ -27,9 +27,9 @@ def board(
     \b
     Example: p2pledger market board list CND100000017@CSDC
     """
-    from p2pledger.client.api.board import board_of
+    from p2pledger.client.api.board import fetch_board
 
-    _show("board", *query.read(lambda client, _: board_of(client, security)), query.as_json)
+    _show("board", *query.read(lambda client, _: fetch_board(client, security)), query.as_json)
 
 
 @list_command
@@ -39,9 +39,9 @@ def negotiations(who: WhoArgument, query: Query) -> None:
     \b
     Example: p2pledger market board negotiations broker-1
     """
-    from p2pledger.client.api.board import negotiations_of
+    from p2pledger.client.api.board import fetch_negotiations
 
-    answer, names = query.read(lambda client, names: negotiations_of(client, account_named_by(names, who)))
+    answer, names = query.read(lambda client, names: fetch_negotiations(client, account_named_by(names, who)))
     _show("negotiations", answer, names, query.as_json)
 
 

@@ -15,7 +15,7 @@ from p2pledger.cli.shared.views import Query, emit_statement, time_text, who_tex
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.trading import BookDepth, BookLine, TradingOrderLine, TradingOrders
 
@@ -47,10 +47,10 @@ def books(
     \b
     Example: p2pledger book list --venue VENUE-A
     """
-    from p2pledger.client.api.book_names import book_name, books_of
+    from p2pledger.client.api.book_names import book_name, fetch_books
     from p2pledger.primitives.names import asset_text
 
-    answer, names = query.read(lambda client, names: books_of(client, names, venue, security, symbol))
+    answer, names = query.read(lambda client, names: fetch_books(client, names, venue, security, symbol))
     if query.as_json:
         emit_statement("books", answer)
         return
@@ -82,11 +82,11 @@ def show(book: BookArgument, levels: _LevelsOption = 10, *, query: Query) -> Non
     """
     from itertools import zip_longest
 
-    from p2pledger.client.api.book_names import book_named
+    from p2pledger.client.api.book_names import resolve_book
     from p2pledger.primitives.responses.trading import LevelLine
 
-    async def ask(client: Questions, names: Names) -> Viewed[BookDepth]:
-        return await client.book((await book_named(client, names, book)).book, levels=levels)
+    async def ask(client: Queries, names: Names) -> Viewed[BookDepth]:
+        return await client.book((await resolve_book(client, names, book)).book, levels=levels)
 
     answer, names = query.read(ask)
     if query.as_json:
@@ -161,10 +161,10 @@ def orders(
     \b
     Example: p2pledger book orders broker-1
     """
-    from p2pledger.client.api.book_names import trading_orders_of
+    from p2pledger.client.api.book_names import fetch_trading_orders
 
-    async def ask(client: Questions, names: Names) -> Viewed[TradingOrders]:
-        return await trading_orders_of(client, names, who, book)
+    async def ask(client: Queries, names: Names) -> Viewed[TradingOrders]:
+        return await fetch_trading_orders(client, names, who, book)
 
     answer, names = query.read(ask)
     if query.as_json:
@@ -215,11 +215,11 @@ def order(
     query: Query,
 ) -> None:
     """Show a trading order. One that ended before yesterday (UTC) needs an index."""
-    from p2pledger.client.api.book_names import book_name, trading_order_named
+    from p2pledger.client.api.book_names import book_name, resolve_trading_order
 
-    async def ask(client: Questions, names: Names) -> Viewed[TradingOrderLine]:
+    async def ask(client: Queries, names: Names) -> Viewed[TradingOrderLine]:
         account = account_named_by(names, by) if by else b""
-        return await client.trading_order(await trading_order_named(client, names, order, account))
+        return await client.trading_order(await resolve_trading_order(client, names, order, account))
 
     answer, names = query.read(ask)
     line = answer.statement
@@ -247,9 +247,11 @@ def order(
 @list_command
 def members(venue: Annotated[str, typer.Argument(metavar="VENUE", help="The venue.")], query: Query) -> None:
     """List the parties that a venue has admitted to its books for members."""
-    from p2pledger.client.api.paging import all_pages
+    from p2pledger.client.api.paging import fetch_all_pages
 
-    answer, names = query.read(lambda client, names: all_pages(partial(client.traders, account_named_by(names, venue))))
+    answer, names = query.read(
+        lambda client, names: fetch_all_pages(partial(client.traders, account_named_by(names, venue)))
+    )
     if query.as_json:
         emit_statement("traders", answer)
         return

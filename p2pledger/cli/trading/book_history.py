@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from p2pledger.client.api.executions import Execution
     from p2pledger.client.api.index import Earlier
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.executions import BookTrades
 
@@ -51,11 +51,11 @@ def executions(
     import trio
 
     from p2pledger.cli.holdings.follow import plain_event
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.executions import Execution
     from p2pledger.client.api.ledger import Ledger
 
-    form, remote = one_format(common.as_json, as_csv), Remote(common.directory)
+    form, remote = one_format(common.as_json, as_csv), RemoteNetwork(common.directory)
     titles = ["time", *(each.name for each in fields(Execution))]
 
     def row(each: Execution) -> list[str | Decimal]:
@@ -64,7 +64,7 @@ def executions(
         return [Decimal(value) if type(value) in (int, Decimal) else str(text or "") for value, text in values]
 
     async def run() -> None:
-        async with remote.connect(reader or remote.if_here(who), common.node) as client:
+        async with remote.connect(reader or remote.member_if_local(who), common.node) as client:
             stream = Ledger(client, ()).executions(who, after=after, until=None if follow else "now")
             if as_csv:
                 print_csv(titles, ())
@@ -126,16 +126,16 @@ def trades(
     """
     from contextlib import nullcontext
 
-    from p2pledger.client.api.book_names import book_named
+    from p2pledger.client.api.book_names import resolve_book
     from p2pledger.client.api.index import Earlier
-    from p2pledger.client.api.retired import history_of
+    from p2pledger.client.api.retired import open_history
 
     interval_s = _interval_s(bars, limit) if bars else None
 
-    async def ask(client: Questions, names: Names) -> Viewed[Any]:
-        identifier = (await book_named(client, names, book)).book
+    async def ask(client: Queries, names: Names) -> Viewed[Any]:
+        identifier = (await resolve_book(client, names, book)).book
         is_past = isinstance(client, Earlier)
-        async with nullcontext(client) if is_past else history_of(client, await client.final_height()) as past:
+        async with nullcontext(client) if is_past else open_history(client, await client.final_height()) as past:
             assert isinstance(past, Earlier)
             answer: Viewed[Any] = await (
                 _latest_trades(past, identifier, limit)

@@ -96,8 +96,8 @@ def replay(
 def _terms(auction: str, tick: str, lot: str, buy_lot: str, reference: str, price_limit: str) -> Terms:
     from p2pledger.lab.book_replay.run import Terms
     from p2pledger.primitives.market.trading import SetBook
-    from p2pledger.primitives.notation.values import Names, field_value
-    from p2pledger.primitives.text.amounts import units_of
+    from p2pledger.primitives.notation.values import Names, parse_scalar
+    from p2pledger.primitives.text.amounts import parse_amount
 
     form = {field.name: field for field in SetBook.form}
     texts = {
@@ -106,9 +106,9 @@ def _terms(auction: str, tick: str, lot: str, buy_lot: str, reference: str, pric
         "reference_price": reference or "0",
         "price_limit": price_limit or "0%",
     }
-    values = {name: field_value(form[name], text, Names(say=say)) for name, text in texts.items()}
+    values = {name: parse_scalar(form[name], text, Names(say=say)) for name, text in texts.items()}
     for name, text in ("lot", lot), ("buy_lot", buy_lot or "0"):
-        values[name] = Decimal(units_of(text, 8, f"--{name.replace('_', '-')}")).scaleb(-8)
+        values[name] = Decimal(parse_amount(text, 8, f"--{name.replace('_', '-')}")).scaleb(-8)
     return Terms(**values)
 
 

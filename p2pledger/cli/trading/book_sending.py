@@ -151,10 +151,10 @@ def cancel_all(
     import trio
 
     from p2pledger.client.access.connecting import connect
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.reasons import Reason
 
-    member = Remote(sending.directory).if_here(by or who) if by or who else ""
+    member = RemoteNetwork(sending.directory).member_if_local(by or who) if by or who else ""
 
     async def run() -> dict[str, Outcome]:
         async with connect(sending.directory, member=member, node=sending.node) as ledger:

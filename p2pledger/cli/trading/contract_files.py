@@ -14,7 +14,7 @@ from p2pledger.cli.shared.views import LookOption, read_view
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
-    from p2pledger.client.api.queries import Questions
+    from p2pledger.client.api.queries import Queries
     from p2pledger.market.contracts.checks import Fault
     from p2pledger.market.contracts.reading import Filed
     from p2pledger.market.contracts.running import Event
@@ -323,7 +323,7 @@ def diff(
         )
 
 
-async def ledger_calendars(client: Questions) -> dict[str, BusinessDays]:
+async def ledger_calendars(client: Queries) -> dict[str, BusinessDays]:
     """Return the business days of the ledger's calendars, by name."""
     from p2pledger.engine.ledger.tables import Table
     from p2pledger.market.conditions.calendars import CalendarRow

@@ -11,10 +11,10 @@ import typer
 from p2pledger.cli.output import command, counted, emit, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import CurrentQuery, Query, WhoArgument, emit_statement, time_text, who_text
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.credit import ChecksAnswer, LimitLine, Limits
 
@@ -52,9 +52,9 @@ def show(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[Limits]:
+    async def ask(client: Queries, names: Names) -> Viewed[Limits]:
         party = account_named_by(names, who) if who else b""
-        return await all_pages(partial(client.limits, party))
+        return await fetch_all_pages(partial(client.limits, party))
 
     answer, names = query.read(ask)
     if query.as_json:
@@ -95,12 +95,12 @@ def check(
     from p2pledger.client.access.remote import require_asset
     from p2pledger.primitives.names import asset_id, asset_text
     from p2pledger.primitives.responses.credit import CheckVerdict
-    from p2pledger.primitives.text.amounts import amount_text, units_of
+    from p2pledger.primitives.text.amounts import amount_text, parse_amount
 
     named = asset_id(asset)
 
-    async def ask(client: Questions, names: Names) -> ChecksAnswer:
-        units = units_of(amount, require_asset(names.decimals, named), asset)
+    async def ask(client: Queries, names: Names) -> ChecksAnswer:
+        units = parse_amount(amount, require_asset(names.decimals, named), asset)
         account = account_named_by(names, who)
         return await client.check_trades(account_named_by(names, venue), [account], [named], [units])
 

@@ -69,7 +69,7 @@ def sign(
     """
     from p2pledger.cli.shared.names import keys_named
     from p2pledger.client.access.keyfiles import KeyFile
-    from p2pledger.client.api.drafts import require_shown
+    from p2pledger.client.api.drafts import require_posted_contents
     from p2pledger.primitives.errors import InvalidInput
 
     if identifier := posted_drafts.identifier_in(file):
@@ -84,7 +84,7 @@ def sign(
             code="usage",
         )
     draft = _known(file, common.directory, common.node)
-    require_shown(draft)
+    require_posted_contents(draft)
     if not who and not key:
         missing = ", ".join(draft.missing) or "nobody"
         hint = "Name a member, or a key file with --key"
@@ -125,11 +125,11 @@ def send(file: FileArgument, sending: PlainSending, accept_risk: AcceptRiskOptio
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.drafts import Draft
     from p2pledger.client.api.upgrade_risks import upgrade_risks
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     draft = Draft.load(file, _names_of_members(sending.directory)).check(remote.consortium.genesis.network_id)
 
     async def run() -> Ending:
@@ -151,20 +151,20 @@ def _known(file: Path, directory: Path, node: str) -> Draft:
     import trio
 
     from p2pledger.cli.shared.names import known_names
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.program_files import with_terms
+    from p2pledger.client.api.program_files import names_with_descriptions
     from p2pledger.primitives.errors import P2PLedgerError
 
     draft = Draft.load(file, _names_of_members(directory))
 
-    async def ask(remote: Remote) -> tuple[Names, int]:
+    async def ask(remote: RemoteNetwork) -> tuple[Names, int]:
         async with remote.connect(node=node) as client:
-            names = await with_terms(client, await known_names(client, remote), draft.shown_operations)
+            names = await names_with_descriptions(client, await known_names(client, remote), draft.shown_operations)
             return names, await client.final_height()
 
     try:
-        remote = Remote(directory)
+        remote = RemoteNetwork(directory)
         draft.names, height = trio.run(ask, remote)
     except P2PLedgerError as error:
         if node:

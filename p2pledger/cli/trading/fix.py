@@ -87,19 +87,19 @@ def serve(
     import trio
 
     from p2pledger.engine.server.runner import Runner
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
     from p2pledger.services.fix.gateway import server
     from p2pledger.services.venues.gateway import served_config
 
     settings, absent = served_config(config)
     if absent:
-        say(visible(f"not served, because their keys are not here: {', '.join(absent)}"))
+        say(escape_invisible(f"not served, because their keys are not here: {', '.join(absent)}"))
 
     async def run() -> None:
         async with trio.open_nursery() as nursery:
             address = f"{settings.host}:{await nursery.start(server.serve, settings, runner.probe)}"
             print(f"The FIX gateway is listening on {address}{' with TLS' if settings.tls else ''}", flush=True)
-            runner.started()
+            runner.notify_started()
 
     runner = Runner("fix", metrics)
     runner.run(run, logging.INFO)

@@ -16,7 +16,7 @@ import typer
 from p2pledger.cli.output import ExitCode, command, counted, emit, say, table
 from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.services.importing import Format, Report, Sheet
@@ -192,7 +192,7 @@ def _print_unseen(sheet: Sheet, write: Callable[[str], None], heading: str = "")
     """Print the places where the imported values differ from those that a spreadsheet displays."""
     for title, lines in (("left out", "; ".join(sheet.left_out)), ("hidden, but read", sheet.hidden_rows)):
         if lines:
-            write(visible(f"{heading or f'{_name(sheet)}: '}{title}: {lines}"))
+            write(escape_invisible(f"{heading or f'{_name(sheet)}: '}{title}: {lines}"))
 
 
 def _print_sheet(sheet: Sheet) -> None:
@@ -209,10 +209,10 @@ def _print_sheet(sheet: Sheet) -> None:
     if more := len(totals[_MAX_TOTALS_SHOWN:]):
         totals[_MAX_TOTALS_SHOWN:] = [f"{more:,} more in --json"]
     rows = f"{counted(sheet.rows, 'row')} of {sheet.table} below the header in row {sheet.header_row}"
-    print(visible(f"{_name(sheet)}: {rows}"))
+    print(escape_invisible(f"{_name(sheet)}: {rows}"))
     for title, items in {"columns": read, **others, "totals": totals}.items():
         if items:
-            print(visible(f"  {title}: {'; '.join(items)}"))
+            print(escape_invisible(f"  {title}: {'; '.join(items)}"))
     _print_unseen(sheet, print, "  ")
 
 

@@ -37,10 +37,10 @@ from p2pledger.cli.shared.views import (
     time_text,
     who_text,
 )
-from p2pledger.client.api.references import instruction_named
+from p2pledger.client.api.references import resolve_instruction
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.views import (
         Forecast,
@@ -82,7 +82,7 @@ def instruction_columns(names: Names) -> tuple[Column[ReasonLine], ...]:
 
 
 async def instruction_pages(
-    client: Questions, party: bytes, by: bytes, reference: str, after: bytes, limit: int
+    client: Queries, party: bytes, by: bytes, reference: str, after: bytes, limit: int
 ) -> Viewed[ReasonList]:
     """Return a page of instructions, or all pages for CSV."""
     lines: list[ReasonLine] = []
@@ -118,9 +118,9 @@ def instruction_show(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[InstructionReasons]:
+    async def ask(client: Queries, names: Names) -> Viewed[InstructionReasons]:
         maker = account_named_by(names, by) if by else b""
-        wanted = await instruction_named(client, names, identifier, by=maker, either_side=True)
+        wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
         return await client.instruction_reasons(wanted)
 
     answer, names = read_view(common.directory, common.node, ask, reader, at=at)
@@ -190,13 +190,13 @@ def instruction_simulate(
     \b
     Example: p2pledger instruction simulate T-1 --by broker-1
     """
-    from p2pledger.primitives.reasons import Reason, rule_named
+    from p2pledger.primitives.reasons import Reason, refusing_rule_name
 
     short: list[ShortLine] = []
 
-    async def ask(client: Questions, names: Names) -> Viewed[Forecast]:
+    async def ask(client: Queries, names: Names) -> Viewed[Forecast]:
         maker = account_named_by(names, by) if by else b""
-        wanted = await instruction_named(client, names, identifier, by=maker, either_side=True)
+        wanted = await resolve_instruction(client, names, identifier, by=maker, either_side=True)
         said = await client.forecast(wanted)
         if said.statement.code == Reason.INSUFFICIENT_FREE:
             short.extend((await client.instruction_reasons(wanted)).statement.short)
@@ -211,7 +211,9 @@ def instruction_simulate(
         end = "settle" if found.code == 0 else f"be refused: {Reason(found.code).title}"
         print(f"it {sure} {end} at {time_text(found.time_ms)}")
         if found.code:
-            say_refusal(found.code, rule_named(found.code, found.rule, "settle"), "settle", map(lacks_text, short))
+            say_refusal(
+                found.code, refusing_rule_name(found.code, found.rule, "settle"), "settle", map(lacks_text, short)
+            )
     if found.code:
         raise SystemExit(1)
 
@@ -240,7 +242,7 @@ def instruction_list(
     """
     behind = reference_of("after", after) if after else b""
 
-    async def ask(client: Questions, names: Names) -> Viewed[ReasonList]:
+    async def ask(client: Queries, names: Names) -> Viewed[ReasonList]:
         party, maker = (account_named_by(names, each) if each else b"" for each in (who, by))
         return await instruction_pages(client, party, maker, reference, behind, limit)
 

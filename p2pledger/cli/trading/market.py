@@ -27,14 +27,14 @@ from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import confirm, warn
 from p2pledger.cli.shared.sending import Sending, finish
-from p2pledger.client.api.amendments import AMENDING, note_on_omitted_terms, with_present_terms
-from p2pledger.client.api.references import INSTRUCTION, completed, record_kinds
+from p2pledger.client.api.amendments import AMENDING_OPERATIONS, note_on_omitted_terms, with_current_terms
+from p2pledger.client.api.references import INSTRUCTION_KIND, expand_references, record_kinds
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from p2pledger.cli.shared.sending import Ending
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.client import Client
     from p2pledger.client.api.drafts import Draft
     from p2pledger.primitives.keys import Keypair
@@ -51,7 +51,7 @@ _FIELD: Final = "field_"
 """The prefix of the parameters for an operation's fields, so that they cannot clash with common options."""
 
 _OTHER_NAMES: Final = {
-    INSTRUCTION: "reference, its ",
+    INSTRUCTION_KIND: "reference, its ",
     "book": "SYMBOL@VENUE, its ",
     "contract": "contractID, its ",
     "proposal": "number, its ",
@@ -102,15 +102,15 @@ class MarketCommands(TyperGroup):
     """All operations in one flat group, for scripts that embed ``app``. ``layout.py`` groups them by noun."""
 
     def list_commands(self, ctx: Any) -> list[str]:
-        from p2pledger.primitives.notation.operations import NAMES
+        from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 
-        return [name.replace("_", "-") for name in NAMES]
+        return [name.replace("_", "-") for name in OPERATIONS_BY_NAME]
 
     def get_command(self, ctx: Any, cmd_name: str) -> Any:
-        from p2pledger.primitives.notation.operations import NAMES
+        from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 
         name = cmd_name.replace("-", "_")
-        return operation_command(name) if name in NAMES else None
+        return operation_command(name) if name in OPERATIONS_BY_NAME else None
 
 
 app = typer.Typer(cls=MarketCommands, help="Every ledger operation, with its fields as options.", no_args_is_help=True)
@@ -127,17 +127,17 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
     A calendar may name its time zone, whose offsets from UTC are then looked up here. ``whole_units`` is passed to
     ``Names``; it is off for the former spellings of commands.
     """
-    from p2pledger.client.api.zones import ZONED
+    from p2pledger.client.api.zones import OPERATION_WITH_ZONE
     from p2pledger.primitives.notation.meanings import placeholder
-    from p2pledger.primitives.notation.operations import NAMES, joined_lists, may_be_left_out
+    from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME, is_optional_field, merge_lists
     from p2pledger.primitives.schema.forms import ListOf
 
-    name, kind = operation.replace("_", "-"), NAMES[operation]
+    name, kind = operation.replace("_", "-"), OPERATIONS_BY_NAME[operation]
     lists = {item.name: item for item in kind.form if isinstance(item, ListOf)}
 
     def run(sign: list[str] | None = None, *, sending: Sending, **given: Any) -> None:
         fields = {key.removeprefix(_FIELD): value for key, value in given.items() if value not in (None, [])}
-        fields |= {key: joined_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
+        fields |= {key: merge_lists(lists[key], fields[key]) for key in lists.keys() & fields.keys()}
         if "text" in fields and operation == _APPEND:
             if "data" in fields:
                 raise InvalidInput("--text and --data exclude each other", hint="Leave one out", code="usage")
@@ -150,13 +150,16 @@ def operation_command(operation: str, *, whole_units: bool = False) -> Any:
             raise
 
     parameters = []
-    has_zone, keeps_terms = operation == ZONED, operation in AMENDING or operation == "set_book"
-    if operation in (ZONED, _APPEND):
+    has_zone, keeps_terms = (
+        operation == OPERATION_WITH_ZONE,
+        operation in AMENDING_OPERATIONS or operation == "set_book",
+    )
+    if operation in (OPERATION_WITH_ZONE, _APPEND):
         extra, asked = "zone" if has_zone else "text", Annotated[str | None, ZoneOption if has_zone else TextOption]
         named = inspect.Parameter(_FIELD + extra, inspect.Parameter.KEYWORD_ONLY, default=None, annotation=asked)
         parameters.append(named)
     for item in kind.form:
-        may_lack = may_be_left_out(kind, item) or (has_zone and item.name == "utc_offset")
+        may_lack = is_optional_field(kind, item) or (has_zone and item.name == "utc_offset")
         explained = _option_help(kind, item, whole_units=whole_units)
         if operation == "instruct" and item.name in _PLAIN_TRADE:
             may_lack, explained = True, f"{explained} Default: {_PLAIN_TRADE[item.name]}."
@@ -202,14 +205,14 @@ def _flag(field: str) -> str:
 
 
 def _option_help(kind: type[Operation], field: Field, *, whole_units: bool) -> str:
-    from p2pledger.client.api.expiry import FUTURE_TIMES
+    from p2pledger.client.api.expiry import DEADLINE_FIELDS
     from p2pledger.primitives.notation.meanings import field_help
     from p2pledger.primitives.schema.forms import Amount
 
     form = ""
     if record := record_kinds(kind).get(field.name):
         form = f"the {record.replace('_', ' ')}'s {_OTHER_NAMES.get(record, '')}identifier or a unique prefix of it"
-    elif field.name in FUTURE_TIMES:
+    elif field.name in DEADLINE_FIELDS:
         form = "a time, or a duration such as 30m"
     elif field.name == "timetable":
         form = "such as '09:15 call, 09:30 continuous, 15:00 closed'"
@@ -249,31 +252,31 @@ def send_operation(
     from p2pledger.cli.shared.views import plain_of
     from p2pledger.cli.trading.book import progress_text
     from p2pledger.client.access.directory import ClusterState
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.expiry import with_expiry
-    from p2pledger.client.api.outcomes import object_of
+    from p2pledger.client.api.outcomes import created_record_id
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
     from p2pledger.primitives.market.instructions import Instruct
-    from p2pledger.primitives.notation.operations import operation_of
+    from p2pledger.primitives.notation.operations import parse_operation
 
     cluster = ClusterState.load(directory)
     now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
     texts, zone = with_offsets(name, with_expiry(texts, now_ms), now_ms)
     if zone:
         say(zone)
-    remote = Remote(directory)
-    asker = remote.if_here(sign[0]) if sign else ""
+    remote = RemoteNetwork(directory)
+    asker = remote.member_if_local(sign[0]) if sign else ""
 
     async def asked_for(client: Client) -> tuple[Operation, Names]:
-        given, names = await completed(client, await known_names(client, remote, name, texts), name, texts)
+        given, names = await expand_references(client, await known_names(client, remote, name, texts), name, texts)
         given = {**_PLAIN_TRADE, "leg_count": "1", **given} if name == "instruct" else given
-        operation = operation_of(name, given, replace(names, whole_units=whole_units), os.urandom(16))
+        operation = parse_operation(name, given, replace(names, whole_units=whole_units), os.urandom(16))
         if isinstance(operation, Instruct) and "leg_count" not in texts:
             if not operation.legs:
                 raise InvalidInput("the instruction has no legs", hint="Give --legs, or --leg-count", code="usage")
             operation = replace(operation, leg_count=len(operation.legs))
-        return await with_present_terms(client, operation, given), names
+        return await with_current_terms(client, operation, given), names
 
     if draft is not None:
 
@@ -302,7 +305,7 @@ def send_operation(
             )
 
     operation, ending, found, order = trio.run(run)
-    called, made = name.replace("-", "_"), "" if ending.code else object_of(operation)
+    called, made = name.replace("-", "_"), "" if ending.code else created_record_id(operation)
     if as_json:
         more = {"order": plain_of(order)} if order else {}
         emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values, **more})
@@ -329,26 +332,26 @@ async def _break_after(client: Client, operation: Operation, ending: Ending) -> 
 
 async def _order_after(client: Client, operation: Operation, ending: Ending) -> TradingOrderLine | None:
     """Return the trading order that an operation has entered or cancelled."""
-    from p2pledger.client.api.trading import order_after
+    from p2pledger.client.api.trading import try_fetch_order
     from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder
 
     if not isinstance(operation, EnterTradingOrder | CancelTradingOrder) or ending.code or ending.is_simulated:
         return None
-    return await order_after(client, operation.id if isinstance(operation, EnterTradingOrder) else operation.order)
+    return await try_fetch_order(client, operation.id if isinstance(operation, EnterTradingOrder) else operation.order)
 
 
 async def _signing(
-    client: Client, remote: Remote, operation: Operation, names: Names, sign: Sequence[str] | None
+    client: Client, remote: RemoteNetwork, operation: Operation, names: Names, sign: Sequence[str] | None
 ) -> tuple[bytes, list[Keypair]]:
     """Return the fee payer and the signing keys: the named ones, or else the local keys of all required signers."""
-    from p2pledger.client.api.ledger import signed_by
+    from p2pledger.client.api.ledger import find_payer_and_keys
     from p2pledger.primitives.market.escrow import FulfilEscrow
 
     keys = remote.consortium.member_keys
     if sign:
         return remote.consortium.account(sign[0]), await remote.keypairs(client, sign)
     try:
-        return await signed_by(client, (operation,), keys.values(), names)
+        return await find_payer_and_keys(client, (operation,), keys.values(), names)
     except InvalidInput as error:
         if error.code == "no_key":
             error.where, error.hint = (

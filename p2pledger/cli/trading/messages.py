@@ -20,7 +20,7 @@ from p2pledger.cli.shared.report_options import CsvOption, one_format, plain, pr
 from p2pledger.cli.shared.views import AtOption, WhoArgument, asked_at
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_text
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -75,11 +75,11 @@ class _Mailbox:
 @contextmanager
 def _mailbox(directory: Path, member: str) -> Iterator[_Mailbox]:
     from p2pledger.client.access.remote import load_consortium
-    from p2pledger.primitives.names import as_known
+    from p2pledger.primitives.names import match_known_name
     from p2pledger.services.iso20022.inbox import Inbox
 
     consortium = load_consortium(directory)
-    member, account = as_known(member, consortium.member_keys), consortium.account(member) if member else b""
+    member, account = match_known_name(member, consortium.member_keys), consortium.account(member) if member else b""
     with closing(Inbox(directory, consortium.genesis.network_id)) as inbox:
         yield _Mailbox(inbox, member, account)
 
@@ -125,16 +125,16 @@ def take(
 def _process(box: _Mailbox, numbers: Sequence[int], directory: Path, node: str, as_json: bool) -> None:
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.services.iso20022.entering import Gateway
     from p2pledger.services.iso20022.settings import Settings
 
     done: list[Processed] = []
 
     async def run() -> None:
-        settings, remote = Settings.load(directory), Remote(directory)
+        settings, remote = Settings.load(directory), RemoteNetwork(directory)
         keys = remote.consortium.member_keys
-        async with remote.connect(remote.if_here(box.member), node) as client:
+        async with remote.connect(remote.member_if_local(box.member), node) as client:
             if box.member:
                 own = await remote.keypairs(client, [box.member])
                 keys = {name: key for name, key in keys.items() if key in own}
@@ -167,10 +167,10 @@ def _outcome_text(done: Processed) -> str:
     message = done.message
     name, instruction = message.tx_id or message.source, f"instruction {message.instruction.hex()[:16]}"
     if done.outcome == "queued":
-        return visible(f"{name}: queued as number {message.number}, {message.code}: {message.reason}")
+        return escape_invisible(f"{name}: queued as number {message.number}, {message.code}: {message.reason}")
     outcome = "entered" if done.outcome == "entered" else "duplicate, entered before"
     what = instruction if message.tx_id else f"number {message.number}, a request to cancel {instruction}"
-    return visible(f"{name}: {outcome} as {what}")
+    return escape_invisible(f"{name}: {outcome} as {what}")
 
 
 @app.command()
@@ -294,7 +294,7 @@ def _write(data: bytes, out: Path | None) -> None:
             raise InvalidInput(f"{out} cannot be written", hint="Name a file in a folder that exists", code="no_file")
         write_durably(out, data)
     elif sys.stdout.isatty():  # A message from outside must not command a terminal.
-        print(*map(visible, data.decode(errors="replace").expandtabs().splitlines()), sep="\n")
+        print(*map(escape_invisible, data.decode(errors="replace").expandtabs().splitlines()), sep="\n")
     else:
         sys.stdout.buffer.write(data)
         sys.stdout.buffer.flush()
@@ -304,12 +304,12 @@ def _answer(make: Callable[[Client, Answers, bytes], Awaitable[bytes]], who: str
     """Return the message that ``make`` writes for the account of ``who``, from the newest or an earlier state."""
     import trio
 
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.services.iso20022.answering import Answers
     from p2pledger.services.iso20022.settings import Settings, translated
 
     async def run(box: _Mailbox) -> bytes:
-        settings, remote = Settings.load(acting.directory), Remote(acting.directory)
+        settings, remote = Settings.load(acting.directory), RemoteNetwork(acting.directory)
         async with remote.connect(acting.member, acting.node) as client, asked_at(client, at) as asked:
             names = await known_names(client, remote)
             spelling = None if who in names.accounts else translated(settings.accounts, who)

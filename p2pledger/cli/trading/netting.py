@@ -13,7 +13,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.netting import CycleLegs, CycleNets
 
@@ -115,7 +115,7 @@ def nets(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[CycleNets]:
+    async def ask(client: Queries, names: Names) -> Viewed[CycleNets]:
         who = account_named_by(names, party) if party else b""
         return await _whole(cycle, lambda number, after: client.cycle_nets(market, number, party=who, after=after))
 
@@ -157,7 +157,7 @@ def legs(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[CycleLegs]:
+    async def ask(client: Queries, names: Names) -> Viewed[CycleLegs]:
         who = account_named_by(names, party) if party else b""
         return await _whole(
             cycle, lambda number, after: client.cycle_legs(market, number, removed=removed, after=after, party=who)

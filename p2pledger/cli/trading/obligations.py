@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING
 from p2pledger.cli.output import counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text, who_text
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.obligations import Obligations
 
@@ -29,9 +29,9 @@ def obligations(who: WhoArgument, query: Query) -> None:
 
     from p2pledger.primitives.names import asset_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[Obligations]:
+    async def ask(client: Queries, names: Names) -> Viewed[Obligations]:
         party = account_named_by(names, who)
-        return await all_pages(partial(client.obligations, party))
+        return await fetch_all_pages(partial(client.obligations, party))
 
     answer, names = query.read(ask)
     if query.as_json:

@@ -10,10 +10,10 @@ import typer
 from p2pledger.cli.output import counted, list_command, print_list, say, short_id
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, day_text, emit_statement, who_text
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.fails import FailRules, Penalties
 
@@ -33,9 +33,9 @@ def listed(who: WhoArgument, query: Query) -> None:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[Penalties]:
+    async def ask(client: Queries, names: Names) -> Viewed[Penalties]:
         party = account_named_by(names, who)
-        return await all_pages(partial(client.penalties, party), key=lambda line: (line.day, line.reference))
+        return await fetch_all_pages(partial(client.penalties, party), key=lambda line: (line.day, line.reference))
 
     answer, names = query.read(ask, lists="penalties")
     if query.as_json:
@@ -80,11 +80,11 @@ def rules(
     Example: p2pledger market penalties rules XETRA
     """
     from p2pledger.primitives.names import asset_text
-    from p2pledger.primitives.notation.operations import value_of
+    from p2pledger.primitives.notation.operations import parse_field
     from p2pledger.primitives.schema.fields import Text
 
-    async def ask(client: Questions, names: Names) -> Viewed[FailRules]:
-        return await client.fail_rules(value_of(Text("calendar", 1, 16), calendar, names))
+    async def ask(client: Queries, names: Names) -> Viewed[FailRules]:
+        return await client.fail_rules(parse_field(Text("calendar", 1, 16), calendar, names))
 
     answer, names = query.read(ask)
     if query.as_json:

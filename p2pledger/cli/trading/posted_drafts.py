@@ -18,7 +18,7 @@ from p2pledger.cli.shared.sending import PlainSending
 from p2pledger.cli.shared.views import WhoArgument, plain_of, time_text, who_text
 from p2pledger.cli.shared.waiting import print_waits, waits_for
 from p2pledger.client.api.prefixes import is_prefix
-from p2pledger.client.api.references import identifier_named
+from p2pledger.client.api.references import resolve_identifier
 
 if TYPE_CHECKING:
     from p2pledger.client.api.client import Client
@@ -79,7 +79,10 @@ def listed(
     Example: p2pledger draft list broker-2
     """
     found = _session(
-        lambda drafts: drafts.of(account_named_by(drafts.names, who), ended=ended), common.directory, common.node, who
+        lambda drafts: drafts.for_party(account_named_by(drafts.names, who), ended=ended),
+        common.directory,
+        common.node,
+        who,
     )
     if common.as_json:
         emit("p2pledger.posted_drafts/1", {"drafts": list(map(_plain, found))})
@@ -124,7 +127,7 @@ def identifier_in(file: Path) -> str:
 
 
 async def _draft_named(drafts: PostedDrafts, text: str) -> bytes:
-    identifier = await identifier_named(drafts.client, "draft", text)
+    identifier = await resolve_identifier(drafts.client, "draft", text)
     if is_prefix(text):
         say(f"{text} is draft {identifier.hex()}")
     return identifier
@@ -190,11 +193,11 @@ def _session(
     import trio
 
     from p2pledger.client.access.keyfiles import KeyFile
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.posted import PostedDrafts
     from p2pledger.client.api.upgrade_risks import upgrade_risks
 
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
     here = remote.consortium.member_keys
     keypairs = [*here.values(), *(KeyFile.load(each).keypair for each in key or ())]
 
@@ -202,7 +205,7 @@ def _session(
         confirm(await upgrade_risks(client, operations, warn), is_accepted=accept_risk)
 
     async def run() -> _T:
-        async with remote.connect("" if key else remote.if_here(who), node) as client:
+        async with remote.connect("" if key else remote.member_if_local(who), node) as client:
             drafts = PostedDrafts(client, keypairs, await known_names(client, remote), timeout_s)
             drafts.confirm = confirm_risks
             return await work(drafts)

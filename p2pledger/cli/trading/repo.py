@@ -11,10 +11,10 @@ import typer
 from p2pledger.cli.output import command, counted, list_command, print_list, say
 from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, who_text
-from p2pledger.client.api.references import identifier_named
+from p2pledger.client.api.references import resolve_identifier
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.repos import AgreementLine, RepoLine, Repos
 
@@ -34,7 +34,7 @@ def listed(who: WhoArgument, query: Query) -> None:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    async def ask(client: Questions, names: Names) -> Viewed[Repos]:
+    async def ask(client: Queries, names: Names) -> Viewed[Repos]:
         party = account_named_by(names, who)
         answer = await client.repos(party)
         while (book := answer.statement).more:
@@ -81,8 +81,8 @@ def show(
     Example: p2pledger repo show ID
     """
 
-    async def ask(client: Questions, names: Names) -> Viewed[Repos]:
-        return await client.repo(await identifier_named(client, "repo", identifier))
+    async def ask(client: Queries, names: Names) -> Viewed[Repos]:
+        return await client.repo(await resolve_identifier(client, "repo", identifier))
 
     answer, names = query.read(ask)
     if query.as_json:
@@ -102,11 +102,11 @@ def _amount(amount: int, decimals: int, asset: bytes) -> str:
 
 
 def _facts(line: RepoLine, names: Names) -> dict[str, str]:
-    from p2pledger.primitives.responses.repos import MORE_COLLATERAL
+    from p2pledger.primitives.responses.repos import EXTRA_COLLATERAL_MARKER
     from p2pledger.primitives.text.dates import day_text
 
     # The released response has one asset. Those that a reorganisation has added end its sentence.
-    sentence, _, outturns = line.next.partition(MORE_COLLATERAL)
+    sentence, _, outturns = line.next.partition(EXTRA_COLLATERAL_MARKER)
     return {
         "id": line.repo.hex(),
         "kind": line.kind,

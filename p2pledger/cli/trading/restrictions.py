@@ -13,7 +13,7 @@ from p2pledger.cli.shared.names import account_named_by
 from p2pledger.cli.shared.views import Query, WhoArgument, emit_statement, time_text
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions, Viewed
+    from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.notation.operations import Names
     from p2pledger.primitives.responses.restrictions import SaleLine
 
@@ -32,14 +32,14 @@ def _print_facts(facts: Mapping[str, object]) -> None:
 @command
 def terms(asset: Annotated[str, typer.Argument(metavar="ASSET", help="The restricted share.")], query: Query) -> None:
     """Show the transfer restrictions of a share, and the version that an amendment replaces."""
-    from p2pledger.client.api.restrictions import restrictions_of
+    from p2pledger.client.api.restrictions import to_restrictions
     from p2pledger.primitives.names import asset_id
 
     answer, names = query.read(lambda client, _: client.restrictions(asset_id(asset)))
     if query.as_json:
         emit_statement("restrictions", answer)
         return
-    row = restrictions_of(answer.statement, names)
+    row = to_restrictions(answer.statement, names)
     company, investors = f"within {counted(row.company_days, 'day')}", f"within {counted(row.investor_days, 'day')}"
     refusers = [f"the company {company}"] * row.company_refusal + [f"investors {investors}"] * row.investor_refusal
     approvers = f"{row.threshold} of {', '.join(row.representatives)}" if row.threshold else "the depository"
@@ -67,13 +67,13 @@ def terms(asset: Annotated[str, typer.Argument(metavar="ASSET", help="The restri
 @list_command
 def sales(who: WhoArgument, query: Query) -> None:
     """List the open sales and drag-alongs by a party, to it, or on which it may have a right."""
-    from p2pledger.client.api.restrictions import sale_of, sales_of
+    from p2pledger.client.api.restrictions import fetch_sales, to_sale
 
-    answer, names = query.read(lambda client, names: sales_of(client, account_named_by(names, who)))
+    answer, names = query.read(lambda client, names: fetch_sales(client, account_named_by(names, who)))
     if query.as_json:
         emit_statement("sales", answer)
         return
-    lines = [sale_of(line, names) for line in answer.statement.lines]
+    lines = [to_sale(line, names) for line in answer.statement.lines]
     print_list(
         lines,
         ("sale", lambda line: short_id(bytes.fromhex(line.id))),
@@ -96,11 +96,11 @@ def show(
     query: Query,
 ) -> None:
     """Show a sale or a drag-along: its terms, its status and its deadline."""
-    from p2pledger.client.api.restrictions import sale_named, sale_of
+    from p2pledger.client.api.restrictions import resolve_sale, to_sale
     from p2pledger.engine.rpc.connection import RequestFailed
 
-    async def ask(client: Questions, _: Names) -> tuple[Viewed[SaleLine], str]:
-        found = await sale_named(client, sale)
+    async def ask(client: Queries, _: Names) -> tuple[Viewed[SaleLine], str]:
+        found = await resolve_sale(client, sale)
         if found.statement.action:
             with suppress(RequestFailed):  # The action may have retired before the sale.
                 merger = (await client.reorganisation(found.statement.action)).statement
@@ -111,7 +111,7 @@ def show(
     if query.as_json:
         emit_statement("sale", answer)
         return
-    line = sale_of(answer.statement, names)
+    line = to_sale(answer.statement, names)
     _print_facts(
         {
             line.kind.replace("_", "-"): line.id,

@@ -13,7 +13,7 @@ from p2pledger.cli.options import Common
 from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.sending import Ending, Sending
 from p2pledger.cli.usage import AmountCommand, native_money
-from p2pledger.primitives.text.amounts import units_of
+from p2pledger.primitives.text.amounts import parse_amount
 
 if TYPE_CHECKING:
     from p2pledger.primitives.chain.transactions import Operation
@@ -37,11 +37,11 @@ def transfer(
     \b
     Example: p2pledger tx transfer broker-1 broker-2 CNE100000007@CSDC 100
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.names import asset_id
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
         arguments = source, target, asset, amount
         settle(
@@ -57,7 +57,7 @@ def transfer(
     giver, receiver, named = remote.consortium.account(source), remote.consortium.account(target), asset_id(asset)
 
     def operations(decimals: dict[bytes, int]) -> Sequence[Operation]:
-        return [Transfer(giver, receiver, named, units_of(amount, decimals[named], asset))]
+        return [Transfer(giver, receiver, named, parse_amount(amount, decimals[named], asset))]
 
     sending.send(remote, [source], [named], operations)
 
@@ -83,11 +83,11 @@ def trade(
     \b
     Example: p2pledger tx trade broker-1 broker-2 CNE100000007@CSDC 100 CNY@ICBC 1050.25
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.chain.transactions import delivery_versus_payment
     from p2pledger.primitives.names import asset_id
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
         arguments, total = (seller, buyer, security, quantity), f"{price} {money}"
         settle(
@@ -110,9 +110,9 @@ def trade(
             seller=giver,
             buyer=payer,
             security=delivered,
-            quantity=units_of(quantity, decimals[delivered], security),
+            quantity=parse_amount(quantity, decimals[delivered], security),
             money=paid,
-            price=units_of(price, decimals[paid], money),
+            price=parse_amount(price, decimals[paid], money),
         )
 
     sending.send(remote, [seller, buyer], [delivered, paid], operations)
@@ -131,14 +131,14 @@ def pay(
     \b
     Example: p2pledger tx pay broker-1 broker-2 500
     """
-    from p2pledger.client.access.remote import Remote
+    from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.chain.transactions import Pay
-    from p2pledger.primitives.names import account_named
+    from p2pledger.primitives.names import genesis_account_id
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     names = remote.names
     # A party that a sponsor has registered under a node's name does not get the node's money.
-    is_node = names.find_node(target) is not None and names.party_name(account_named(target)) is None
+    is_node = names.find_node(target) is not None and names.party_name(genesis_account_id(target)) is None
     receiver = names.find_account(f"node {target}" if is_node else target) or remote.consortium.account(target)
     operation = Pay(remote.consortium.account(source), receiver, amount)
     sending.send(remote, [source], [], lambda decimals: [operation])
@@ -160,11 +160,11 @@ def finality(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote, issuer_of, keeper_of
+    from p2pledger.client.access.remote import RemoteNetwork, issuer_of, keeper_of
     from p2pledger.primitives.chain.transactions import SetFinality
     from p2pledger.primitives.names import asset_id
 
-    remote = Remote(sending.directory)
+    remote = RemoteNetwork(sending.directory)
     named = asset_id(asset)
     operation = SetFinality(named, confirmations)
 
@@ -200,30 +200,30 @@ def show(
     """
     import trio
 
-    from p2pledger.client.access.remote import Remote
-    from p2pledger.client.api.references import line_named
-    from p2pledger.client.api.transaction_lookup import from_index
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.references import find_unique_match
+    from p2pledger.client.api.transaction_lookup import outcomes_from_index
     from p2pledger.primitives.errors import InvalidInput
-    from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+    from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 
     if not re.fullmatch(r"[0-9a-fA-F]{4,64}", identifier):
         why = "give 4 to 64 hexadecimal digits"
         raise InvalidInput(f"{identifier!r} is not the id of a transaction", why=why, code="bad_id")
 
     async def run() -> tuple[bytes, int, int, Any]:
-        async with Remote(common.directory).connect(node=common.node) as client:
+        async with RemoteNetwork(common.directory).connect(node=common.node) as client:
             if len(identifier) == 64 and valid_until is not None:
                 wanted, last = bytes.fromhex(identifier), valid_until
             else:
                 try:
-                    named = await line_named(client, "transaction", identifier)
+                    named = await find_unique_match(client, "transaction", identifier)
                 except InvalidInput as error:
                     if error.code == "unknown_transaction":
                         error.exit_code = 1
                     raise
                 wanted, last = named.id, named.number
                 if not last:
-                    height, outcomes = await from_index(client, (wanted,))
+                    height, outcomes = await outcomes_from_index(client, (wanted,))
                     return wanted, valid_until or 0, height, outcomes.get(wanted)
             answer = await client.lookup([(last, wanted)])
             return wanted, last, answer.height, answer.lines[0]
@@ -237,7 +237,7 @@ def show(
             "operation": None
             if line is None or line.operation == WHOLE_TRANSACTION or not line.code
             else line.operation,
-            "sentence": None if line is None else sentence_of(line.code),
+            "sentence": None if line is None else reason_message(line.code),
             "rule": None if line is None else line.rule,
         }
         values = {"id": wanted.hex(), "valid_until": valid_until, "found": line is not None, **found}

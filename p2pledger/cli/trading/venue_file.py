@@ -76,7 +76,7 @@ def _print_problems(report: Report) -> None:
 
 
 def _print_steps(report: Report) -> None:
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
     from p2pledger.services.venues.steps import Status
 
     rows = [
@@ -94,7 +94,7 @@ def _print_steps(report: Report) -> None:
         say("Extra entries are only on the ledger. --prune removes them.")
     if names := report.waits_for:
         more = f" and {len(names) - _MAX_NAMED:,} more" * (len(names) > _MAX_NAMED)
-        say(visible(f"NOT COMPLETE: the same command must be run by {', '.join(names[:_MAX_NAMED])}{more}"))
+        say(escape_invisible(f"NOT COMPLETE: the same command must be run by {', '.join(names[:_MAX_NAMED])}{more}"))
 
 
 @command
@@ -139,7 +139,7 @@ def conformance(
     import trio
 
     from p2pledger.engine.storage.files import read_bounded
-    from p2pledger.primitives.text.display import visible
+    from p2pledger.primitives.text.display import escape_invisible
     from p2pledger.services.venues.checklist import Result
     from p2pledger.services.venues.conformance import check_venue
     from p2pledger.services.venues.fix_steps import FixOptions
@@ -154,6 +154,6 @@ def conformance(
         rows = [(one.name, "FAILED" if one.name in failed else one.result, one.found) for one in checks]
         print(table(("step", "", "found"), rows), flush=True)
         for check in filter(lambda check: check.advice, checks):
-            say(visible(f"  {check.name}: {check.advice}"))
+            say(escape_invisible(f"  {check.name}: {check.advice}"))
     if failed:
         raise SystemExit(ExitCode.FAILED)

@@ -11,15 +11,15 @@ import json
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.directory.signed_files import bytes_of
+from p2pledger.engine.directory.signed_files import parse_hex
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.text.saved_text import json_of
+from p2pledger.primitives.text.saved_text import parse_json_file
 
-_FILE: Final = "added.json"
+_RECORD_FILE: Final = "added.json"
 _SCHEMA: Final = "p2pledger.cluster.added/1"
 
 
@@ -35,17 +35,17 @@ class AddedNode:
 
     def save(self, folder: Path) -> None:
         values = {"schema": _SCHEMA, "key": self.key.hex(), "is_observer": self.is_observer}
-        write_durably(folder / _FILE, f"{json.dumps(values, indent=2)}\n".encode())
+        write_durably(folder / _RECORD_FILE, f"{json.dumps(values, indent=2)}\n".encode())
 
 
-def spare_directory(directory: Path, name: str) -> Path:
+def inactive_node_directory(directory: Path, name: str) -> Path:
     """Return the folder of a node that is not in the cluster at present."""
     return directory / "spare" / name
 
 
 def added_nodes(directory: Path) -> dict[str, AddedNode]:
     """Return the added nodes of a cluster or a snapshot, ordered by name. BadConfiguration for a damaged record."""
-    return {path.parent.name: _load(path) for path in sorted(directory.glob(f"nodes/*/{_FILE}"))}
+    return {path.parent.name: _load(path) for path in sorted(directory.glob(f"nodes/*/{_RECORD_FILE}"))}
 
 
 def cluster_nodes(directory: Path, genesis: Genesis) -> dict[str, Validator]:
@@ -56,9 +56,9 @@ def cluster_nodes(directory: Path, genesis: Genesis) -> dict[str, Validator]:
 
 def _load(path: Path) -> AddedNode:
     try:
-        values = json_of(read_bounded(path), str(path), "record of an added node", error=BadConfiguration)
+        values = parse_json_file(read_bounded(path), str(path), "record of an added node", error=BadConfiguration)
         if values["schema"] != _SCHEMA:
             raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
-        return AddedNode(bytes_of(values["key"], 32), bool(values["is_observer"]))
+        return AddedNode(parse_hex(values["key"], 32), bool(values["is_observer"]))
     except (OSError, KeyError, TypeError, ValueError) as error:
         raise BadConfiguration("the record of an added node cannot be read", where=str(path), why=str(error)) from None

@@ -14,22 +14,23 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.contacts import Contact, host_and_port
-from p2pledger.engine.directory.signed_files import bytes_of
+from p2pledger.engine.directory.signed_files import parse_hex
 from p2pledger.engine.network.transport.listening import is_wildcard
 from p2pledger.primitives.chain.genesis import ROLES
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.names import register_code, suggestion
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.names import register_code, suggest_name
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 
-__all__ = ["ANY_HOST", "KINDS", "Card", "cards_in", "read_small", "read_toml", "require_known", "toml_lines"]
+__all__ = ["read_toml", "require_known", "toml_lines"]
 
-KINDS: Final = ("validator", "regulator", "reader", "client")
-ANY_HOST: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
+INSTITUTION_KINDS: Final = ("validator", "regulator", "reader", "client")
+LOOPBACK_BY_WILDCARD: Final = {"0.0.0.0": "127.0.0.1", "::": "::1"}
 """Maps each wildcard listen address to the loopback address at which a local client reaches it."""
-_MOST_FILE_BYTES: Final = 48 * 2**20
+_MAX_FILE_BYTES: Final = 48 * 2**20
 _CARD_TYPES: Final[Mapping[str, Any]] = {
     **dict.fromkeys(("name", "kind", "member_key", "node_key", "address", "region"), str),
     **dict.fromkeys(("roles", "registers"), list[str]),
@@ -38,7 +39,7 @@ _CARD_TYPES: Final[Mapping[str, Any]] = {
 
 
 @dataclass(frozen=True, slots=True)
-class Card:
+class InstitutionCard:
     """An institution's public description.
 
     Keys are in hexadecimal; ``registers`` has the codes of the registers it keeps.
@@ -71,7 +72,7 @@ class Card:
         """The key, name, address and region of this validator's node."""
         return Contact(bytes.fromhex(self.node_key), self.name, *host_and_port(self.address), self.region)
 
-    def check(self) -> Card:
+    def check(self) -> InstitutionCard:
         """Validate the card. Raises BadConfiguration, naming the institution and the fault."""
         name = self.name
         if (
@@ -82,7 +83,7 @@ class Card:
         ):
             why = "a name must have 1 to 64 bytes, without a slash, a leading dot, or a space at either end"
             raise BadConfiguration(f"{name[:80]!r} is not a valid name for an institution", why=why)
-        require_known([self.kind], KINDS, f"{name}: kind")
+        require_known([self.kind], INSTITUTION_KINDS, f"{name}: kind")
         require_known(self.roles, ROLES, f"{name}: role")
         if len(set(self.roles)) < len(self.roles):
             raise BadConfiguration(f"{name} has a role twice")
@@ -91,7 +92,7 @@ class Card:
                 raise BadConfiguration(f"{name} is a {self.kind}, so its card must not have a {what}")
             try:
                 if is_needed:
-                    bytes_of(getattr(self, what), 32)
+                    parse_hex(getattr(self, what), 32)
             except ValueError as error:
                 raise BadConfiguration(f"the {what} of {name} is not a valid key", why=str(error)) from None
         if self.is_validator and not self.address:
@@ -110,7 +111,7 @@ class Card:
             raise BadConfiguration(f"{name}: {error.what}", why=error.why) from None
         return self
 
-    def unused(self) -> list[str]:
+    def unused_setting_warnings(self) -> list[str]:
         """Return a warning for each field that is set but has no effect for this kind of institution."""
         fields_given = {
             "weight": self.weight != 1 and not self.is_validator,
@@ -125,7 +126,7 @@ class Card:
         return "[[members]]\n" + toml_lines(told)
 
     @classmethod
-    def of(cls, table: Mapping[str, Any]) -> Card:
+    def of(cls, table: Mapping[str, Any]) -> InstitutionCard:
         """Build a card from a TOML table. Raises BadConfiguration as ``check`` does."""
         # A table that ``asdict`` made of a card has tuples.
         parsed = {name: list(value) if isinstance(value, tuple) else value for name, value in table.items()}
@@ -139,7 +140,7 @@ class Card:
         return cls(**values).check()
 
 
-def cards_in(values: Mapping[str, Any], where: str) -> tuple[Card, ...]:
+def parse_cards(values: Mapping[str, Any], where: str) -> tuple[InstitutionCard, ...]:
     """Return the cards in the ``[[members]]`` tables of a file."""
     tables = values.get("members")
     try:
@@ -147,7 +148,7 @@ def cards_in(values: Mapping[str, Any], where: str) -> tuple[Card, ...]:
             raise BadConfiguration(
                 "the file has no [[members]] table", hint="'p2pledger node init' writes a card.toml with one"
             )
-        return tuple(map(Card.of, tables))
+        return tuple(map(InstitutionCard.of, tables))
     except BadConfiguration as error:
         error.where = where
         raise
@@ -156,7 +157,7 @@ def cards_in(values: Mapping[str, Any], where: str) -> tuple[Card, ...]:
 def require_known(given: Collection[str], known: Collection[str], what: str) -> None:
     for name in given:
         if name not in known:
-            raise BadConfiguration(f"{what} {name!r} is not known", hint=suggestion(name, list(known)))
+            raise BadConfiguration(f"{what} {name!r} is not known", hint=suggest_name(name, list(known)))
 
 
 def toml_lines(values: Mapping[str, object]) -> str:
@@ -164,19 +165,22 @@ def toml_lines(values: Mapping[str, object]) -> str:
     return "".join(f"{name} = {toml_value(value)}\n" for name, value in values.items())
 
 
-def read_small(path: Path, what: str) -> bytes:
+def read_small_file(path: Path, what: str) -> bytes:
     """Read an untrusted file. Raises BadConfiguration if it is unreadable or far too large."""
     try:
         with path.open("rb") as file:
-            data = file.read(_MOST_FILE_BYTES + 1)
+            data = file.read(_MAX_FILE_BYTES + 1)
     except OSError as error:
         why = error.strerror or str(error)
         raise BadConfiguration(f"the {what} cannot be read", where=str(path), why=why, code="unreadable") from None
-    if len(data) > _MOST_FILE_BYTES:
+    if len(data) > _MAX_FILE_BYTES:
         raise BadConfiguration(f"this is not a {what}", where=str(path), why="it is too large")
     return data
 
 
 def read_toml(path: Path, what: str) -> dict[str, Any]:
-    text = text_of(read_small(path, what), str(path), error=BadConfiguration)
-    return toml_of(text, str(path), f"the {what}", error=BadConfiguration)
+    text = decode_text(read_small_file(path, what), str(path), error=BadConfiguration)
+    return parse_toml_file(text, str(path), f"the {what}", error=BadConfiguration)
+
+
+add_released_names(__name__)

@@ -12,10 +12,10 @@ import trio
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.keyfiles import KeyFile, load_keys
 from p2pledger.client.access.known_nodes import KnownNodes
-from p2pledger.client.access.remote import Remote, open_wallet
-from p2pledger.client.api.client import Client, Place
+from p2pledger.client.access.remote import RemoteNetwork, open_wallet
+from p2pledger.client.api.client import Client, Endpoint
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.engine.rpc.failover import SILENCE_S
+from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
 from p2pledger.engine.signers.stopping import stop_signers
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -49,17 +49,17 @@ async def connect(
     """
     keys = list(keys)
     if directory and not (host or port or genesis):
-        remote = Remote(Path(directory))
+        remote = RemoteNetwork(Path(directory))
         async with remote.connect(member, node) as client:
             if outbox:
                 client.keep_outbox(outbox)
-            keypairs = [*map(_keypair, keys), *remote.consortium.member_keys.values()]
+            keypairs = [*map(_load_keypair, keys), *remote.consortium.member_keys.values()]
             key_files = partial(load_keys, remote.directory)
             ledger = Ledger(client, keypairs, remote.ahead_ms, key_files=key_files, open_wallet=open_wallet)
-            async with _stopping_signers(ledger, keys, remote.consortium.node_keys.values()):
+            async with _stop_signers_on_exit(ledger, keys, remote.consortium.node_keys.values()):
                 yield ledger
         return
-    keypairs = [_keypair(key) for key in keys]
+    keypairs = [_load_keypair(key) for key in keys]
     if directory or not (host and port and genesis and keypairs):
         hint = "Give the directory of a cluster, or host, port, genesis and keys of a node"
         raise InvalidInput(
@@ -67,21 +67,21 @@ async def connect(
         )
     known = genesis if isinstance(genesis, Genesis) else load_genesis(Path(genesis))
     async with Client.connect(
-        host, port, known, keypairs[0], name=member or _owner(keys[0]), node_key=node_key
+        host, port, known, keypairs[0], name=member or _owner_name(keys[0]), node_key=node_key
     ) as client:
         if node_key is None:
-            first, nodes = Place(host, port, client.node.node_key), KnownNodes(known.network_id)
-            client.places, client.learn_places = lambda: nodes.places([first]), nodes.learn
-            with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
-                await nodes.learn(client)
+            first, nodes = Endpoint(host, port, client.node.node_key), KnownNodes(known.network_id)
+            client.endpoints, client.discover_endpoints = lambda: nodes.endpoints([first]), nodes.discover_from
+            with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
+                await nodes.discover_from(client)
         if outbox:
             client.keep_outbox(outbox)
-        async with _stopping_signers(ledger := Ledger(client, keypairs, open_wallet=open_wallet), keys):
+        async with _stop_signers_on_exit(ledger := Ledger(client, keypairs, open_wallet=open_wallet), keys):
             yield ledger
 
 
 @asynccontextmanager
-async def _stopping_signers(
+async def _stop_signers_on_exit(
     ledger: Ledger, given: Sequence[object], node_keys: Iterable[Keypair] = ()
 ) -> AsyncIterator[None]:
     """Stop the external signers that were loaded from key files when the block ends.
@@ -95,10 +95,10 @@ async def _stopping_signers(
         await stop_signers(keypair for keypair in loaded if not any(keypair is each for each in given))
 
 
-def _keypair(key: str | Path | Keypair) -> Keypair:
+def _load_keypair(key: str | Path | Keypair) -> Keypair:
     return key if isinstance(key, Keypair) else KeyFile.load(Path(key)).keypair
 
 
-def _owner(key: str | Path | Keypair) -> str:
+def _owner_name(key: str | Path | Keypair) -> str:
     """Return the owner's name from a key file, or "client" for a ``Keypair``."""
     return "client" if isinstance(key, Keypair) else KeyFile.load(Path(key)).name

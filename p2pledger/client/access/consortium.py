@@ -17,6 +17,7 @@ from dataclasses import field
 from pathlib import Path
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import cluster_nodes
 from p2pledger.client.access.directory import is_institution
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair, key_path, load_keys
@@ -29,26 +30,25 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, account_of_key, as_known, suggestion
+from p2pledger.primitives.names import account_of_key, genesis_account_id, match_known_name
+from p2pledger.primitives.names import suggest_name as suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 
 __all__ = [
     "BANK",
-    "BROKERS",
     "DEPOSITORIES",
     "Consortium",
     "MemberPlan",
     "load_genesis",
     "load_node_key",
     "node_directory",
-    "suggestion",
     "validator_names",
 ]
 
 DEPOSITORIES: Final = ("CCDC", "CSDC")
 BANK: Final = "ICBC"
-BROKERS: Final = 8
+BROKER_COUNT: Final = 8
 NETWORK_NAME: Final = "joint bond ledger"
 _SEEDED_TIME_MS: Final = 1_451_606_400_000
 """Time of a seeded genesis, 2016-01-01: it is fixed, so that equal seeds give equal networks."""
@@ -100,7 +100,7 @@ class Consortium:
         validators: int | Sequence[str] = 4,
         *,
         seed: int | None = None,
-        brokers: int = BROKERS,
+        brokers: int = BROKER_COUNT,
         members: Sequence[MemberPlan] = (),
         parameters: Parameters | None = None,
         profile: str = "",
@@ -117,15 +117,15 @@ class Consortium:
         ``time_ms``: the time of the genesis.
         """
         from p2pledger.client.access.development import (
-            chosen,
             development_parameters,
-            measured_difficulty,
-            money_of,
-            stakes_of,
+            initial_balances,
+            initial_stakes,
+            measure_difficulty,
+            resolve_profile_and_engine,
             with_overrides,
         )
 
-        profile, engine = chosen(profile, engine)
+        profile, engine = resolve_profile_and_engine(profile, engine)
         names = validator_names(validators) if isinstance(validators, int) else tuple(validators)
         for validator in names:
             if "/" in validator or validator.startswith("."):
@@ -145,7 +145,7 @@ class Consortium:
         node_keys = {validator: keypair("node", validator) for validator in names}
         member_keys = {plan: keypair("member", plan) for plan in plans}
         if parameters is None:
-            measured = {"difficulty": measured_difficulty()} if engine == "pow" and seed is None else {}
+            measured = {"difficulty": measure_difficulty()} if engine == "pow" and seed is None else {}
             parameters = development_parameters(profile, engine, len(names), **measured)
         if time_ms is None:
             time_ms = _SEEDED_TIME_MS if seed is not None else time.time_ns() // 1_000_000
@@ -165,8 +165,8 @@ class Consortium:
             parameters=with_overrides(engine, parameters, overrides) if overrides else parameters,
             profile=profile,
             engine=engine,
-            money=money_of(profile, engine, list(plans), node_keys),
-            stakes=stakes_of(engine, list(plans), node_keys),
+            money=initial_balances(profile, engine, list(plans), node_keys),
+            stakes=initial_stakes(engine, list(plans), node_keys),
             rules=rules,
         ).check()
         return cls(genesis, node_keys, member_keys, seed)
@@ -178,7 +178,7 @@ class Consortium:
         return tuple(seat.name for seat in seats)
 
     @property
-    def node_keys_by_genesis(self) -> dict[str, bytes]:
+    def genesis_node_keys(self) -> dict[str, bytes]:
         """The public node key of each validator, in the order of ``validators``."""
         keys = {seat.name: seat.key for seat in self.genesis.validators}
         return {name: keys[name] for name in self.validators}
@@ -188,14 +188,14 @@ class Consortium:
 
         Raises InvalidInput ``no_key``, or the errors of ``account``.
         """
-        if (known := as_known(member, self.member_keys)) in self.member_keys:
+        if (known := match_known_name(member, self.member_keys)) in self.member_keys:
             return self.member_keys[known]
         return self.keypairs(member)[0]
 
     def keypairs(self, member: str) -> list[Keypair]:
         """Return all local keys in a party's policy, or else the key file with its name. Errors as for ``keypair``."""
         found = self.keys_of(self.account(member))
-        if not found and (known := as_known(member, self.member_keys)) in self.member_keys:
+        if not found and (known := match_known_name(member, self.member_keys)) in self.member_keys:
             found = [self.member_keys[known]]
         if not found:
             hint = "Put its key file into keys/, or let its owner sign a draft"
@@ -215,25 +215,25 @@ class Consortium:
     def account(self, member: str) -> bytes:
         """Return the account of a name, as ``Names.find_account`` does. InvalidInput ``unknown_member``."""
         founders = {name: account for account, name in self._names.items()}
-        if (known := as_known(member, founders)) in founders:
+        if (known := match_known_name(member, founders)) in founders:
             return founders[known]
         names = self.resolver(member) if self.resolver else Names(self.parties())
-        known = as_known(member, self.member_keys)
+        known = match_known_name(member, self.member_keys)
         has_key = known in self.member_keys
         # A member keeps its first name after a renaming. Without a ledger to ask, every key is taken for a member's.
-        if has_key and (not names.accounts or names.party_name(account_named(known))):
-            return account_named(known)
+        if has_key and (not names.accounts or names.party_name(genesis_account_id(known))):
+            return genesis_account_id(known)
         if account := names.find_account(member):
             return account
-        hint = suggestion(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
+        hint = suggest_name(member, list(dict.fromkeys([*founders, *(names.accounts or self.member_keys)])))
         if has_key:
             hint = "A key of this name is here, but no party has the name (see 'p2pledger docs integrating/keys')"
         raise InvalidInput(f"there is no member {member!r}", hint=hint, code="unknown_member")
 
     def session_name(self, member: str) -> str:
         """Return the name that a party presents to a node: its member name, or else its account in hexadecimal."""
-        name, account = as_known(member, self.member_keys), self.account(member)
-        return name if account == account_named(name) and len(name.encode()) <= 64 else account.hex()
+        name, account = match_known_name(member, self.member_keys), self.account(member)
+        return name if account == genesis_account_id(name) and len(name.encode()) <= 64 else account.hex()
 
     def name_of(self, account: bytes) -> str:
         """Return the member's name, or the account in hexadecimal."""
@@ -326,3 +326,6 @@ def load_genesis(directory: Path) -> Genesis:
             hint = f"Name a network's directory, or its {GENESIS_FILE}"
             raise BadConfiguration("this file is not a genesis", where=str(path), hint=hint) from None
         raise BadConfiguration("the genesis is damaged", where=str(path), why=str(fault)) from None
+
+
+add_released_names(__name__)

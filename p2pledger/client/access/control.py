@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.access.directory import ClusterState, refuse_institution
+from p2pledger.client.access.directory import ClusterState, require_not_institution
 from p2pledger.engine import system
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import parse_json
@@ -52,11 +52,13 @@ async def read_line(stream: trio.abc.ReceiveStream, unread: bytearray | None = N
 
 def running_state(directory: Path) -> ClusterState:
     """Return the running cluster's state. Raises InvalidInput ``not_running``, naming any leftover nodes."""
-    refuse_institution(directory)
+    require_not_institution(directory)
     state = ClusterState.load(directory)
     if state is None or not state.supervisor.is_alive:
         left = (
-            [f"{node.name} (process {node.process.pid})" for node in state.leftovers if node.process] if state else []
+            [f"{node.name} (process {node.process.pid})" for node in state.orphaned_nodes if node.process]
+            if state
+            else []
         )
         raise InvalidInput(
             "no cluster is running here",

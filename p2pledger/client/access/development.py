@@ -22,26 +22,18 @@ from math import ceil
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis, Money, Stake, default_engine
 from p2pledger.primitives.chain.parameters import SLOTS_PER_BLOCK, Parameters
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.names import account_of_key, genesis_account_id
 
-__all__ = [
-    "STAKED",
-    "block_ms",
-    "chosen",
-    "development_parameters",
-    "measured_difficulty",
-    "money_of",
-    "needed_weight",
-    "stakes_of",
-]
+__all__ = ["block_ms", "development_parameters"]
 
-STAKED: Final = ("pos", "dpos")
+STAKED_ENGINES: Final = ("pos", "dpos")
 """The engines in which stake decides who produces blocks."""
 _BLOCK_INTERVAL_MS: Final = 5
 """The minimum time between Simplex blocks. A view usually takes longer, so the load determines the block rate."""
@@ -53,24 +45,29 @@ _FINALITY_DEPTH: Final = 12
 _DIFFICULTY_WINDOW: Final = 30
 _INITIAL_DIFFICULTY: Final = 2**21
 """The difficulty of a seeded network, whose genesis must not depend on the machine: about 0.2 s of one core."""
-_MONEY: Final = 10**9
+_INITIAL_BALANCE: Final = 10**9
 _VALIDATOR_STAKE: Final = 1_000_000
-_POS_ROWS: Final = 4
+_POS_STAKES_PER_VALIDATOR: Final = 4
 """The number of stakes per validator under proof of stake.
 
 When one stake wins, the others keep ageing, so blocks come evenly.
 """
 _MEMBER_STAKE: Final = 100_000
-_LEAST_FEE: Final = 1
+_MIN_FEE: Final = 1
 _BLOCK_REWARD: Final = 1_000
-_MEASURED_HASHES: Final = 1 << 19
-_MIN_TO_TRADE: Final = {"replay_window": 20, "max_operations": 3, "max_signatures": 2, "max_transaction_bytes": 640}
+_CALIBRATION_HASHES: Final = 1 << 19
+_MIN_PARAMETERS_FOR_TRADING: Final = {
+    "replay_window": 20,
+    "max_operations": 3,
+    "max_signatures": 2,
+    "max_transaction_bytes": 640,
+}
 """The minimum parameter values. Below them, the ledger's opening or an ordinary trade is refused."""
 _MAX_FINALITY_S: Final = 86_400
-_SETTLING_S: Final = 10.0
+_SETTLEMENT_MARGIN_S: Final = 10.0
 
 
-def chosen(profile: str, engine: str) -> tuple[str, str]:
+def resolve_profile_and_engine(profile: str, engine: str) -> tuple[str, str]:
     """Return the profile and the engine, with defaults for empty ones. Raises InvalidInput for an unknown name."""
     profile = profile or "consortium"
     if profile not in PROFILES:
@@ -80,11 +77,11 @@ def chosen(profile: str, engine: str) -> tuple[str, str]:
     return profile, engine or default_engine(profile)
 
 
-def measured_difficulty(block_ms: int = _BLOCK_MS) -> int:
+def measure_difficulty(block_ms: int = _BLOCK_MS) -> int:
     """Return the hashes that all cores of this machine compute in one block time, as an initial difficulty."""
     began_s = time.perf_counter()
-    core.pow_search(b"p2pledger", 0, _MEASURED_HASHES, 0)
-    per_s = _MEASURED_HASHES / max(time.perf_counter() - began_s, 1e-6)
+    core.pow_search(b"p2pledger", 0, _CALIBRATION_HASHES, 0)
+    per_s = _CALIBRATION_HASHES / max(time.perf_counter() - began_s, 1e-6)
     return max(1, round(per_s * len(system.usable_cores()) * block_ms / 1000))
 
 
@@ -106,9 +103,9 @@ def development_parameters(
             difficulty_window=_DIFFICULTY_WINDOW,
         )
     if engine == "pos":  # Stakes win in turn. A higher cap would only let a resting minority outweigh the others.
-        parameters = replace(parameters, coin_age_cap=_POS_ROWS * validators)
+        parameters = replace(parameters, coin_age_cap=_POS_STAKES_PER_VALIDATOR * validators)
     if profile == "public":
-        parameters = replace(parameters, least_fee=_LEAST_FEE, block_reward=_BLOCK_REWARD)
+        parameters = replace(parameters, least_fee=_MIN_FEE, block_reward=_BLOCK_REWARD)
     return parameters
 
 
@@ -127,10 +124,10 @@ def finality_s(engine: str, parameters: Parameters) -> float:
 def with_overrides(engine: str, parameters: Parameters, overrides: Mapping[str, int]) -> Parameters:
     """Apply a user's overrides.
 
-    Raises like ``Parameters.overridden``, and also if the network could then settle no trade.
+    Raises like ``Parameters.with_overrides``, and also if the network could then settle no trade.
     """
-    changed = parameters.overridden(overrides)
-    minimums = {name: least for name, least in _MIN_TO_TRADE.items() if name in overrides}
+    changed = parameters.with_overrides(overrides)
+    minimums = {name: least for name, least in _MIN_PARAMETERS_FOR_TRADING.items() if name in overrides}
     for name, least in (minimums | {"lane_bytes": changed.max_batch_bytes}).items():
         if getattr(changed, name) < least:
             raise BadConfiguration(
@@ -139,56 +136,63 @@ def with_overrides(engine: str, parameters: Parameters, overrides: Mapping[str, 
     names = "block_interval_ms" if engine == "simplex" else "slot_ms and finality_depth"
     if finality_s(engine, changed) > _MAX_FINALITY_S:
         raise BadConfiguration("a block would take more than a day to become final", hint=f"Lower {names}")
-    if engine == "pow" and overrides.get("initial_difficulty", 0) > measured_difficulty(1000 * _MAX_FINALITY_S):
+    if engine == "pow" and overrides.get("initial_difficulty", 0) > measure_difficulty(1000 * _MAX_FINALITY_S):
         raise BadConfiguration(
             "this machine would need more than a day to mine a block", hint="Lower initial_difficulty"
         )
     return changed
 
 
-def lasting(engine: str, parameters: Parameters, seconds: float) -> Parameters:
+def widen_replay_window(engine: str, parameters: Parameters, seconds: float) -> Parameters:
     """Widen the replay window if needed, so that trades signed before a run of ``seconds`` do not expire during it."""
     min_block_ms = parameters.block_interval_ms if engine == "simplex" else block_ms(engine, parameters) / 2
     # Trades are signed for nine tenths of the window.
-    heights = ceil((seconds + _SETTLING_S) * 1000 / min_block_ms / 0.9)
+    heights = ceil((seconds + _SETTLEMENT_MARGIN_S) * 1000 / min_block_ms / 0.9)
     return replace(parameters, replay_window=max(parameters.replay_window, heights))
 
 
-def money_of(profile: str, engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]) -> tuple[Money, ...]:
+def initial_balances(
+    profile: str, engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]
+) -> tuple[Money, ...]:
     """Return the initial balances of native money.
 
     Members get some if there are fees or stakes, and nodes if there are fees.
     """
-    accounts = [account_named(member) for member in members] if profile == "public" or engine in STAKED else []
+    accounts = (
+        [genesis_account_id(member) for member in members] if profile == "public" or engine in STAKED_ENGINES else []
+    )
     if profile == "public":
         accounts += [account_of_key(keypair.public_key) for keypair in node_keys.values()]
-    return tuple(Money(account, _MONEY) for account in accounts)
+    return tuple(Money(account, _INITIAL_BALANCE) for account in accounts)
 
 
-def stakes_of(engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]) -> tuple[Stake, ...]:
+def initial_stakes(engine: str, members: Sequence[str], node_keys: Mapping[str, Keypair]) -> tuple[Stake, ...]:
     """Return the initial stakes. Every validator stakes; under dpos, the other members delegate to them in turn."""
-    if engine not in STAKED:
+    if engine not in STAKED_ENGINES:
         return ()
     keys = [keypair.public_key for keypair in node_keys.values()]
-    rows = _POS_ROWS if engine == "pos" else 1
+    rows = _POS_STAKES_PER_VALIDATOR if engine == "pos" else 1
     stakes = [
-        Stake(account_named(name), _VALIDATOR_STAKE // rows, node_keys[name].public_key)
+        Stake(genesis_account_id(name), _VALIDATOR_STAKE // rows, node_keys[name].public_key)
         for name in node_keys
         for _ in range(rows)
     ]
     if engine == "dpos":
         others = [member for member in members if member not in node_keys]
         stakes += [
-            Stake(account_named(member), _MEMBER_STAKE, keys[number % len(keys)])
+            Stake(genesis_account_id(member), _MEMBER_STAKE, keys[number % len(keys)])
             for number, member in enumerate(others)
         ]
     return tuple(stakes)
 
 
-def needed_weight(genesis: Genesis, validators: Validators | None = None) -> int:
+def weight_for_finality(genesis: Genesis, validators: Validators | None = None) -> int:
     """Return the validator weight that must be running for trades to become final.
 
     Under pow and pos one producer is enough, though slower. Other engines need more than two thirds.
     ``validators`` are those in force, by default the founders.
     """
     return 1 if genesis.engine in ("pow", "pos") else (validators or genesis.validator_set).quorum
+
+
+add_released_names(__name__)

@@ -27,30 +27,19 @@ from dataclasses import asdict
 from pathlib import Path
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.text.saved_text import json_of
+from p2pledger.primitives.text.saved_text import parse_json_file
 
-__all__ = [
-    "CARD_FILE",
-    "ClusterState",
-    "NodeState",
-    "ProcessIdentity",
-    "Usage",
-    "is_cluster",
-    "is_institution",
-    "refuse_foreign",
-    "refuse_institution",
-    "trouble_of",
-    "usage_of",
-]
+__all__ = ["CARD_FILE", "ClusterState", "NodeState", "ProcessIdentity", "is_cluster", "is_institution", "usage_of"]
 
 CARD_FILE: Final = "card.toml"
 STATE_FILE: Final = "cluster.json"
 STATE_SCHEMA: Final = "p2pledger.cluster/1"
-_OWN_FILES: Final = frozenset(
+_CLUSTER_FILES: Final = frozenset(
     {
         "genesis.bin",
         "genesis.bin.partial",
@@ -99,19 +88,19 @@ class ProcessIdentity:
 
 
 @dataclass(frozen=True, slots=True)
-class Usage:
+class ResourceUsage:
     """A process's processor time so far, and its present memory use."""
 
     cpu_s: float = 0.0
     rss_mib: float = 0.0
 
 
-def usage_of(pid: int) -> Usage:
+def usage_of(pid: int) -> ResourceUsage:
     """Return a process's resource usage, or zeros if it has ended."""
     status = system.process_status(pid)
     if status is None or status.is_zombie:
-        return Usage()
-    return Usage(status.cpu_s, status.resident_bytes / 2**20)
+        return ResourceUsage()
+    return ResourceUsage(status.cpu_s, status.resident_bytes / 2**20)
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,7 +127,7 @@ class NodeState:
         return self.process is not None and self.process.is_alive
 
 
-def trouble_of(nodes: Iterable[NodeState]) -> str:
+def describe_node_faults(nodes: Iterable[NodeState]) -> str:
     """Describe the nodes that are not running, and why. Return "" if all are running."""
     return " | ".join(
         node.failure or f"node {node.name} is {node.state}"
@@ -161,7 +150,7 @@ class ClusterState:
     """How far the clocks of all nodes are ahead of the machine's; negative after a start date in the past."""
 
     @property
-    def leftovers(self) -> tuple[NodeState, ...]:
+    def orphaned_nodes(self) -> tuple[NodeState, ...]:
         """The nodes that are still running although their supervisor has ended."""
         return () if self.supervisor.is_alive else tuple(node for node in self.nodes if node.is_alive)
 
@@ -180,7 +169,7 @@ class ClusterState:
         except OSError as error:
             why = error.strerror or str(error)
             raise BadConfiguration("the state of the cluster cannot be read", where=str(path), why=why) from None
-        values = json_of(data, str(path), "state of a cluster", error=BadConfiguration)
+        values = parse_json_file(data, str(path), "state of a cluster", error=BadConfiguration)
         try:
             if values["schema"] != STATE_SCHEMA:
                 raise ValueError(f"its schema is {values['schema']!r}, not {STATE_SCHEMA!r}")
@@ -226,7 +215,7 @@ def is_institution(directory: Path) -> bool:
     return (directory / CARD_FILE).is_file()
 
 
-def refuse_institution(directory: Path) -> None:
+def require_not_institution(directory: Path) -> None:
     """Raise BadConfiguration if a command for whole clusters is given the directory of one institution."""
     if is_institution(directory):
         hint = "Its commands are listed by: p2pledger node --help"
@@ -238,14 +227,14 @@ def refuse_institution(directory: Path) -> None:
         )
 
 
-def refuse_foreign(directory: Path) -> None:
+def require_no_foreign_files(directory: Path) -> None:
     """Raise BadConfiguration if the directory has unrelated files, so that a cluster never mixes its own with them."""
-    refuse_institution(directory)
+    require_not_institution(directory)
     if directory.exists() and not directory.is_dir():
         raise BadConfiguration(f"{directory} is not a directory", hint="Choose another with --directory")
     if not directory.exists() or is_cluster(directory):
         return
-    if strangers := sorted(path.name for path in directory.iterdir() if path.name not in _OWN_FILES):
+    if strangers := sorted(path.name for path in directory.iterdir() if path.name not in _CLUSTER_FILES):
         raise BadConfiguration(
             "the directory is not empty and holds no cluster",
             where=str(directory),
@@ -253,3 +242,6 @@ def refuse_foreign(directory: Path) -> None:
             hint="Choose an empty or a new directory",
             code="foreign_directory",
         )
+
+
+add_released_names(__name__)

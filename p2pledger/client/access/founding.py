@@ -16,30 +16,39 @@ from functools import cached_property
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.client.access.cards import Card, cards_in, read_small, read_toml, toml_lines
-from p2pledger.client.access.development import STAKED, chosen
-from p2pledger.engine.directory.signed_files import approvals_of, approvals_text
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_small_file, read_toml, toml_lines
+from p2pledger.client.access.development import STAKED_ENGINES, resolve_profile_and_engine
+from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
-from p2pledger.primitives.chain.parameters import Parameters, refuse_voted_only, unused_under
+from p2pledger.primitives.chain.parameters import Parameters, reject_vote_only_parameters, unused_parameter_warnings
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.hashing import FOUNDING_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.text.saved_text import json_of, text_value, toml_of
+from p2pledger.primitives.text.saved_text import parse_json_file, parse_toml_file, require_text
 from p2pledger.primitives.text.toml_tables import TomlTable
 
-__all__ = ["Founding", "Signature", "agreed"]
+__all__ = ["Signature"]
 
 _SCHEMA: Final = "p2pledger.founding/1"
 _SIGNATURE_SCHEMA: Final = "p2pledger.founding.signature/1"
-_HEAD: Final = {"name": str, "time_ms": int, "profile": str, "engine": str, "rules": int, "money": int, "stake": int}
-_MONEY: Final = 10**9
-_STAKE: Final = 10**6
-_MOST_NAMED: Final = 5
+_TOP_LEVEL_FIELDS: Final = {
+    "name": str,
+    "time_ms": int,
+    "profile": str,
+    "engine": str,
+    "rules": int,
+    "money": int,
+    "stake": int,
+}
+_INITIAL_BALANCE: Final = 10**9
+_INITIAL_STAKE: Final = 10**6
+_MAX_SHOWN_DIFFERENCES: Final = 5
 _MIN_TRANSACTION_BYTES: Final = 512
 _MIN_REPLAY_WINDOW: Final = 8
 _MIN_TIMEOUT_CAP_MS: Final = 100
@@ -48,7 +57,7 @@ _MAX_AHEAD_MS: Final = 3_600_000
 
 
 @dataclass(frozen=True)
-class Founding:
+class FoundingFile:
     """A founding file: the founders' cards and the settings of a new network.
 
     ``money`` is the initial native money of each founder and validator node, and ``stake`` the stake per unit of
@@ -63,27 +72,29 @@ class Founding:
     money: int
     stake: int
     parameters: Parameters
-    members: tuple[Card, ...]
+    members: tuple[InstitutionCard, ...]
 
     @classmethod
-    def make(cls, head: Mapping[str, Any], parameters: Mapping[str, Any], members: Sequence[Card]) -> Founding:
+    def make(
+        cls, head: Mapping[str, Any], parameters: Mapping[str, Any], members: Sequence[InstitutionCard]
+    ) -> FoundingFile:
         """Build a founding file.
 
         ``head`` has the file's top-level fields, of which ``name`` and ``time_ms`` are required. Raises
         BadConfiguration unless the genesis is valid.
         """
-        table = TomlTable(head, error=BadConfiguration).check_keys(_HEAD)
-        for name, kind in _HEAD.items():
+        table = TomlTable(head, error=BadConfiguration).check_keys(_TOP_LEVEL_FIELDS)
+        for name, kind in _TOP_LEVEL_FIELDS.items():
             value = table.get(name, kind, None if name in ("name", "time_ms") else kind())
             if not (0 <= value < 2**63 if isinstance(value, int) else str(value).isprintable()):
                 wanted = "a string of one line" if kind is str else "a whole number that is not negative"
                 table.refuse(f"{name} must be {wanted}")
         try:
-            refuse_voted_only(parameters)
+            reject_vote_only_parameters(parameters)
         except InvalidInput as error:
             raise BadConfiguration(error.what, hint=error.hint) from None
         TomlTable(parameters, label="[parameters]", error=BadConfiguration).check_keys(asdict(Parameters()))
-        profile, engine = chosen(head.get("profile", ""), head.get("engine", ""))
+        profile, engine = resolve_profile_and_engine(head.get("profile", ""), head.get("engine", ""))
         usual = Parameters(least_fee=1, block_reward=1_000) if profile == "public" else Parameters()
         founding = cls(
             head["name"],
@@ -91,8 +102,8 @@ class Founding:
             profile,
             engine,
             head.get("rules", NEWEST_RULES),
-            head.get("money", _MONEY if profile == "public" or engine in STAKED else 0),
-            head.get("stake", _STAKE if engine in STAKED else 0),
+            head.get("money", _INITIAL_BALANCE if profile == "public" or engine in STAKED_ENGINES else 0),
+            head.get("stake", _INITIAL_STAKE if engine in STAKED_ENGINES else 0),
             replace(usual, **parameters),
             tuple(sorted(members, key=lambda card: card.name)),
         )
@@ -119,42 +130,42 @@ class Founding:
         self.genesis.check()
 
     @classmethod
-    def of(cls, values: Mapping[str, Any], where: str) -> Founding:
+    def of(cls, values: Mapping[str, Any], where: str) -> FoundingFile:
         head = {name: value for name, value in values.items() if name not in ("schema", "parameters", "members")}
         try:
             if values.get("schema") != _SCHEMA:
                 hint = "Write one with: p2pledger network genesis draft"
                 raise BadConfiguration("this is not a founding file", why=f"its schema is not {_SCHEMA}", hint=hint)
             parameters = TomlTable(values, error=BadConfiguration).get("parameters", dict, {})
-            return cls.make(head, parameters, cards_in(values, where))
+            return cls.make(head, parameters, parse_cards(values, where))
         except InvalidInput as error:
             error.where = where
             raise
 
     @classmethod
-    def load(cls, path: Path) -> Founding:
+    def load(cls, path: Path) -> FoundingFile:
         return cls.of(read_toml(path, "founding file"), str(path))
 
     @classmethod
-    def parse(cls, text: str, where: str) -> Founding:
-        return cls.of(toml_of(text, where, "the founding file", error=BadConfiguration), where)
+    def parse(cls, text: str, where: str) -> FoundingFile:
+        return cls.of(parse_toml_file(text, where, "the founding file", error=BadConfiguration), where)
 
     @property
-    def validators(self) -> list[Card]:
+    def validators(self) -> list[InstitutionCard]:
         return [card for card in self.members if card.is_validator]
 
     @cached_property
     def text(self) -> str:
         """The canonical text. Changing any byte of its format invalidates existing signatures."""
-        head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _HEAD}})
-        parameters = "[parameters]\n" + toml_lines(self.parameters.stated())
+        head = toml_lines({"schema": _SCHEMA, **{name: getattr(self, name) for name in _TOP_LEVEL_FIELDS}})
+        parameters = "[parameters]\n" + toml_lines(self.parameters.values_by_name())
         return "\n".join([head, parameters, *(card.toml() for card in self.members)])
 
     @cached_property
     def genesis(self) -> Genesis:
         cards = self.members
         seats = tuple(Validator(bytes.fromhex(card.node_key), card.weight, card.name) for card in self.validators)
-        accounts = [account_named(card.name) for card in cards] + [account_of_key(seat.key) for seat in seats]
+        accounts = [genesis_account_id(card.name) for card in cards] + [account_of_key(seat.key) for seat in seats]
         return Genesis(
             self.name,
             self.time_ms,
@@ -165,7 +176,9 @@ class Founding:
             self.profile,
             self.engine,
             tuple(Money(account, self.money) for account in accounts if self.money),
-            tuple(Stake(account_named(seat.name), self.stake * seat.weight, seat.key) for seat in seats if self.stake),
+            tuple(
+                Stake(genesis_account_id(seat.name), self.stake * seat.weight, seat.key) for seat in seats if self.stake
+            ),
             self.rules,
         )
 
@@ -174,7 +187,7 @@ class Founding:
         """The message that founders sign."""
         return FOUNDING_TAG + tagged_hash(FOUNDING_TAG, self.genesis.hash + self.text.encode())
 
-    def signed_by(self, own: Card, keypairs: Sequence[Keypair]) -> Signature:
+    def sign_as_founder(self, own: InstitutionCard, keypairs: Sequence[Keypair]) -> Signature:
         """Sign the file as the founder whose card is ``own``.
 
         Raises InvalidInput unless the file lists that card unchanged, apart from its weight.
@@ -192,7 +205,7 @@ class Founding:
             )
         return Signature(own.name, self.text, {keypair.public_key: keypair.sign(self.message) for keypair in keypairs})
 
-    def unsigned(self, signatures: Mapping[bytes, bytes]) -> list[str]:
+    def missing_signers(self, signatures: Mapping[bytes, bytes]) -> list[str]:
         """Return the names of the founders whose signatures are missing or invalid."""
 
         def has_signed(key: bytes) -> bool:
@@ -204,7 +217,7 @@ class Founding:
             if not all(has_signed(bytes.fromhex(key)) for key in (card.member_key, card.node_key) if key)
         ]
 
-    def risks(self, now_ms: int) -> list[str]:
+    def risk_warnings(self, now_ms: int) -> list[str]:
         """Return a sentence for each setting that could leave the network unable to make blocks or to vote."""
         given = self.parameters
         least_cap_ms = max(_MIN_TIMEOUT_CAP_MS, 2 * given.block_interval_ms)
@@ -231,20 +244,22 @@ class Founding:
         )
         return [sentence for applies, sentence in checks if applies]
 
-    def unused(self) -> list[str]:
+    def unused_setting_warnings(self) -> list[str]:
         """Return a sentence for each setting that has no effect."""
         given, usual = asdict(self.parameters), asdict(Parameters())
-        found = unused_under(self.engine, [name for name in given if given[name] != usual[name]])
-        if self.stake and self.engine not in STAKED:
+        found = unused_parameter_warnings(self.engine, [name for name in given if given[name] != usual[name]])
+        if self.stake and self.engine not in STAKED_ENGINES:
             found.append(f"stake only locks money under {self.engine}")
         if given["halving_blocks"] and not given["block_reward"]:
             found.append("halving_blocks has no effect without block_reward")
-        return found + [sentence for card in self.members for sentence in card.unused()]
+        return found + [sentence for card in self.members for sentence in card.unused_setting_warnings()]
 
-    def differences(self, other: Founding) -> list[str]:
+    def differences(self, other: FoundingFile) -> list[str]:
         """Describe each field in which this founding file differs from another."""
         mine, theirs = ({card.name: asdict(card) for card in one.members} for one in (self, other))
-        heads = [{name: getattr(one, name) for name in _HEAD} | asdict(one.parameters) for one in (self, other)]
+        heads = [
+            {name: getattr(one, name) for name in _TOP_LEVEL_FIELDS} | asdict(one.parameters) for one in (self, other)
+        ]
         found = [*_differences(*heads)]
         found += [f"{name} is {'added' if name in mine else 'left out'}" for name in sorted(mine.keys() ^ theirs)]
         for name in sorted(mine.keys() & theirs):
@@ -273,20 +288,22 @@ class Signature:
 
     @classmethod
     def load(cls, path: Path) -> Signature:
-        values = json_of(read_small(path, "signature file"), str(path), "signature file", error=BadConfiguration)
+        values = parse_json_file(
+            read_small_file(path, "signature file"), str(path), "signature file", error=BadConfiguration
+        )
         try:
             if not isinstance(values, dict) or values.get("schema") != _SIGNATURE_SCHEMA:
                 raise ValueError(f"its schema is not {_SIGNATURE_SCHEMA}")
-            founder, text = (text_value(values.get(name), name) for name in ("founder", "founding"))
+            founder, text = (require_text(values.get(name), name) for name in ("founder", "founding"))
             if not founder.isprintable():
                 raise ValueError(f"{founder!r} is not a valid name")
-            return cls(founder, text, dict(approvals_of(values.get("signatures"))))
+            return cls(founder, text, dict(parse_approvals(values.get("signatures"))))
         except ValueError as error:
             hint = "Each founder writes one with: p2pledger network genesis sign"
             raise BadConfiguration("this is not a signature file", where=str(path), why=str(error), hint=hint) from None
 
 
-def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, bytes]:
+def verify_founder_signatures(founding: FoundingFile, signatures: Sequence[Signature]) -> dict[bytes, bytes]:
     """Verify the signatures of all founders, and return them by public key.
 
     Raises P2PLedgerError ``founders_disagree``, ``not_a_founder``, ``bad_signature`` or ``signature_missing``, naming
@@ -299,9 +316,11 @@ def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, b
     if others:
         told = []
         for text, names in others.items():
-            found = Founding.parse(text, f"the signature of {names[0]}").differences(founding) or ["the layout differs"]
-            more = [f"{len(found) - _MOST_NAMED} more"] if len(found) > _MOST_NAMED else []
-            told.append(f"{', '.join(names)} signed a file in which {'; '.join(found[:_MOST_NAMED] + more)}")
+            found = FoundingFile.parse(text, f"the signature of {names[0]}").differences(founding) or [
+                "the layout differs"
+            ]
+            more = [f"{len(found) - _MAX_SHOWN_DIFFERENCES} more"] if len(found) > _MAX_SHOWN_DIFFERENCES else []
+            told.append(f"{', '.join(names)} signed a file in which {'; '.join(found[:_MAX_SHOWN_DIFFERENCES] + more)}")
         hint = "Agree on one file, and let those who signed another sign again"
         raise P2PLedgerError(
             "the founders have signed different founding files",
@@ -314,10 +333,13 @@ def agreed(founding: Founding, signatures: Sequence[Signature]) -> dict[bytes, b
     if strangers := sorted(given - keys.keys()):
         raise P2PLedgerError(f"not among the founders: {', '.join(strangers)}", code="not_a_founder")
     by_key = {key: made for one in signatures for key, made in one.by_key.items() if key.hex() in keys[one.founder]}
-    missing, hint = founding.unsigned(by_key), "Each signs on its own machine: p2pledger network genesis sign"
+    missing, hint = founding.missing_signers(by_key), "Each signs on its own machine: p2pledger network genesis sign"
     if forged := [name for name in missing if name in given]:
         raise P2PLedgerError(f"the signature of {', '.join(forged)} is not valid", hint=hint, code="bad_signature")
     if missing:
         what = f"signatures are missing from {len(missing)} of {len(keys)} founders: {', '.join(missing)}"
         raise P2PLedgerError(what, hint=hint, code="signature_missing")
     return by_key
+
+
+add_released_names(__name__)

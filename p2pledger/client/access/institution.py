@@ -19,8 +19,9 @@ from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import cluster_nodes
-from p2pledger.client.access.cards import Card, cards_in, read_toml
+from p2pledger.client.access.cards import InstitutionCard, parse_cards, read_toml
 from p2pledger.client.access.consortium import load_genesis, node_directory
 from p2pledger.client.access.directory import CARD_FILE, is_cluster, is_institution
 from p2pledger.client.access.keyfiles import KeyFile
@@ -39,8 +40,8 @@ from p2pledger.engine.directory.config import load_genesis as load_node_genesis
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.directory.restore_detection import mark_original
 from p2pledger.engine.network.transport.listening import local_host
-from p2pledger.engine.rpc.connection import Place
-from p2pledger.engine.signers.passphrases import for_new_key
+from p2pledger.engine.rpc.connection import Endpoint
+from p2pledger.engine.signers.passphrases import passphrase_for_new_key
 from p2pledger.engine.storage.files import sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.genesis import Genesis
@@ -52,22 +53,22 @@ from p2pledger.primitives.keys import Keypair
 if TYPE_CHECKING:
     from p2pledger.engine.signers.hardware import Pkcs11Token
 
-__all__ = ["NETWORK_JSON", "Institution", "filling", "stop_hint", "stored_nodes"]
+__all__ = ["NETWORK_JSON", "Institution", "stop_hint", "stored_nodes"]
 
 NETWORK_JSON: Final = "network.json"
-_LISTEN: Final = "127.0.0.1:7400"
+_DEFAULT_LISTEN_ADDRESS: Final = "127.0.0.1:7400"
 
 
 @dataclass(frozen=True, slots=True)
 class Institution:
     directory: Path
-    card: Card
+    card: InstitutionCard
 
     @classmethod
     def make(
         cls,
         directory: Path,
-        card: Card,
+        card: InstitutionCard,
         *,
         listen: str = "",
         member_key: Path | None = None,
@@ -96,9 +97,11 @@ class Institution:
                 f"{card.name} has no role, so it is not a member and cannot keep a register", code="usage"
             )
         folder = node_directory(directory, card.name)
-        config = ServerConfig(folder, card.name, *host_and_port(listen or card.address or _LISTEN), **settings)
+        config = ServerConfig(
+            folder, card.name, *host_and_port(listen or card.address or _DEFAULT_LISTEN_ADDRESS), **settings
+        )
         config = replace(config, address=card.address, region=card.region, read_only=not card.is_validator).check()
-        with filling(directory):
+        with populate_empty_directory(directory):
             if token is not None and card.is_member and not member_key:
                 member = KeyFile(card.name, token.generate_for(card.name, "member"))
                 card = replace(card, member_key=member.keypair.public_key.hex())
@@ -108,15 +111,15 @@ class Institution:
             made = cls(directory, card)
             made.member_key_file.parent.mkdir(mode=0o700)
             if member_key:
-                made.take_member_key(member_key)
+                made.import_member_key(member_key)
             elif card.is_member:
-                member.save(made.member_key_file, for_new_key(made.member_key_file) if encrypt else None)
+                member.save(made.member_key_file, passphrase_for_new_key(made.member_key_file) if encrypt else None)
             if card.has_node:
                 folder.mkdir(mode=0o700, parents=True)
                 sync_directory(folder.parent)
                 if encrypt or node.is_external:
                     KeyFile(card.name, node).save(
-                        folder / KEY_FILE, for_new_key(folder / KEY_FILE) if encrypt else None
+                        folder / KEY_FILE, passphrase_for_new_key(folder / KEY_FILE) if encrypt else None
                     )
                 else:
                     write_keypair(folder, node)
@@ -137,13 +140,13 @@ class Institution:
                 "there is no institution here", where=str(directory), hint=hint, code="no_institution"
             )
         path = directory / CARD_FILE
-        return cls(directory, cards_in(read_toml(path, "card"), str(path))[0])
+        return cls(directory, parse_cards(read_toml(path, "card"), str(path))[0])
 
     def save_card(self) -> None:
         write_durably(self.directory / CARD_FILE, self.card.toml().encode())
 
     @property
-    def folder(self) -> Path:
+    def node_folder(self) -> Path:
         """The directory of the institution's node. Raises InvalidInput ``no_node`` if it runs no node."""
         if not self.card.has_node:
             raise InvalidInput(
@@ -155,7 +158,7 @@ class Institution:
     def member_key_file(self) -> Path:
         return self.directory / "keys" / f"{self.card.name}.json"
 
-    def take_member_key(self, path: Path) -> None:
+    def import_member_key(self, path: Path) -> None:
         """Copy a key file unchanged, encrypted or not. Raises InvalidInput if the key belongs to another member."""
         if (owner := KeyFile.load(path).name) != self.card.name:
             raise InvalidInput(f"this is the key of {owner}, not of {self.card.name}", where=str(path))
@@ -164,7 +167,7 @@ class Institution:
     def keypairs(self) -> list[Keypair]:
         """Return the institution's member key and node key, if it has them."""
         member = [KeyFile.load(self.member_key_file).keypair] if self.card.is_member else []
-        return member + ([load_keypair(self.folder)] if self.card.has_node else [])
+        return member + ([load_keypair(self.node_folder)] if self.card.has_node else [])
 
     def network(self) -> NetworkFile:
         """Return the institution's network file. Raises BadConfiguration ``not_joined`` before ``join``."""
@@ -177,10 +180,10 @@ class Institution:
         Raises BadConfiguration unless it matches the network file's.
         """
         genesis = self.network().genesis
-        if load_node_genesis(self.folder).hash != genesis.hash:
+        if load_node_genesis(self.node_folder).hash != genesis.hash:
             hint = "Write it again with: p2pledger node join NETWORK_FILE"
             what = "the node's genesis differs from the one in the network file"
-            raise BadConfiguration(what, where=str(self.folder), hint=hint)
+            raise BadConfiguration(what, where=str(self.node_folder), hint=hint)
         return genesis
 
     def contacts(self) -> list[Contact]:
@@ -188,25 +191,25 @@ class Institution:
 
         The institution's own node is included if it is a validator.
         """
-        known = Contacts.load(self.folder if self.card.has_node else self.directory)
+        known = Contacts.load(self.node_folder if self.card.has_node else self.directory)
         if known is None:
             return list(self.network().nodes)
         for one in () if self.card.has_node else self.network().nodes:
             if one.key not in known.by_key or known.by_key[one.key].time_ms < one.time_ms:
                 known.by_key[one.key] = one
             else:
-                known.by_key[one.key] = known.by_key[one.key].succeeding(one)
+                known.by_key[one.key] = known.by_key[one.key].with_trailing_dot_of(one)
         return list(known.by_key.values())
 
-    def place(self) -> Place:
+    def local_endpoint(self) -> Endpoint:
         """Return the address and key by which local clients reach the institution's node."""
-        config = load_config(self.folder)
-        return Place(local_host(config.listen_host), config.listen_port, bytes.fromhex(self.card.node_key))
+        config = load_config(self.node_folder)
+        return Endpoint(local_host(config.listen_host), config.listen_port, bytes.fromhex(self.card.node_key))
 
     @contextmanager
-    def stopped(self) -> Iterator[None]:
+    def lock_node_directory(self) -> Iterator[None]:
         """Keep the institution's node from starting during a ``with`` block. Raises DirectoryInUse if it is running."""
-        lock = DirectoryLock(self.folder, "p2pledger node")
+        lock = DirectoryLock(self.node_folder, "p2pledger node")
         try:
             yield
         finally:
@@ -241,14 +244,14 @@ class Institution:
             and founders & {card.member_key, card.node_key}
         ):
             # Whoever assembled the file could have added nodes. A founder begins with those that all have signed.
-            network = NetworkFile.founded(network.founding, network.signatures)
+            network = NetworkFile.from_founding(network.founding, network.signatures)
         for register in genesis.registers:
             if is_first and register.code in card.registers and register.depository != card.name:
                 hint = f"Choose another code in {self.directory / CARD_FILE}"
                 what = f"register {register.code} exists already: the genesis assigns it to {register.depository}"
                 raise InvalidInput(what, hint=hint, code="register_exists")
         if card.has_node:
-            has_seat = genesis.validator_set.signer_of(bytes.fromhex(card.node_key)) is not None
+            has_seat = genesis.validator_set.signer_index(bytes.fromhex(card.node_key)) is not None
             if card.is_validator and not has_seat and genesis.engine == "poa":
                 hint = "Join with a node of --kind reader"
                 raise InvalidInput("the validators of a poa network never change", hint=hint, code="wrong_engine")
@@ -256,14 +259,14 @@ class Institution:
             if card.is_validator and not has_seat and is_first and is_closed_pow:
                 what = f"only the validators of the genesis mine in a {genesis.profile} pow network"
                 raise InvalidInput(what, hint="Join with a node of --kind reader", code="wrong_engine")
-            config = replace(load_config(self.folder), degree=network.degree, **settings)
+            config = replace(load_config(self.node_folder), degree=network.degree, **settings)
             if genesis.profile == "public" and network.degree:
                 seeds = () if has_seat else tuple((one.host, one.port) for one in network.nodes)
                 config = replace(config, seeds=seeds)
-            with self.stopped():
+            with self.lock_node_directory():
                 write_config(config)
-                Contacts.of(network.nodes, network.height).save(self.folder)
-                write_durably(self.folder / GENESIS_FILE, genesis.encode())
+                Contacts.of(network.nodes, network.height).save(self.node_folder)
+                write_durably(self.node_folder / GENESIS_FILE, genesis.encode())
         for seat in genesis.validators:
             if seat.key.hex() == card.node_key:  # The proposal for a new key asks for the same weight.
                 replace(self, card=replace(card, weight=seat.weight)).save_card()
@@ -272,7 +275,7 @@ class Institution:
 
 
 @contextmanager
-def filling(directory: Path) -> Iterator[None]:
+def populate_empty_directory(directory: Path) -> Iterator[None]:
     """Require a new or empty directory for a ``with`` block, and empty it again if the block raises."""
 
     def contents() -> list[Path]:
@@ -300,7 +303,7 @@ def stored_nodes(directory: Path) -> dict[str, Validator]:
     if not is_institution(directory):
         return cluster_nodes(directory, load_genesis(directory))
     institution = Institution.load(directory)
-    name = institution.folder.name
+    name = institution.node_folder.name
     return {name: Validator(bytes.fromhex(institution.card.node_key), institution.card.weight, name)}
 
 
@@ -308,3 +311,6 @@ def stop_hint(directory: Path) -> str:
     if is_institution(directory):
         return "Stop the node first"
     return f"Stop the nodes first: p2pledger cluster down --directory {directory}"
+
+
+add_released_names(__name__)

@@ -14,12 +14,12 @@ from urllib.parse import quote
 
 from p2pledger.engine.directory.config import KEY_FILE, load_keypair
 from p2pledger.engine.directory.restore_detection import is_marked_original, mark_original
-from p2pledger.engine.signers.files import PROTECTED_SCHEMA, protected_fields, protected_key
+from p2pledger.engine.signers.files import PROTECTED_SCHEMA, load_protected_key, protected_fields
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.text.saved_text import json_of, text_value
+from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 
 __all__ = ["KeyFile", "development_keypair", "key_path", "load_keys", "require_no_key"]
 
@@ -65,7 +65,7 @@ class KeyFile:
             target = path if fresh else path.resolve()
             write_durably(target, f"{json.dumps(values, indent=2)}\n".encode(), mode=0o600, fresh=fresh)
         except FileExistsError:
-            raise _exists(path) from None
+            raise _key_exists_error(path) from None
         except OSError as error:
             raise InvalidInput(
                 f"the key file {path} cannot be written", why=error.strerror or str(error), code="key_not_written"
@@ -79,16 +79,18 @@ class KeyFile:
         """
         path = Path(path)
         try:
-            values = json_of(read_bounded(path), str(path), "key file", error=BadConfiguration, code="bad_key_file")
+            values = parse_json_file(
+                read_bounded(path), str(path), "key file", error=BadConfiguration, code="bad_key_file"
+            )
             if path.name == KEY_FILE and "schema" not in values:
                 return cls(path.absolute().parent.name or path.stem, load_keypair(path.parent))
             schema = values["schema"]
             if schema == PROTECTED_SCHEMA:
-                return cls(text_value(values["name"], "name").strip(), protected_key(values, path, passphrase))
+                return cls(require_text(values["name"], "name").strip(), load_protected_key(values, path, passphrase))
             if schema != _KEY_SCHEMA:
                 raise BadConfiguration(f"the key file has the schema {schema!r}", where=str(path), code="bad_key_file")
             keypair = Keypair.from_seed(bytes.fromhex(values["secret_seed"]))
-            name, public_key = text_value(values["name"], "name").strip(), bytes.fromhex(values["public_key"])
+            name, public_key = require_text(values["name"], "name").strip(), bytes.fromhex(values["public_key"])
         except FileNotFoundError:
             raise BadConfiguration("there is no such key file", where=str(path), code="no_key") from None
         except OSError as error:
@@ -109,10 +111,10 @@ class KeyFile:
 def require_no_key(path: Path) -> None:
     """Raise InvalidInput ``key_exists`` if the file exists."""
     if os.path.lexists(path):
-        raise _exists(path)
+        raise _key_exists_error(path)
 
 
-def _exists(path: Path) -> InvalidInput:
+def _key_exists_error(path: Path) -> InvalidInput:
     hint = "Keys are never overwritten: choose another name"
     return InvalidInput(f"the key file {path} exists already", hint=hint, code="key_exists")
 

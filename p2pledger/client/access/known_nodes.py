@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from p2pledger.engine.directory.contacts import Contact, Contacts
-from p2pledger.engine.rpc.connection import Place
+from p2pledger.engine.rpc.connection import Endpoint
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.primitives.keys import Keypair
 
@@ -27,19 +27,19 @@ class KnownNodes:
         self._network_id, self._directory = network_id, directory
         self._contacts = (Contacts.load(directory) if directory else None) or Contacts()
 
-    def places(self, known: list[Place], keypair: Keypair | None = None) -> list[Place]:
+    def endpoints(self, known: list[Endpoint], keypair: Keypair | None = None) -> list[Endpoint]:
         """Return the ``known`` node addresses, followed by the discovered ones."""
-        learnt = [Place(one.host, one.port, one.key, keypair) for one in self._contacts.by_key.values()]
+        learnt = [Endpoint(one.host, one.port, one.key, keypair) for one in self._contacts.by_key.values()]
         return list(dict.fromkeys(known + learnt))
 
-    async def learn(self, node: Failover) -> None:
+    async def discover_from(self, node: Failover) -> None:
         """Ask a node for the validators' addresses, and remember them. Raises PeerFault if its answer is malformed."""
-        answer = await node.ask_node("contacts")
+        answer = await node.query_connected_node("contacts")
         if answer.code:
             return
         contacts = self._contacts
         told = [Contact.decode(values) for values in answer.result[:_MAX_NODES]]
-        if not [one for one in told if contacts.learn(one, self._network_id)]:
+        if not [one for one in told if contacts.add_if_newer(one, self._network_id)]:
             return
         # Former validators stay at the end of the list, since this node may be the one that is out of date.
         listed = {one.key: contacts.by_key[one.key] for one in told if one.key in contacts.by_key}

@@ -12,19 +12,20 @@ from dataclasses import field
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.access.cards import read_small
-from p2pledger.client.access.founding import Founding
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.access.cards import read_small_file
+from p2pledger.client.access.founding import FoundingFile
 from p2pledger.engine.directory.contacts import Contact
-from p2pledger.engine.directory.signed_files import approvals_of, approvals_text, number_within
+from p2pledger.engine.directory.signed_files import approvals_text, parse_approvals, require_number_within
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
-from p2pledger.primitives.text.saved_text import json_of, text_value
+from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 
 __all__ = ["NetworkFile"]
 
 _SCHEMA: Final = "p2pledger.network/1"
-_PUBLIC_DEGREE: Final = 8
+_PUBLIC_MESH_DEGREE: Final = 8
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,13 +40,13 @@ class NetworkFile:
     nodes: tuple[Contact, ...]
     height: int = 0
     degree: int = 0
-    founding: Founding | None = None
+    founding: FoundingFile | None = None
     signatures: Mapping[bytes, bytes] = field(default_factory=dict)
 
     @classmethod
-    def founded(cls, founding: Founding, signatures: Mapping[bytes, bytes]) -> NetworkFile:
+    def from_founding(cls, founding: FoundingFile, signatures: Mapping[bytes, bytes]) -> NetworkFile:
         nodes = tuple(card.contact for card in founding.validators)
-        degree = _PUBLIC_DEGREE if founding.profile == "public" else 0
+        degree = _PUBLIC_MESH_DEGREE if founding.profile == "public" else 0
         return cls(founding.genesis, nodes, 0, degree, founding, signatures)
 
     def encode(self) -> bytes:
@@ -64,7 +65,7 @@ class NetworkFile:
     def load(cls, path: Path) -> NetworkFile:
         """Load a network file. Raises BadConfiguration if it is invalid or lacks a listed founder's signature."""
         where = str(path)
-        values = json_of(read_small(path, "network file"), where, "network file", error=BadConfiguration)
+        values = parse_json_file(read_small_file(path, "network file"), where, "network file", error=BadConfiguration)
         try:
             if not isinstance(values, dict) or values.get("schema") != _SCHEMA:
                 raise ValueError(f"its schema is not {_SCHEMA}")
@@ -72,28 +73,31 @@ class NetworkFile:
             return cls(
                 Genesis.decode(bytes.fromhex(values["genesis"])),
                 tuple(map(Contact.from_json, values["nodes"])),
-                number_within(values["height"], "height", 0, 2**63),
-                number_within(values["degree"], "degree", 0, 64),
-                None if text is None else Founding.parse(text_value(text, "founding"), where),
-                dict(approvals_of(values["signatures"])),
-            )._checked()
+                require_number_within(values["height"], "height", 0, 2**63),
+                require_number_within(values["degree"], "degree", 0, 64),
+                None if text is None else FoundingFile.parse(require_text(text, "founding"), where),
+                dict(parse_approvals(values["signatures"])),
+            )._validate()
         except (KeyError, TypeError, ValueError, PeerFault, BadConfiguration) as error:
             why = f"{error} is missing" if isinstance(error, KeyError) else str(error)
             hint = "Get one from 'p2pledger network genesis assemble', or from a member's 'p2pledger node invite'"
             raise BadConfiguration("the network file cannot be used", where=where, why=why, hint=hint) from None
 
-    def _checked(self) -> NetworkFile:
+    def _validate(self) -> NetworkFile:
         if not self.nodes:
             raise ValueError("it names no node")
         agreed = {card.contact for card in self.founding.validators} if self.founding else set()
         for contact in self.nodes:
             is_of_cluster = self.founding is None and not contact.time_ms and not contact.signature
-            is_of_restart = any(each.validators.signer_of(contact.key) is not None for each in self.genesis.restarts)
+            is_of_restart = any(each.validators.signer_index(contact.key) is not None for each in self.genesis.restarts)
             if not (contact in agreed or is_of_cluster or is_of_restart or contact.is_signed(self.genesis.network_id)):
                 raise ValueError(f"the address of {contact.name} is not the one that it signed")
         if self.founding is not None:
             if self.founding.genesis.hash != self.genesis.founding.hash:
                 raise ValueError("its genesis is not the one that the founders signed")
-            if missing := self.founding.unsigned(self.signatures):
+            if missing := self.founding.missing_signers(self.signatures):
                 raise ValueError(f"a valid signature is missing from {', '.join(missing)}")
         return self
+
+
+add_released_names(__name__)

@@ -13,42 +13,34 @@ from typing import TYPE_CHECKING, Final, TypeVar
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.access.added_nodes import added_nodes
-from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggestion
+from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggest_name
 from p2pledger.client.access.control import running_state
-from p2pledger.client.access.directory import ClusterState, NodeState, is_institution, trouble_of
-from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Place
-from p2pledger.client.api.ledger import all_decimals, all_names
-from p2pledger.client.api.references import with_accounts
+from p2pledger.client.access.directory import ClusterState, NodeState, describe_node_faults, is_institution
+from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
+from p2pledger.client.api.ledger import all_decimals, fetch_all_names
+from p2pledger.client.api.references import names_with_accounts
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.client.api.wallets import Wallet
 from p2pledger.engine.directory.config import load_config, load_keypair
 from p2pledger.engine.rpc.background import require_trio
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, as_known, asset_text
+from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name
 from p2pledger.primitives.notation.values import Names
 
 if TYPE_CHECKING:
     from p2pledger.client.access.institution import Institution
 
-__all__ = [
-    "Remote",
-    "TableReader",
-    "decimals_of",
-    "heights_of",
-    "issuer_of",
-    "load_consortium",
-    "require_asset",
-    "table_rows",
-]
+__all__ = ["TableReader", "decimals_of", "issuer_of", "load_consortium", "require_asset", "table_rows"]
 
 _T = TypeVar("_T")
 HOST = "127.0.0.1"
-_PAGE: Final = 1_000
+_PAGE_SIZE: Final = 1_000
 
 
-class Remote:
+class RemoteNetwork:
     """Access to a cluster that another process runs, or to an institution's network. Only a cluster has a ``state``.
 
     Raises BadConfiguration if the directory is neither, and InvalidInput if the cluster is not running.
@@ -56,39 +48,41 @@ class Remote:
 
     def __init__(self, directory: Path) -> None:
         self.directory = directory
-        self.consortium = replace(Consortium.load(directory), resolver=self.names_for, policy_keys=self._policy)
-        self.institution = _institution_in(directory)
+        self.consortium = replace(
+            Consortium.load(directory), resolver=self.names_for, policy_keys=self._fetch_policy_keys
+        )
+        self.institution = _load_institution(directory)
         if self.institution is None:
             self.state: ClusterState = running_state(directory)
         elif self.institution.card.is_validator:
             with suppress(BadConfiguration):  # A newcomer's node key is not in the genesis, but earns fees and rewards.
-                own = {self.institution.card.name: load_keypair(self.institution.folder)}
+                own = {self.institution.card.name: load_keypair(self.institution.node_folder)}
                 self.consortium = replace(self.consortium, node_keys={**self.consortium.node_keys, **own})
 
     @cached_property
     def names(self) -> Names:
         """The name resolver for all parties, nodes and local keys. It is fetched from a node on first use."""
-        return self.with_local_names(self._ask(all_names))
+        return self.with_local_names(self._query_blocking(fetch_all_names))
 
     def names_for(self, text: str) -> Names:
         """Return ``names``, extended to resolve this text if it is the prefix of an account."""
         names = self.names
         if re.fullmatch("[0-9a-fA-F]{1,63}", text) and text.lower() not in names.prefixes:
-            self.names = self._ask(lambda client: with_accounts(client, names, text))
+            self.names = self._query_blocking(lambda client: names_with_accounts(client, names, text))
         return self.names
 
-    def _policy(self, account: bytes) -> Sequence[bytes]:
-        return self._ask(lambda client: policy_keys(client, account))
+    def _fetch_policy_keys(self, account: bytes) -> Sequence[bytes]:
+        return self._query_blocking(lambda client: policy_keys(client, account))
 
-    def _ask(self, question: Callable[[Client], Awaitable[_T]]) -> _T:
+    def _query_blocking(self, request: Callable[[Client], Awaitable[_T]]) -> _T:
         from concurrent.futures import ThreadPoolExecutor
 
-        async def ask() -> _T:
+        async def connect_and_query() -> _T:
             async with self.connect() as client:
-                return await question(client)
+                return await request(client)
 
         with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
-            return thread.submit(copy_context().run, lambda: trio.run(ask)).result()
+            return thread.submit(copy_context().run, lambda: trio.run(connect_and_query)).result()
 
     def with_local_names(self, names: Names) -> Names:
         """Return ``names`` with the local key files and the institution's own node added.
@@ -117,11 +111,11 @@ class Remote:
         if self.institution is None:
             names = [node.name for node in self.state.nodes]
         else:
-            from p2pledger.client.access.node_selection import other_places
+            from p2pledger.client.access.node_selection import other_endpoints
 
             card = self.institution.card
-            names = [name for name, _ in other_places(self.institution)] + [card.name] * card.has_node
-        return next((name for name in names if account_named(name) == account), "")
+            names = [name for name, _ in other_endpoints(self.institution)] + [card.name] * card.has_node
+        return next((name for name in names if genesis_account_id(name) == account), "")
 
     def payer(self, member: str) -> str:
         """Return the name of the member that pays the fee.
@@ -129,27 +123,27 @@ class Remote:
         This is ``member``, except that an institution pays itself if ``member`` is the default payer and has no usable
         local key.
         """
-        if self.institution is not None and member == DEPOSITORIES[0] and not self.if_here(member):
+        if self.institution is not None and member == DEPOSITORIES[0] and not self.member_if_local(member):
             return self.institution.card.name
         return member
 
-    def if_here(self, member: str) -> str:
+    def member_if_local(self, member: str) -> str:
         """Return ``member`` if its key is local and every node admits it, or else "".
 
         An empty name selects the directory's default identity for a session.
         """
         consortium = self.consortium
-        if (known := as_known(member, consortium.member_keys)) not in consortium.member_keys:
+        if (known := match_known_name(member, consortium.member_keys)) not in consortium.member_keys:
             return ""
         is_own = self.institution is not None and known == self.institution.card.name
         is_welcome = is_own or consortium.genesis.profile == "public"
-        return member if is_welcome or consortium.account(known) == account_named(known) else ""
+        return member if is_welcome or consortium.account(known) == genesis_account_id(known) else ""
 
     def signer_for(self, account: bytes) -> str:
         """Return the name of an account if one of its keys is local, or else ""."""
         return (self.names.name_of(account) or account.hex()) if self.consortium.keys_of(account) else ""
 
-    def _nodes(self) -> tuple[NodeState, ...]:
+    def _node_states(self) -> tuple[NodeState, ...]:
         """Return the nodes' states from cluster.json.
 
         Stopped nodes are no error, since callers may wait for their restart.
@@ -168,25 +162,25 @@ class Remote:
         require_trio()
         async with AsyncExitStack() as stack:
             try:
-                client = await stack.enter_async_context(self._session(member, node))
+                client = await stack.enter_async_context(self._open_session(member, node))
             except NodeRefused as refusal:
-                if refusal.code != "stranger" or not member or self.if_here(member):
+                if refusal.code != "stranger" or not member or self.member_if_local(member):
                     raise
-                client = await stack.enter_async_context(self._session("", node))
+                client = await stack.enter_async_context(self._open_session("", node))
                 if (await client.readers()).statement.is_closed:
                     refusal.hint = f"{member} is not a member, and the network is closed. Ask as its custodian"
                     raise
             yield client
 
     @asynccontextmanager
-    async def _session(self, member: str, node: str) -> AsyncIterator[Client]:
+    async def _open_session(self, member: str, node: str) -> AsyncIterator[Client]:
         consortium = self.consortium
         if self.institution is not None:
-            from p2pledger.client.access.node_selection import reach
+            from p2pledger.client.access.node_selection import connect_institution
 
-            is_own = as_known(member, [self.institution.card.name]) in ("", self.institution.card.name)
+            is_own = match_known_name(member, [self.institution.card.name]) in ("", self.institution.card.name)
             # To look up the institution's own name would need a session in turn.
-            async with reach(
+            async with connect_institution(
                 self.institution, replace(consortium, resolver=None) if is_own else consortium, member, node
             ) as client:
                 yield client
@@ -197,21 +191,21 @@ class Remote:
         owner = consortium.session_name(member) if member else owner
         names = [state.name for state in self.state.nodes]
         if node and node not in names:
-            raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, names), code="unknown_node")
+            raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, names), code="unknown_node")
         candidates = [state for state in self.state.nodes if state.is_alive and node in ("", state.name)]
         if not candidates:
             raise CannotConnect(
                 f"node {node} is not running" if node else "no node is running",
                 where=str(self.directory),
-                why=trouble_of(state for state in self.state.nodes if node in ("", state.name)),
+                why=describe_node_faults(state for state in self.state.nodes if node in ("", state.name)),
                 hint=f"Start it again with: p2pledger cluster restart {node or names[0]}",
             )
 
-        def places() -> list[Place]:
+        def endpoints() -> list[Endpoint]:
             keys = {} if key is keypair else operators
             return [
-                Place(HOST, one.port, bytes.fromhex(one.key), keys.get(one.name))
-                for one in self._nodes()
+                Endpoint(HOST, one.port, bytes.fromhex(one.key), keys.get(one.name))
+                for one in self._node_states()
                 if one.is_alive and one.port and node in ("", one.name)
             ]
 
@@ -231,8 +225,8 @@ class Remote:
                     key,
                     name=owner,
                     node_key=bytes.fromhex(candidate.key),
-                    places=places,
-                    trouble=lambda: trouble_of(self._nodes()),
+                    places=endpoints,
+                    trouble=lambda: describe_node_faults(self._node_states()),
                 ) as client:
                     connected = True
                     refuse_submissions_to_observer(client, self.directory, node)
@@ -246,15 +240,15 @@ class Remote:
                     given_up.add(candidate.name)
             except P2PLedgerError as error:
                 if node and (error.code == "no_index" or "node with an index" in str(error)):
-                    self._name_index(error, node)
+                    self._add_index_hint(error, node)
                 raise
         assert failure is not None, "there is a way to each node"
-        failure.why = trouble_of(self._nodes()) or failure.why
+        failure.why = describe_node_faults(self._node_states()) or failure.why
         raise failure
 
-    def _name_index(self, error: P2PLedgerError, asked: str) -> None:
+    def _add_index_hint(self, error: P2PLedgerError, asked: str) -> None:
         """Add to a "no index" error the names of the nodes that do keep an index."""
-        folders = {one.name: node_directory(self.directory, one.name) for one in self._nodes()}
+        folders = {one.name: node_directory(self.directory, one.name) for one in self._node_states()}
         with suppress(P2PLedgerError):  # Another node's files may be unreadable.
             keepers = [name for name, folder in folders.items() if load_config(folder).index]
             if keepers and asked not in keepers:
@@ -277,7 +271,7 @@ def refuse_submissions_to_observer(client: Client, directory: Path, node: str) -
         client.before_submit = refuse
 
 
-def _institution_in(directory: Path) -> Institution | None:
+def _load_institution(directory: Path) -> Institution | None:
     """Load the institution in a directory. Return None for a cluster, without importing the institution module."""
     if not is_institution(directory):
         return None
@@ -295,8 +289,8 @@ def open_wallet(client: Client, account: bytes, keypairs: Sequence[Keypair]) -> 
 
 def load_consortium(directory: Path) -> Consortium:
     """Return a directory's keys, for commands that work offline. Only a name that is not a founder's needs a node."""
-    remote = cache(lambda: Remote(directory))
-    own = institution.card.name if (institution := _institution_in(directory)) else None
+    remote = cache(lambda: RemoteNetwork(directory))
+    own = institution.card.name if (institution := _load_institution(directory)) else None
 
     def names(text: str) -> Names:
         try:
@@ -304,7 +298,7 @@ def load_consortium(directory: Path) -> Consortium:
         except CannotConnect:
             if own is None:
                 raise
-            return Names({own: account_named(own)})
+            return Names({own: genesis_account_id(own)})
 
     return replace(
         Consortium.load(directory), resolver=names, policy_keys=lambda account: remote().consortium.policy_keys(account)
@@ -324,7 +318,7 @@ def require_asset(decimals: Mapping[bytes, int], asset: bytes) -> int:
     if asset not in decimals:
         raise InvalidInput(
             f"there is no asset {asset_text(asset)}",
-            hint=suggestion(asset_text(asset), [asset_text(other) for other in decimals]),
+            hint=suggest_name(asset_text(asset), [asset_text(other) for other in decimals]),
             code="unknown_asset",
         )
     return decimals[asset]
@@ -348,7 +342,7 @@ async def keeper_of(client: Client, asset: bytes) -> bytes:
     rows = (await table_rows(client, (Table.REGISTERS,)))[1][Table.REGISTERS]
     if asset[12:] not in rows:
         code, *known = (key.rstrip(b"\0").decode() for key in (asset[12:], *rows))
-        raise InvalidInput(f"there is no register {code!r}", hint=suggestion(code, known), code="unknown_register")
+        raise InvalidInput(f"there is no register {code!r}", hint=suggest_name(code, known), code="unknown_register")
     return Register.decode(rows[asset[12:]]).depository
 
 
@@ -361,10 +355,10 @@ async def table_rows(client: Client, tables: Sequence[int]) -> tuple[int, dict[i
             rows = found[table] = {}
             after = b""
             while True:
-                answer = await client.rows(int(table), after=after, limit=_PAGE)
+                answer = await client.rows(int(table), after=after, limit=_PAGE_SIZE)
                 heights.add(answer.height)
                 rows.update(answer.lines)
-                if len(answer.lines) < _PAGE:
+                if len(answer.lines) < _PAGE_SIZE:
                     break
                 after = answer.lines[-1][0]
         if len(heights) == 1:
@@ -381,19 +375,21 @@ class TableReader:
         return self._tables[table].get(key)
 
     def scan(
-        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = _PAGE
+        self, table: int, prefix: bytes = b"", after: bytes | None = None, limit: int = _PAGE_SIZE
     ) -> list[tuple[bytes, bytes]]:
         rows = self._tables[table]
         keys = sorted(key for key in rows if key.startswith(prefix) and (after is None or key > after))
         return [(key, rows[key]) for key in keys[:limit]]
 
 
-async def heights_of(directory: Path, state: ClusterState, timeout_s: float = 2.0) -> dict[str, tuple[int, int]]:
+async def fetch_node_heights(
+    directory: Path, state: ClusterState, timeout_s: float = 2.0
+) -> dict[str, tuple[int, int]]:
     """Return the final height and the head's height of each node that answers in time."""
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
     heights: dict[str, tuple[int, int]] = {}
 
-    async def ask(name: str) -> None:
+    async def fetch_height(name: str) -> None:
         try:
             with trio.move_on_after(timeout_s):
                 async with remote.connect(node=name) as client:
@@ -405,5 +401,8 @@ async def heights_of(directory: Path, state: ClusterState, timeout_s: float = 2.
     async with trio.open_nursery() as nursery:
         for node in state.nodes:
             if node.is_alive:
-                nursery.start_soon(ask, node.name)
+                nursery.start_soon(fetch_height, node.name)
     return heights
+
+
+add_released_names(__name__)

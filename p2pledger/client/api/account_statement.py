@@ -5,7 +5,7 @@
         for line in statement.lines(): ...
 
 Balances come from the state at both ends, and lines from the index's separate record of movements. So reconciling them
-is a real check; ``faults`` lists the differences.
+is a real check; ``unreconciled_balances`` lists the differences.
 
 Each line belongs to one bucket: a reservation is a debit of the free units and a credit of the settling ones. Lines are
 kept in a temporary file, so memory does not grow with their number.
@@ -21,9 +21,10 @@ from dataclasses import replace
 from decimal import Decimal
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.events import Moved, events_of, position_of
-from p2pledger.client.api.index import Earlier, earlier
+from p2pledger.client.api.events import Moved, events_of, parse_cursor
+from p2pledger.client.api.index import Earlier, open_historical
 from p2pledger.client.api.ledger import Ledger, all_decimals
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
@@ -35,9 +36,9 @@ from p2pledger.primitives.responses.views import PositionLine
 from p2pledger.primitives.text.dates import day_text
 from p2pledger.primitives.text.typed_times import read_day
 
-__all__ = ["AccountStatement", "Balance", "Line", "Span", "account_statement"]
+__all__ = ["AccountStatement", "Balance", "Line", "account_statement"]
 
-_CAUSES: Final = {
+_CAUSE_LABELS: Final = {
     "owner": "payment",
     "settlement": "settlement",
     "return": "release",
@@ -52,7 +53,7 @@ _CAUSES: Final = {
 
 Applications rely on these values, so they must not change.
 """
-_KEEPERS: Final = {
+_RECORD_KINDS_BY_BUCKET: Final = {
     "settling": "instruction",
     "escrowed": "escrow",
     "pending": "payment",
@@ -61,24 +62,24 @@ _KEEPERS: Final = {
     "committed": "venue position",
 }
 """Maps each bucket to the kind of record that usually encumbers it. It is the fallback for naming a record."""
-_TRADING: Final = ("enter_trading_order", "cancel_trading_order")
-_DEALINGS: Final = {int(kind): kind.name.lower() for kind in DealingKind}
+_TRADING_OPERATIONS: Final = ("enter_trading_order", "cancel_trading_order")
+_RECORD_KIND_NAMES: Final = {int(kind): kind.name.lower() for kind in DealingKind}
 _WAIT_MS: Final = 1
 """How long the index may wait for new events. It is minimal, since the index has all blocks of a statement."""
-_TABLES: Final = """
+_CREATE_TABLES_SQL: Final = """
 CREATE TABLE lines (
     number INTEGER PRIMARY KEY, account BLOB, asset TEXT, bucket TEXT, height INTEGER, time_ms INTEGER, what TEXT,
     dealing TEXT, otherwise TEXT, counterparty TEXT, amount TEXT, id BLOB,
     business_cause TEXT, own_reference TEXT, cause_detail TEXT, cause_id TEXT, business_counterparty TEXT);
 CREATE TABLE names (dealing TEXT PRIMARY KEY, name TEXT) WITHOUT ROWID;
 """
-_ADD_LINE: Final = "INSERT INTO lines VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
-_ADD_NAME: Final = """
+_INSERT_LINE_SQL: Final = "INSERT INTO lines VALUES (NULL, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)"
+_INSERT_NAME_SQL: Final = """
 INSERT INTO names VALUES (?, ?)
 ON CONFLICT DO UPDATE SET name = CASE name WHEN excluded.name THEN name ELSE '' END
 """
 """The SQL that stores a record's name for a transaction or reference. Conflicting names leave the name empty."""
-_UNNAMED: Final = """
+_SELECT_UNNAMED_SQL: Final = """
 SELECT account, dealing, min(height - (amount LIKE '-%')) FROM lines LEFT JOIN names USING (dealing)
 WHERE name IS NULL AND bucket IN ('escrowed', 'paid_in', 'pledged') AND otherwise LIKE '% ' || substr(dealing, 1, 8)
 GROUP BY account, dealing
@@ -87,17 +88,17 @@ GROUP BY account, dealing
 
 It covers the buckets that several features share.
 """
-_LINES: Final = """
+_SELECT_LINES_SQL: Final = """
 SELECT account, asset, bucket, height, time_ms, what, coalesce(name, otherwise), counterparty, amount, id,
     business_cause, own_reference, cause_detail, cause_id, business_counterparty
 FROM lines LEFT JOIN names USING (dealing) ORDER BY account, asset, number
 """
-_Place = tuple[bytes, str, str]
+_BalanceKey = tuple[bytes, str, str]
 """The key of a balance: an account, an asset and a bucket."""
 
 
 @dataclass(frozen=True, slots=True)
-class Span:
+class BlockRange:
     """The period between the ends of two blocks, for the assets of some registers."""
 
     opening: Moment
@@ -117,7 +118,7 @@ class Balance:
     closing: Decimal
 
     @property
-    def adds_up(self) -> bool:
+    def is_reconciled(self) -> bool:
         return self.opening + self.moved == self.closing
 
 
@@ -158,7 +159,7 @@ class AccountStatement:
     def __init__(
         self,
         file: sqlite3.Connection,
-        spans: Sequence[Span],
+        spans: Sequence[BlockRange],
         balances: Sequence[Balance],
         obligations: Sequence[ObligationLine] = (),
         accounts: Sequence[bytes] = (),
@@ -168,9 +169,9 @@ class AccountStatement:
         self._file = file
 
     @property
-    def faults(self) -> tuple[Balance, ...]:
+    def unreconciled_balances(self) -> tuple[Balance, ...]:
         """The balances that do not reconcile. There should be none."""
-        return tuple([balance for balance in self.balances if not balance.adds_up])
+        return tuple([balance for balance in self.balances if not balance.is_reconciled])
 
     def count_unexplained(self) -> int:
         """Return the number of lines without a business cause, such as those of an index that is being migrated."""
@@ -179,7 +180,7 @@ class AccountStatement:
     def lines(self) -> Iterator[Line]:
         """Yield all lines of the statement by account and asset, in chronological order."""
         balances = {(each.account, each.asset, each.bucket): each.opening for each in self.balances}
-        for row in self._file.execute(_LINES):
+        for row in self._file.execute(_SELECT_LINES_SQL):
             account, asset, bucket, height, time_ms, what, reference, counterparty, amount, id_, *why = row
             place, change = (account, asset, bucket), Decimal(amount)
             balances[place] += change
@@ -195,7 +196,7 @@ async def account_statement(
     Days follow the calendar of the asset's register. Raises InvalidInput ``bad_time``, or RequestFailed ``no_index`` or
     ``not_entitled``.
     """
-    begins, ends = _day(first), _day(last) if last else None
+    begins, ends = _parse_day(first), _parse_day(last) if last else None
     if ends is not None and ends < begins:
         what = f"the period's end {day_text(ends)} is before its start {day_text(begins)}"
         raise InvalidInput(what, hint="Give the earlier date first", code="bad_time")
@@ -204,9 +205,9 @@ async def account_statement(
     accounts: tuple[bytes, ...] = (subject,)
     only = b""
     with closing(sqlite3.connect("")) as file:
-        file.executescript(_TABLES)
-        async with earlier(client, await client.final_height()) as past:
-            spans = await _spans(past, sorted({each[12:] for each in wanted}), begins, ends)
+        file.executescript(_CREATE_TABLES_SQL)
+        async with open_historical(client, await client.final_height()) as past:
+            spans = await _block_ranges(past, sorted({each[12:] for each in wanted}), begins, ends)
             try:
                 accounts = (await client.contracts(subject)).statement.accounts
             except RequestFailed as refusal:
@@ -216,24 +217,29 @@ async def account_statement(
             openings = [(span.opening, span.registers) for span in spans]
             closings = [(span.closing, span.registers) for span in spans]
             if only:  # Such a reader learns the accounts of a party from its holdings.
-                seen = await _held(past, accounts, asset, [*openings, *closings])
+                seen = await _fetch_balances(past, accounts, asset, [*openings, *closings])
                 accounts = tuple(dict.fromkeys([subject, *(place[0] for place in seen)]))
             decimals = await all_decimals(client)  # An asset may be younger than ``names``.
-            lines = _Lines(file, spans, {held: name for name, held in names.accounts.items()}, decimals, asset)
+            lines = _LineWriter(file, spans, {held: name for name, held in names.accounts.items()}, decimals, asset)
             for account in accounts if spans else ():
-                async for block in entries_in(past, account, only, spans):
+                async for block in fetch_entries(past, account, only, spans):
                     lines.add(account, block)
             await _name_encumbrances(past, file)
-            before, after = await _held(past, accounts, asset, openings), await _held(past, accounts, asset, closings)
-            owed = await _owed(past, accounts, asset, closings)
+            before, after = (
+                await _fetch_balances(past, accounts, asset, openings),
+                await _fetch_balances(past, accounts, asset, closings),
+            )
+            owed = await _fetch_obligations(past, accounts, asset, closings)
         balances = []
-        for place in sorted({*before, *lines.moved, *after}):
+        for place in sorted({*before, *lines.net_movements, *after}):
             nothing = Decimal(0).scaleb(-decimals[asset_id(place[1])])
-            balances.append(Balance(*place, *(each.get(place, nothing) for each in (before, lines.moved, after))))
+            balances.append(
+                Balance(*place, *(each.get(place, nothing) for each in (before, lines.net_movements, after)))
+            )
         yield AccountStatement(file, spans, balances, owed, accounts)
 
 
-def _day(text: str) -> int:
+def _parse_day(text: str) -> int:
     try:
         return read_day(text)
     except ValueError as error:
@@ -241,20 +247,25 @@ def _day(text: str) -> int:
         raise InvalidInput(f"{text!r} is not a day", why=str(error), hint=hint, code="bad_time") from None
 
 
-async def _spans(past: Earlier, registers: Sequence[bytes], first: int, last: int | None) -> list[Span]:
+async def _block_ranges(past: Earlier, registers: Sequence[bytes], first: int, last: int | None) -> list[BlockRange]:
     """Group the registers by the blocks that open and close their period. ``past`` must be at the newest block."""
     found: defaultdict[tuple[Moment, Moment], list[bytes]] = defaultdict(list)
     for register in registers:
-        opening = await past.moment(day_text(first - 1) if first else 0, register=register)
-        end = past.of if last is None else await past.moment(day_text(last), register=register)
+        opening = await past.resolve_moment(day_text(first - 1) if first else 0, register=register)
+        end = past.of if last is None else await past.resolve_moment(day_text(last), register=register)
         # A day that has not begun opens with the newest block, which may have come since.
         found[opening if opening.height <= end.height else end, end].append(register)
-    return [Span(*moments, tuple(those)) for moments, those in found.items()]
+    return [BlockRange(*moments, tuple(those)) for moments, those in found.items()]
 
 
-async def entries_in(past: Earlier, account: bytes, asset: bytes, spans: Sequence[Span]) -> AsyncIterator[BlockEntries]:
+async def fetch_entries(
+    past: Earlier, account: bytes, asset: bytes, spans: Sequence[BlockRange]
+) -> AsyncIterator[BlockEntries]:
     """Yield an account's index entries block by block, from the earliest opening to the latest close of ``spans``."""
-    position, last = position_of(min(span.opening.height for span in spans)), max(span.closing.height for span in spans)
+    position, last = (
+        parse_cursor(min(span.opening.height for span in spans)),
+        max(span.closing.height for span in spans),
+    )
     while position.height <= last:
         answer = await past.explained_events(account, position, asset=asset, wait_ms=_WAIT_MS)
         for block in answer.blocks:
@@ -265,23 +276,26 @@ async def entries_in(past: Earlier, account: bytes, asset: bytes, spans: Sequenc
         position = answer.next
 
 
-class _Lines:
-    """Writes the lines of a statement into its temporary database. ``moved`` has the net movement of each balance."""
+class _LineWriter:
+    """Writes the lines of a statement into its temporary database.
+
+    ``net_movements`` has the net movement of each balance.
+    """
 
     def __init__(
         self,
         file: sqlite3.Connection,
-        spans: Sequence[Span],
-        called: Mapping[bytes, str],
+        spans: Sequence[BlockRange],
+        account_names: Mapping[bytes, str],
         decimals: Mapping[bytes, int],
         asset: str,
     ) -> None:
-        self._file, self._called = file, called
+        self._file, self._account_names = file, account_names
         self._assets = {
             each: (asset_text(each), places) for each, places in decimals.items() if asset in ("", asset_text(each))
         }
         self._spans = {register: span for span in spans for register in span.registers}
-        self.moved: defaultdict[_Place, Decimal] = defaultdict(Decimal)
+        self.net_movements: defaultdict[_BalanceKey, Decimal] = defaultdict(Decimal)
 
     def add(self, account: bytes, block: BlockEntries) -> None:
         """Add a block's entries. Only the listed movements are converted to events, which cost ten times as much."""
@@ -289,20 +303,24 @@ class _Lines:
         names, listed = [], []
         for entry in block.entries:
             match entry:
-                case (_, int(number), 1, int(kind), bytes(identifier), str(reference), _, _) if kind in _DEALINGS:
-                    name = f"{_DEALINGS[kind]} {reference or identifier.hex()[:8]}"
+                case (_, int(number), 1, int(kind), bytes(identifier), str(reference), _, _) if (
+                    kind in _RECORD_KIND_NAMES
+                ):
+                    name = f"{_RECORD_KIND_NAMES[kind]} {reference or identifier.hex()[:8]}"
                     names += [(each.hex(), name) for each in (identifier, ids.get(number)) if each]
                 case (_, _, 0, bytes(asset), *_) if not self._is_listed(asset, block.height):
                     pass
                 case _:
                     listed.append(entry)
-        self._file.executemany(_ADD_NAME, names)
-        for event in events_of(account, replace(block, entries=tuple(listed)), 0, self._name, self._assets.__getitem__):
+        self._file.executemany(_INSERT_NAME_SQL, names)
+        for event in events_of(
+            account, replace(block, entries=tuple(listed)), 0, self._account_name, self._assets.__getitem__
+        ):
             if isinstance(event, Moved):
                 self._add_movement(account, event)
 
-    def _name(self, account: bytes) -> str:
-        return self._called.get(account) or account.hex()
+    def _account_name(self, account: bytes) -> str:
+        return self._account_names.get(account) or account.hex()
 
     def _is_listed(self, asset: bytes, height: int) -> bool:
         span = self._spans.get(asset[12:]) if asset in self._assets else None
@@ -315,19 +333,24 @@ class _Lines:
         if event.change >= 0:
             parts.append((event.target_bucket, event.amount, event.source))
         dealing = event.reference or ("" if event.operation == "transfer" else transaction.hex())
-        dealing = "" if event.operation in _TRADING else dealing
+        dealing = "" if event.operation in _TRADING_OPERATIONS else dealing
         why = event.business_cause, event.own_reference, event.cause_detail, event.cause_id, event.business_counterparty
         for bucket, amount, other in parts:
             place, when = (account, event.asset, bucket), (event.height, event.time_ms)
-            words = _what(event), dealing, _kept_for(event, self._called), other if event.change else ""
-            self._file.execute(_ADD_LINE, (*place, *when, *words, str(amount), transaction, *why))
-            self.moved[place] += amount
+            words = (
+                _movement_cause(event),
+                dealing,
+                _describe_encumbrance(event, self._account_names),
+                other if event.change else "",
+            )
+            self._file.execute(_INSERT_LINE_SQL, (*place, *when, *words, str(amount), transaction, *why))
+            self.net_movements[place] += amount
 
 
 async def _name_encumbrances(past: Earlier, file: sqlite3.Connection) -> None:
     """Name each unnamed encumbrance by its kind of record, as the account's positions showed it at that time."""
-    for account, reference, height in file.execute(_UNNAMED).fetchall():
-        past.of = await past.moment(height)
+    for account, reference, height in file.execute(_SELECT_UNNAMED_SQL).fetchall():
+        past.of = await past.resolve_moment(height)
         try:
             lines = (await past.positions(account)).statement.lines
         except RequestFailed as refusal:
@@ -335,37 +358,38 @@ async def _name_encumbrances(past: Earlier, file: sqlite3.Connection) -> None:
                 raise
             continue
         for kind in {part.what for line in lines for part in line.buckets if part.reference.hex() == reference} - {""}:
-            file.execute(_ADD_NAME, (reference, f"{kind} {reference[:8]}"))
+            file.execute(_INSERT_NAME_SQL, (reference, f"{kind} {reference[:8]}"))
 
 
-def _what(event: Moved) -> str:
+def _movement_cause(event: Moved) -> str:
     """Return the coarse cause of a movement, for ``Line.what``."""
     cause = "settlement" if event.operation == "settle" else event.cause
     is_ordered = cause == "owner" and event.operation
-    return event.operation.replace("_", " ") if is_ordered else _CAUSES.get(cause, cause)
+    return event.operation.replace("_", " ") if is_ordered else _CAUSE_LABELS.get(cause, cause)
 
 
-def _kept_for(event: Moved, called: Mapping[bytes, str]) -> str:
+def _describe_encumbrance(event: Moved, account_names: Mapping[bytes, str]) -> str:
     """Describe the record that encumbers the units, for lines that no status event names."""
     if not event.reference:
         return ""
     buckets, reference = {event.source_bucket, event.target_bucket}, bytes.fromhex(event.reference)
     if "locked" in buckets:
-        return f"controller {called.get(reference, event.reference[:16])}"
-    if event.operation in _TRADING:  # The reference of received units is the other side's order.
+        return f"controller {account_names.get(reference, event.reference[:16])}"
+    if event.operation in _TRADING_OPERATIONS:  # The reference of received units is the other side's order.
         return f"trading order {event.cause_id[:8]}".strip()
     if event.operation == "take_offer":
         return f"offer {event.reference[:8]}"
     if reference[16:].startswith(b"netting "):  # It is a market's name, and "netting cycle" or "netting cover".
         return " of ".join(part.rstrip(b"\0").decode(errors="replace") for part in (reference[16:], reference[:16]))
-    return f"{next((word for bucket, word in _KEEPERS.items() if bucket in buckets), '')} {event.reference[:8]}".strip()
+    kind = next((word for bucket, word in _RECORD_KINDS_BY_BUCKET.items() if bucket in buckets), "")
+    return f"{kind} {event.reference[:8]}".strip()
 
 
-async def _held(
+async def _fetch_balances(
     past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
-) -> defaultdict[_Place, Decimal]:
+) -> defaultdict[_BalanceKey, Decimal]:
     """Return the accounts' balances. ``ends`` gives the block at which each group of registers is read."""
-    held: defaultdict[_Place, Decimal] = defaultdict(Decimal)
+    held: defaultdict[_BalanceKey, Decimal] = defaultdict(Decimal)
     for moment, those in ends:
         past.of = moment
         lines: list[PositionLine] = []
@@ -391,7 +415,7 @@ async def _held(
     return held
 
 
-async def _owed(
+async def _fetch_obligations(
     past: Earlier, accounts: Sequence[bytes], asset: str, ends: Sequence[tuple[Moment, Sequence[bytes]]]
 ) -> list[ObligationLine]:
     """Return the obligations of these accounts that were open at the close of each asset's register."""
@@ -414,3 +438,6 @@ async def _owed(
                 found |= {line.obligation: line for line in page.lines if line.asset[12:] in registers}
                 after = page.next
     return [line for line in found.values() if asset in ("", asset_text(line.asset))]
+
+
+add_released_names(__name__)

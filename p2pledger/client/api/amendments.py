@@ -12,11 +12,11 @@ from typing import TYPE_CHECKING, Final
 from p2pledger.primitives.errors import PeerFault
 
 if TYPE_CHECKING:  # The command line loads a client only when it needs one.
-    from p2pledger.client.api.queries import Questions
+    from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.schema.forms import Operation
 
-AMENDING: Final = frozenset({"agree_link", "agree_repo_terms", "issue_claim", "set_share_class"})
-REPLACING: Final = frozenset(
+AMENDING_OPERATIONS: Final = frozenset({"agree_link", "agree_repo_terms", "issue_claim", "set_share_class"})
+REPLACING_OPERATIONS: Final = frozenset(
     [
         "announce_action",
         "authorise_money",
@@ -38,14 +38,14 @@ REPLACING: Final = frozenset(
 
 def note_on_omitted_terms(operation: str) -> str:
     """Return the help sentence about an operation's omitted terms; empty for most operations."""
-    if operation in AMENDING:
+    if operation in AMENDING_OPERATIONS:
         return "The defaults are those of new terms. An amendment keeps the terms that are not given."
-    if operation in REPLACING:
+    if operation in REPLACING_OPERATIONS:
         return "It replaces all earlier terms: one that is not given returns to its default."
     return ""
 
 
-async def with_present_terms(client: Questions, operation: Operation, named: Collection[str]) -> Operation:
+async def with_current_terms(client: Queries, operation: Operation, named: Collection[str]) -> Operation:
     """Fill in the current values of the fields that the caller has not ``named``, if the operation amends terms.
 
     Other operations are returned unchanged.
@@ -60,7 +60,7 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
 
     kind = type(operation)
     omitted = [field.name for field in kind.form if field.name not in named]
-    if operation_name(kind) not in AMENDING or not omitted:
+    if operation_name(kind) not in AMENDING_OPERATIONS or not omitted:
         return operation
     try:
         present = (await client.view(PresentTerms, "present_terms", encode(operation.values()))).statement
@@ -84,7 +84,7 @@ async def with_present_terms(client: Questions, operation: Operation, named: Col
     return replace(operation, **{name: getattr(terms, name) for name in omitted})
 
 
-async def _are_first_terms(client: Questions, operation: Operation) -> bool:
+async def _are_first_terms(client: Queries, operation: Operation) -> bool:
     """Return whether an operation sets terms for the first time, by reading their row directly.
 
     This serves nodes that lack the view ``present_terms`` (rules version 5 or earlier), whose row keys never change.

@@ -8,10 +8,10 @@ from decimal import Decimal
 from functools import partial
 
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.queries import Questions, Viewed
-from p2pledger.client.api.references import identifier_named
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.client.api.references import resolve_identifier
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import Names
@@ -69,31 +69,31 @@ class Ballot:
     votes: Mapping[str, Decimal]
 
 
-async def vote_named(client: Questions, vote: str | bytes) -> Viewed[HoldersVote]:
+async def resolve_vote(client: Queries, vote: str | bytes) -> Viewed[HoldersVote]:
     """Return the vote with this identifier or unique prefix."""
-    return await client.vote(await identifier_named(client, "vote", vote))
+    return await client.vote(await resolve_identifier(client, "vote", vote))
 
 
-async def votes_of(client: Questions, asset: str) -> Viewed[Votes]:
+async def fetch_votes(client: Queries, asset: str) -> Viewed[Votes]:
     """Return all votes in which an asset is a class, the latest record date first."""
-    answer = await all_pages(partial(client.votes, asset_id(asset)))
+    answer = await fetch_all_pages(partial(client.votes, asset_id(asset)))
     lines = sorted(answer.statement.lines, key=lambda line: -line.record_ms)
     return replace(answer, statement=replace(answer.statement, lines=tuple(lines)))
 
 
-async def ballots_of(client: Questions, vote: str | bytes, party: bytes = b"") -> Viewed[Ballots]:
+async def fetch_ballots(client: Queries, vote: str | bytes, party: bytes = b"") -> Viewed[Ballots]:
     """Return all ballots of a vote, or all voting rights of a party."""
-    identifier = await identifier_named(client, "vote", vote)
+    identifier = await resolve_identifier(client, "vote", vote)
     if party:
-        return await all_pages(partial(client.voting_rights, identifier, party))
-    return await all_pages(partial(client.ballots, identifier))
+        return await fetch_all_pages(partial(client.voting_rights, identifier, party))
+    return await fetch_all_pages(partial(client.ballots, identifier))
 
 
-def _by_choice(choices: Iterable[ChoiceLine], decimals: int) -> dict[str, Decimal]:
+def _amounts_by_choice(choices: Iterable[ChoiceLine], decimals: int) -> dict[str, Decimal]:
     return {each.choice: amount_of(each.amount, decimals) for each in choices}
 
 
-def vote_of(line: HoldersVote) -> Vote:
+def to_vote(line: HoldersVote) -> Vote:
     """Return a vote with decimal amounts."""
     classes = tuple(
         ClassCount(
@@ -101,7 +101,7 @@ def vote_of(line: HoldersVote) -> Vote:
             each.votes_per_share,
             amount_of(each.eligible, each.decimals),
             amount_of(each.present, each.decimals),
-            _by_choice(each.choices, each.decimals),
+            _amounts_by_choice(each.choices, each.decimals),
             each.result,
         )
         for each in line.classes
@@ -115,34 +115,45 @@ def vote_of(line: HoldersVote) -> Vote:
     return Vote(line.vote.hex(), *terms, classes, votes, line.result, line.elected, line.tied)
 
 
-def ballot_of(line: BallotLine, names: Names) -> Ballot:
+def to_ballot(line: BallotLine, names: Names) -> Ballot:
     """Convert a line of a node's response to a ``Ballot``, with party names and decimal amounts."""
 
-    def who(account: bytes) -> str:
+    def account_name(account: bytes) -> str:
         return names.name_of(account) or account.hex() if account else ""
 
-    held = who(line.holder), who(line.omnibus), asset_text(line.asset), amount_of(line.available, line.decimals)
-    return Ballot(*held, who(line.proxy), who(line.cast_by), line.cast_as, _by_choice(line.choices, line.decimals))
+    held = (
+        account_name(line.holder),
+        account_name(line.omnibus),
+        asset_text(line.asset),
+        amount_of(line.available, line.decimals),
+    )
+    return Ballot(
+        *held,
+        account_name(line.proxy),
+        account_name(line.cast_by),
+        line.cast_as,
+        _amounts_by_choice(line.choices, line.decimals),
+    )
 
 
 class BallotCalls(LedgerBase):
     """The methods of ``Ledger`` for holders' votes."""
 
-    @checked
+    @checks_arguments
     async def vote(self, vote: str | bytes) -> Vote:
         """Return a holders' vote with its count and result. ``market.call_vote`` calls one."""
-        return vote_of((await self._answered(lambda: vote_named(self.client, vote))).statement)
+        return to_vote((await self._read_with_retry(lambda: resolve_vote(self.client, vote))).statement)
 
-    @checked
+    @checks_arguments
     async def votes(self, asset: str) -> list[Vote]:
         """Return the holders' votes in which an asset is a class, the latest record date first."""
-        answer = await self._answered(lambda: votes_of(self.client, asset))
-        return [vote_of(line) for line in answer.statement.lines]
+        answer = await self._read_with_retry(lambda: fetch_votes(self.client, asset))
+        return [to_vote(line) for line in answer.statement.lines]
 
-    @checked
+    @checks_arguments
     async def ballots(self, vote: str | bytes, who: str = "") -> list[Ballot]:
         """Return the ballots of a vote, or a party's voting rights, used or not, as a holder, a customer or a proxy."""
         names = await self.names(fresh=True)
-        party = await self._account(who, names) if who else b""
-        answer = await self._answered(lambda: ballots_of(self.client, vote, party))
-        return [ballot_of(line, names) for line in answer.statement.lines]
+        party = await self._resolve_account(who, names) if who else b""
+        answer = await self._read_with_retry(lambda: fetch_ballots(self.client, vote, party))
+        return [to_ballot(line, names) for line in answer.statement.lines]

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Final
 
+from p2pledger._compat.aliases import add_released_names
+
 if TYPE_CHECKING:
     from p2pledger.client.api.client import BlockAnswer, Client
     from p2pledger.primitives.chain.genesis import Genesis
@@ -12,15 +14,15 @@ if TYPE_CHECKING:
     from p2pledger.primitives.market.offers import PlaceOffer
     from p2pledger.primitives.responses.views import SettledLine
 
-__all__ = ["Ended", "filled_in", "kept_block", "taken_in", "transactions_of"]
+__all__: list[str] = []
 
-Ended = tuple["SignedTransaction", int]
+TransactionWithCode = tuple["SignedTransaction", int]
 """A transaction and its receipt code."""
-_BLOCKS_BACK: Final = 10_000
+_MAX_LOOKBACK_BLOCKS: Final = 10_000
 """How many earlier blocks are searched for an offer."""
 
 
-async def kept_block(client: Client, height: int) -> BlockAnswer | None:
+async def fetch_unpruned_block(client: Client, height: int) -> BlockAnswer | None:
     """Return the block of a height, or None if the node has pruned it."""
     from p2pledger.client.api.client import RequestFailed
 
@@ -32,14 +34,14 @@ async def kept_block(client: Client, height: int) -> BlockAnswer | None:
         return None
 
 
-async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer) -> list[Ended]:
+async def fetch_transactions(client: Client, genesis: Genesis, answer: BlockAnswer) -> list[TransactionWithCode]:
     """Return a block's transactions in order; in a closed network, those that the client may read."""
     from p2pledger import core
     from p2pledger.primitives.chain.blocks import Block
     from p2pledger.primitives.chain.parameters import limits_of
     from p2pledger.primitives.chain.transactions import SignedTransaction
 
-    found: list[Ended] = []
+    found: list[TransactionWithCode] = []
     block = Block.decode(answer.block)
     if block.digests and not answer.codes:
         first = 0
@@ -58,26 +60,26 @@ async def transactions_of(client: Client, genesis: Genesis, answer: BlockAnswer)
     return found
 
 
-async def filled_in(client: Client, height: int) -> list[SettledLine] | None:
+async def fetch_block_fills(client: Client, height: int) -> list[SettledLine] | None:
     """Return both legs of each order-book trade in a block, or None if no index has them."""
     from p2pledger.client.api.client import RequestFailed
-    from p2pledger.client.api.retired import NO_ANSWER, history_of
+    from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
     from p2pledger.primitives.responses.views import Settled
 
     lines: list[SettledLine] = []
     try:
-        async with history_of(client, height) as past:
+        async with open_history(client, height) as past:
             while page := (await past.view(Settled, "settled_fills", height, len(lines))).statement.lines:
                 lines += page
     except RequestFailed as error:
-        if error.code not in (*NO_ANSWER, "pruned", "index_behind"):
+        if error.code not in (*INDEX_UNAVAILABLE_CODES, "pruned", "index_behind"):
             raise
         return None
     return lines
 
 
-async def taken_in(
-    client: Client, genesis: Genesis, height: int, ended: Sequence[Ended], decimals: Mapping[bytes, int]
+async def fetch_taken_offers(
+    client: Client, genesis: Genesis, height: int, ended: Sequence[TransactionWithCode], decimals: Mapping[bytes, int]
 ) -> list[SettledLine]:
     """Return both sides of each offer that was taken in a block.
 
@@ -87,23 +89,23 @@ async def taken_in(
     from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
     from p2pledger.primitives.responses.views import SettledLine
 
-    def executed(block: Sequence[Ended]) -> list[object]:
+    def successful_operations(block: Sequence[TransactionWithCode]) -> list[object]:
         return [one for signed, code in block if not code for one in signed.transaction.operations]
 
     # An identifier can be used again, so a taking belongs to the last placement before it.
     placed: dict[bytes, PlaceOffer | SendQuote] = {}
     takings: list[tuple[TakeOffer | AcceptQuote, PlaceOffer | SendQuote | None]] = []
-    for one in executed(ended):
+    for one in successful_operations(ended):
         if isinstance(one, PlaceOffer | SendQuote):
             placed[one.id] = one
         elif isinstance(one, TakeOffer | AcceptQuote):
             takings.append((one, placed.get(one.offer)))
     missing = {taking.offer for taking, offer in takings if offer is None}
     earlier: dict[bytes, PlaceOffer | SendQuote] = {}
-    for before in range(height - 1, max(0, height - _BLOCKS_BACK), -1):
-        if not missing or (below := await kept_block(client, before)) is None:
+    for before in range(height - 1, max(0, height - _MAX_LOOKBACK_BLOCKS), -1):
+        if not missing or (below := await fetch_unpruned_block(client, before)) is None:
             break
-        for one in reversed(executed(await transactions_of(client, genesis, below))):
+        for one in reversed(successful_operations(await fetch_transactions(client, genesis, below))):
             if isinstance(one, PlaceOffer | SendQuote) and one.id in missing:
                 earlier[one.id] = one
                 missing.remove(one.id)
@@ -131,3 +133,6 @@ async def taken_in(
                     )
                 )
     return lines
+
+
+add_released_names(__name__)

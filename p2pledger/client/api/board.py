@@ -6,9 +6,9 @@ from decimal import Decimal
 from functools import partial
 
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.queries import Questions, Viewed
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import Names
@@ -38,33 +38,33 @@ class Posting:
     expires_ms: int
 
 
-async def board_of(client: Questions, security: str = "") -> Viewed[Postings]:
+async def fetch_board(client: Queries, security: str = "") -> Viewed[Postings]:
     """Return all postings that everybody may answer, or those of one security."""
     asset = asset_id(security) if security else b""
-    return await all_pages(partial(client.board, asset), key=_by_security_and_age)
+    return await fetch_all_pages(partial(client.board, asset), key=_by_security_and_age)
 
 
-async def negotiations_of(client: Questions, party: bytes) -> Viewed[Postings]:
+async def fetch_negotiations(client: Queries, party: bytes) -> Viewed[Postings]:
     """Return all postings by a party or to it."""
-    return await all_pages(partial(client.negotiations, party), key=_by_security_and_age)
+    return await fetch_all_pages(partial(client.negotiations, party), key=_by_security_and_age)
 
 
 def _by_security_and_age(line: PostingLine) -> tuple[bytes, int]:
     return line.security, line.posted_ms
 
 
-def postings_of(answer: Viewed[Postings], names: Names) -> list[Posting]:
+def to_postings(answer: Viewed[Postings], names: Names) -> list[Posting]:
     """Convert a node's response to postings with party names and decimal amounts."""
 
-    def who(account: bytes) -> str:
+    def account_name(account: bytes) -> str:
         return names.name_of(account) or account.hex()
 
     return [
         Posting(
             line.posting.hex(),
             line.kind,
-            who(line.by),
-            tuple(map(who, line.addressees)),
+            account_name(line.by),
+            tuple(map(account_name, line.addressees)),
             line.side,
             asset_text(line.security),
             Decimal(line.quantity),
@@ -81,18 +81,18 @@ def postings_of(answer: Viewed[Postings], names: Names) -> list[Posting]:
 class BoardCalls(LedgerBase):
     """The methods of ``Ledger`` for the over-the-counter board."""
 
-    @checked
+    @checks_arguments
     async def board(self, security: str = "") -> list[Posting]:
         """Return the indications and requests on the over-the-counter board that everybody may answer."""
 
-        async def ask() -> list[Posting]:
-            return postings_of(await board_of(self.client, security), await self.names(fresh=True))
+        async def fetch_postings() -> list[Posting]:
+            return to_postings(await fetch_board(self.client, security), await self.names(fresh=True))
 
-        return await self._answered(ask)
+        return await self._read_with_retry(fetch_postings)
 
-    @checked
+    @checks_arguments
     async def negotiations(self, who: str) -> list[Posting]:
         """Return the open indications, requests and quotes by a party or to it."""
         names = await self.names(fresh=True)
-        party = await self._account(who, names)
-        return postings_of(await self._answered(lambda: negotiations_of(self.client, party)), names)
+        party = await self._resolve_account(who, names)
+        return to_postings(await self._read_with_retry(lambda: fetch_negotiations(self.client, party)), names)

@@ -7,16 +7,16 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.deliveries import Intent, NotFinalInTime, name_reused
-from p2pledger.client.api.ledger_base import LedgerBase, Written
+from p2pledger.client.api.deliveries import NotFinalInTime, TransactionIntent, idempotency_conflict_error
+from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
-_PREPARING: Final = 256
+_MAX_PREPARE_TASKS: Final = 256
 """The number of items whose names are resolved concurrently, so that their reads share requests."""
-_GROUP: Final = 64
+_GROUP_SIZE: Final = 64
 _GROUPS_IN_FLIGHT: Final = 32
 
 
@@ -30,9 +30,9 @@ class PartlyDone(P2PLedgerError):
 
 
 class BulkCalls(LedgerBase):
-    @checked
+    @checks_arguments
     async def each_of(
-        self, items: Iterable[tuple[str, Mapping[str, Written]]], *, timeout_s: float = 60.0
+        self, items: Iterable[tuple[str, Mapping[str, FieldInput]]], *, timeout_s: float = 60.0
     ) -> list[Outcome]:
         """Execute each operation as a transaction of its own, and return their outcomes in the same order.
 
@@ -44,34 +44,35 @@ class BulkCalls(LedgerBase):
         self.client.check_loop()
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
             raise InvalidInput("items is not a list", hint="Give a list of (operation, fields)", code="bad_arguments")
-        given, prepared, firsts = list(items), dict[int, Intent](), dict[str, Intent]()
+        given, prepared, firsts = list(items), dict[int, TransactionIntent](), dict[str, TransactionIntent]()
         keys: dict[bytes, list[Keypair]] = {}
 
-        async def prepare(at: int) -> None:
+        async def prepare_item(at: int) -> None:
             try:
-                name, fields, once = _parts(given[at])
-                intent = prepared[at] = await self._intent([(name, fields)], once, timeout_s, keys)
-                self.client.require_unused(once, intent.digest, intent.request)
+                name, fields, once = _unpack_item(given[at])
+                intent = prepared[at] = await self._prepare_intent([(name, fields)], once, timeout_s, keys)
+                self.client.require_unused_key(once, intent.digest, intent.request)
                 first = firsts.setdefault(once, intent) if once and not self.client.has_signed(once) else intent
                 if first.digest != intent.digest and first.request != intent.request:
-                    raise name_reused(once)
+                    raise idempotency_conflict_error(once)
             except InvalidInput as error:
                 error.where = f"item {at + 1}" + (f", {error.where}" if error.where else "")
                 raise
 
         turn = trio.Lock()
 
-        async def send(start: int) -> None:
+        async def submit_group(start: int) -> None:
             async with turn:  # One group is signed in each turn of the event loop, while the earlier ones travel.
                 pass
-            await self.client.carry_out(intents[start : start + _GROUP], timeout_s)
+            await self.client.execute_intents(intents[start : start + _GROUP_SIZE], timeout_s)
 
-        if failure := await _for_each(prepare, range(min(1, len(given))), 1):  # It fills the caches for the others.
+        # It fills the caches for the others.
+        if failure := await _run_concurrently(prepare_item, range(min(1, len(given))), 1):
             raise failure
-        if failure := await _for_each(prepare, range(1, len(given)), _PREPARING):
+        if failure := await _run_concurrently(prepare_item, range(1, len(given)), _MAX_PREPARE_TASKS):
             raise failure
         intents = [prepared[at] for at in range(len(given))]
-        if failure := await _for_each(send, range(0, len(intents), _GROUP), _GROUPS_IN_FLIGHT):
+        if failure := await _run_concurrently(submit_group, range(0, len(intents), _GROUP_SIZE), _GROUPS_IN_FLIGHT):
             outcomes = [intent.outcome for intent in intents]
             what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
             hint = (
@@ -87,7 +88,7 @@ class BulkCalls(LedgerBase):
         return [intent.outcome for intent in intents if intent.outcome is not None]
 
 
-def _parts(item: object) -> tuple[str, dict[str, Written], str]:
+def _unpack_item(item: object) -> tuple[str, dict[str, FieldInput], str]:
     """Return the operation, the fields and the idempotency key of an item."""
     match item:
         case (str(name), Mapping() as given) if all(isinstance(field, str) for field in given):
@@ -99,11 +100,13 @@ def _parts(item: object) -> tuple[str, dict[str, Written], str]:
     raise InvalidInput(f"{repr(item)[:60]} is not an operation with its fields", hint=hint, code="bad_arguments")
 
 
-async def _for_each(work: Callable[[int], Awaitable[None]], numbers: range, tasks: int) -> P2PLedgerError | None:
+async def _run_concurrently(
+    work: Callable[[int], Awaitable[None]], numbers: range, tasks: int
+) -> P2PLedgerError | None:
     """Run ``work`` in several tasks. After an error, finish started items and return the lowest-numbered error."""
     waiting, failures = iter(numbers), dict[int, P2PLedgerError]()
 
-    async def take_turns() -> None:
+    async def run_worker() -> None:
         while not failures and (number := next(waiting, None)) is not None:
             try:
                 await work(number)
@@ -113,5 +116,5 @@ async def _for_each(work: Callable[[int], Awaitable[None]], numbers: range, task
 
     async with trio.open_nursery() as nursery:
         for _ in numbers[:tasks]:
-            nursery.start_soon(take_turns)
+            nursery.start_soon(run_worker)
     return failures[min(failures)] if failures else None

@@ -24,11 +24,11 @@ from p2pledger.primitives.responses.cap_table import (
 _T = TypeVar("_T")
 _Dated = TypeVar("_Dated", Grants, Records)
 
-MAX_CHAIN: Final = 500
-_ATTEMPTS: Final = 3
+MAX_CHAIN_LENGTH: Final = 500
+_MAX_ATTEMPTS: Final = 3
 
 
-class Viewer(Protocol):
+class ViewSource(Protocol):
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]: ...
 
 
@@ -43,9 +43,9 @@ class Chain:
     unread: tuple[str, ...]
 
 
-async def cap_table_of(source: Viewer, company: bytes) -> Viewed[CapTable]:
+async def fetch_cap_table(source: ViewSource, company: bytes) -> Viewed[CapTable]:
     """Return a cap table with all stakes that the reader may see. All pages come from the same state of the company."""
-    for _ in range(_ATTEMPTS):
+    for _ in range(_MAX_ATTEMPTS):
         first = page = await source.view(CapTable, "cap_table", company, b"")
         stakes = [*page.statement.stakes]
         while page.statement.next and page.statement.entries == first.statement.entries:
@@ -57,17 +57,19 @@ async def cap_table_of(source: Viewer, company: bytes) -> Viewed[CapTable]:
     raise P2PLedgerError("the cap table keeps changing while its pages are read", hint=hint, code="unsteady")
 
 
-async def grants_of(source: Viewer, company: bytes, day: int = 0) -> Viewed[Grants]:
+async def fetch_grants(source: ViewSource, company: bytes, day: int = 0) -> Viewed[Grants]:
     """Return the open grants by date, with what has vested by a day; by default today."""
-    return await _by_date(source, Grants, "option_grants", company, day)
+    return await _fetch_sorted_by_date(source, Grants, "option_grants", company, day)
 
 
-async def records_of(source: Viewer, company: bytes, day: int = 0) -> Viewed[Records]:
+async def fetch_records(source: ViewSource, company: bytes, day: int = 0) -> Viewed[Records]:
     """Return the open SAFEs, notes, warrants and vesting shares by date, as of a day; by default today."""
-    return await _by_date(source, Records, "cap_table_records", company, day)
+    return await _fetch_sorted_by_date(source, Records, "cap_table_records", company, day)
 
 
-async def _by_date(source: Viewer, kind: type[_Dated], name: str, company: bytes, day: int) -> Viewed[_Dated]:
+async def _fetch_sorted_by_date(
+    source: ViewSource, kind: type[_Dated], name: str, company: bytes, day: int
+) -> Viewed[_Dated]:
     """Read all pages of a view for one day, and sort their lines."""
     page: Viewed[_Dated] = await source.view(kind, name, company, day, b"")
     lines = [*page.statement.lines]
@@ -78,23 +80,23 @@ async def _by_date(source: Viewer, kind: type[_Dated], name: str, company: bytes
     return replace(page, statement=replace(page.statement, lines=tuple(lines)))
 
 
-async def cap_table_with_records(source: Viewer, company: bytes) -> tuple[Viewed[CapTable], tuple[RecordLine, ...]]:
+async def cap_table_with_records(source: ViewSource, company: bytes) -> tuple[Viewed[CapTable], tuple[RecordLine, ...]]:
     """Return a company's cap table, and its open SAFEs, notes, warrants and vesting shares."""
-    table = await cap_table_of(source, company)
+    table = await fetch_cap_table(source, company)
     try:
-        return table, (await records_of(source, company)).statement.lines
+        return table, (await fetch_records(source, company)).statement.lines
     except RequestFailed as error:
         if error.code != "unknown_view":  # Nodes of earlier releases have no records.
             raise
         return table, ()
 
 
-async def vesting_of(source: Viewer, company: bytes, grant: str, day: int = 0) -> Viewed[Vesting]:
+async def fetch_vesting(source: ViewSource, company: bytes, grant: str, day: int = 0) -> Viewed[Vesting]:
     """Return a grant with its instalments, and what has vested by a day; by default today."""
     return await source.view(Vesting, "grant_vesting", company, grant, day)
 
 
-async def journal_of(source: Viewer, company: bytes, until_day: int | None = None) -> list[JournalLine]:
+async def fetch_journal(source: ViewSource, company: bytes, until_day: int | None = None) -> list[JournalLine]:
     """Return a company's journal, or its entries up to the end of a day. Retired entries need an index."""
     lines: list[JournalLine] = []
     count = (await source.view(JournalPage, "cap_table_journal", company, 2**63)).statement.entries
@@ -106,7 +108,7 @@ async def journal_of(source: Viewer, company: bytes, until_day: int | None = Non
     return [line for line in lines[:count] if until_day is None or line.day <= until_day]
 
 
-async def chain_of(source: Viewer, company: bytes, label: str) -> Viewed[Chain]:
+async def fetch_certificate_chain(source: ViewSource, company: bytes, label: str) -> Viewed[Chain]:
     """Return a certificate with all its predecessors and successors."""
     answer = await source.view(CertificateLine, "share_certificate", company, label)
     found, unread = {label: (0, answer.statement)}, []
@@ -116,7 +118,7 @@ async def chain_of(source: Viewer, company: bytes, label: str) -> Viewed[Chain]:
             for other in line.predecessors if step < 0 else line.successors:
                 if other in found or other in unread:
                     continue
-                if len(found) == MAX_CHAIN:
+                if len(found) == MAX_CHAIN_LENGTH:
                     unread.append(other)
                     continue
                 try:

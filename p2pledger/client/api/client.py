@@ -35,13 +35,17 @@ from contextlib import AbstractAsyncContextManager
 from typing import TYPE_CHECKING, TypeVar
 
 import p2pledger.client.api
-from p2pledger.client.api.deliveries import Deliveries, NotFinalInTime
-from p2pledger.client.api.outcomes import News, Outcome, Refused
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.deliveries import NotFinalInTime, ReliableSubmitter
+from p2pledger.client.api.outcomes import Outcome, Refused
+from p2pledger.client.api.outcomes import ProgressUpdate as ProgressUpdate
 from p2pledger.client.api.queries import Viewed
-from p2pledger.client.api.submissions import MAX_SUBMITTED, Progressions, Settlements, Submission
+from p2pledger.client.api.submissions import MAX_SUBMITTED, Settlements, Submission
+from p2pledger.client.api.submissions import ProgressStream as ProgressStream
 from p2pledger.engine.network.transport import CannotConnect
-from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, Place, RequestFailed, TimedOut
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed, TimedOut
+from p2pledger.engine.rpc.connection import Endpoint as Endpoint
 from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.responses.queries import (
@@ -88,15 +92,12 @@ __all__ = [
     "HoldingsAnswer",
     "LookupAnswer",
     "LookupLine",
-    "News",
     "NodeRefused",
     "NodeStatus",
     "NotFinalInTime",
     "Outcome",
     "PartyAnswer",
-    "Place",
     "ProgressStatus",
-    "Progressions",
     "ProofsAnswer",
     "Refused",
     "RequestFailed",
@@ -114,7 +115,7 @@ __all__ = [
 _T = TypeVar("_T")
 
 
-class Client(Deliveries):
+class Client(ReliableSubmitter):
     """A session with a node. Any number of tasks of one Trio run may use it at the same time."""
 
     def at(self, at: str | int) -> AbstractAsyncContextManager[p2pledger.client.api.index.Earlier]:
@@ -123,9 +124,9 @@ class Client(Deliveries):
         ``at`` is a height, a time (``2026-03-02T17:00+08:00``), or a date, which means its end. Raises RequestFailed
         ``no_index`` if no node has an index.
         """
-        from p2pledger.client.api.index import earlier
+        from p2pledger.client.api.index import open_historical
 
-        return earlier(self, at)
+        return open_historical(self, at)
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
         """Return the response of a view. A record that has retired comes from an index, at its last height.
@@ -135,46 +136,46 @@ class Client(Deliveries):
         try:
             return await super().view(kind, name, *arguments)
         except RequestFailed as error:
-            from p2pledger.primitives.responses.history import INDEXED_RECORDS
+            from p2pledger.primitives.responses.history import INDEX_FALLBACK_CODES
 
-            if error.code not in INDEXED_RECORDS:
+            if error.code not in INDEX_FALLBACK_CODES:
                 raise
             refusal = error
-        from p2pledger.client.api.retired import retired_view
+        from p2pledger.client.api.retired import fetch_retired_view
 
-        return await retired_view(self, refusal, kind, name, arguments)
+        return await fetch_retired_view(self, refusal, kind, name, arguments)
 
-    @checked
+    @checks_arguments
     async def book_trades(
         self, book: Reference, *, limit: int = 100, after: bytes = b""
     ) -> Viewed[p2pledger.primitives.responses.executions.BookTrades]:
         """Return a page of up to 1,000 anonymous trades of a book, the newest first. It needs an index."""
-        from p2pledger.client.api.retired import history_of
+        from p2pledger.client.api.retired import open_history
 
-        async with history_of(self, await self.final_height()) as past:
+        async with open_history(self, await self.final_height()) as past:
             return await past.book_trades(book, limit=limit, after=after)
 
-    @checked
+    @checks_arguments
     async def book_bars(
         self, book: Reference, *, interval_s: int = 0, limit: int = 100
     ) -> Viewed[p2pledger.primitives.responses.executions.BookBars]:
         """Return the newest bars of a book's trades, as ``Earlier.book_bars`` does. It needs an index."""
-        from p2pledger.client.api.retired import history_of
+        from p2pledger.client.api.retired import open_history
 
-        async with history_of(self, await self.final_height()) as past:
+        async with open_history(self, await self.final_height()) as past:
             return await past.book_bars(book, interval_s=interval_s, limit=limit)
 
-    @checked
+    @checks_arguments
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[p2pledger.primitives.responses.views.Settled]:
         """Return a page of up to 1,000 movements by instructions, escrows, payments and crossings in a block.
 
         If some of them may have retired, an index answers. Without one, raises RequestFailed ``retired``.
         """
-        from p2pledger.client.api.retired import settled_at
+        from p2pledger.client.api.retired import fetch_settled_movements
 
-        return await settled_at(self, await super().settled(height, skip=skip), skip)
+        return await fetch_settled_movements(self, await super().settled(height, skip=skip), skip)
 
-    @checked
+    @checks_arguments
     async def record_proof(self, identifier: bytes) -> bytes:
         """Return the file that proves a retired record of any kind. ``p2pledger.check_record`` verifies it.
 
@@ -183,3 +184,6 @@ class Client(Deliveries):
         from p2pledger.client.api.retired import fetch_record_proof
 
         return await fetch_record_proof(self, identifier)
+
+
+add_released_names(__name__)

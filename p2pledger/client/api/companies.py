@@ -6,9 +6,9 @@ from collections.abc import Iterable, Mapping
 from datetime import date, timedelta
 from decimal import Decimal
 
-from p2pledger.client.api.cap_table import cap_table_with_records, chain_of, vesting_of
+from p2pledger.client.api.cap_table import cap_table_with_records, fetch_certificate_chain, fetch_vesting
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
@@ -118,34 +118,34 @@ class Grant:
     awaits: tuple[str, ...]
 
 
-def _date(day: int) -> date:
+def _to_date(day: int) -> date:
     return date(1970, 1, 1) + timedelta(day)
 
 
-def _name(names: Names, account: bytes) -> str:
+def _account_name(names: Names, account: bytes) -> str:
     return names.name_of(account) or account.hex()
 
 
-def _record(line: RecordLine, names: Names) -> CapTableRecord:
+def _to_record(line: RecordLine, names: Names) -> CapTableRecord:
     return CapTableRecord(
         line.label,
         line.kind,
-        _name(names, line.holder),
+        _account_name(names, line.holder),
         asset_text(line.asset) if line.asset else "",
-        _date(line.day),
+        _to_date(line.day),
         Decimal(line.quantity) if line.quantity else None,
         Decimal(line.vested) if line.vested else None,
-        _date(line.last_vesting_day) if line.last_vesting_day else None,
+        _to_date(line.last_vesting_day) if line.last_vesting_day else None,
         line.awaits,
         line.paid,
         line.exercise_price,
-        _date(line.expiry_day) if line.expiry_day else None,
+        _to_date(line.expiry_day) if line.expiry_day else None,
         line.terms,
         line.details,
     )
 
 
-def ownership_of(table: CapTable, names: Names, records: Iterable[RecordLine] = ()) -> Ownership:
+def to_ownership(table: CapTable, names: Names, records: Iterable[RecordLine] = ()) -> Ownership:
     """Convert a node's cap table to an ``Ownership``, with party names and decimal amounts."""
     classes = tuple(
         ShareClass(
@@ -162,7 +162,7 @@ def ownership_of(table: CapTable, names: Names, records: Iterable[RecordLine] = 
     )
     stakes = tuple(
         Stake(
-            _name(names, each.account),
+            _account_name(names, each.account),
             asset_text(each.asset),
             Decimal(each.shares),
             Decimal(each.options),
@@ -173,32 +173,32 @@ def ownership_of(table: CapTable, names: Names, records: Iterable[RecordLine] = 
     )
     totals = Decimal(table.outstanding), Decimal(table.fully_diluted)
     return Ownership(
-        table.name, table.is_complete, *totals, classes, stakes, tuple(_record(each, names) for each in records)
+        table.name, table.is_complete, *totals, classes, stakes, tuple(_to_record(each, names) for each in records)
     )
 
 
-def certificate_of(line: CertificateLine, names: Names) -> Certificate:
+def to_certificate(line: CertificateLine, names: Names) -> Certificate:
     """Convert a line of a node's response to a ``Certificate``, with names, dates and decimal amounts."""
     return Certificate(
         line.label,
-        _name(names, line.holder),
+        _account_name(names, line.holder),
         asset_text(line.asset),
         Decimal(line.quantity),
-        _date(line.day),
+        _to_date(line.day),
         line.issued_by,
         line.predecessors,
-        _date(line.ended_day) if line.ended_by else None,
+        _to_date(line.ended_day) if line.ended_by else None,
         line.ended_by,
         line.successors,
     )
 
 
-def grant_of(found: Vesting, names: Names) -> Grant:
+def to_grant(found: Vesting, names: Names) -> Grant:
     """Convert an option grant in a node's response to a ``Grant``, with names, dates and decimal amounts."""
     line = found.grant
     return Grant(
         line.label,
-        _name(names, line.holder),
+        _account_name(names, line.holder),
         asset_text(line.asset),
         Decimal(line.price),
         asset_text(line.money) if line.money else "",
@@ -207,8 +207,8 @@ def grant_of(found: Vesting, names: Names) -> Grant:
         Decimal(line.exercised),
         Decimal(line.cancelled),
         Decimal(line.exercisable),
-        _date(line.expiry_day) if line.expiry_day else None,
-        tuple((_date(each.day), Decimal(each.quantity)) for each in found.instalments),
+        _to_date(line.expiry_day) if line.expiry_day else None,
+        tuple((_to_date(each.day), Decimal(each.quantity)) for each in found.instalments),
         found.awaits,
     )
 
@@ -216,26 +216,26 @@ def grant_of(found: Vesting, names: Names) -> Grant:
 class CompanyCalls(LedgerBase):
     """The methods of ``Ledger`` for cap tables."""
 
-    @checked
+    @checks_arguments
     async def cap_table(self, company: str) -> Ownership:
         """Return a company's current classes, pools, holders and records.
 
         For past dates, use ``p2pledger.services.ocf``.
         """
-        account = await self._account(company, names := await self.names(fresh=True))
-        answer, records = await self._answered(lambda: cap_table_with_records(self.client, account))
-        return ownership_of(answer.statement, names, records)
+        account = await self._resolve_account(company, names := await self.names(fresh=True))
+        answer, records = await self._read_with_retry(lambda: cap_table_with_records(self.client, account))
+        return to_ownership(answer.statement, names, records)
 
-    @checked
+    @checks_arguments
     async def certificate_chain(self, company: str, label: str) -> list[Certificate]:
         """Return a share certificate with its predecessors and successors, the oldest first."""
-        account = await self._account(company, names := await self.names(fresh=True))
-        answer = await self._answered(lambda: chain_of(self.client, account, label))
-        return [certificate_of(line, names) for line in answer.statement.lines]
+        account = await self._resolve_account(company, names := await self.names(fresh=True))
+        answer = await self._read_with_retry(lambda: fetch_certificate_chain(self.client, account, label))
+        return [to_certificate(line, names) for line in answer.statement.lines]
 
-    @checked
+    @checks_arguments
     async def vesting(self, company: str, grant: str) -> Grant:
         """Return an option grant with its instalments, and what has vested by today."""
-        account = await self._account(company, names := await self.names(fresh=True))
-        answer = await self._answered(lambda: vesting_of(self.client, account, grant))
-        return grant_of(answer.statement, names)
+        account = await self._resolve_account(company, names := await self.names(fresh=True))
+        answer = await self._read_with_retry(lambda: fetch_vesting(self.client, account, grant))
+        return to_grant(answer.statement, names)

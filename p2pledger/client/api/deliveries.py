@@ -27,17 +27,18 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.outbox import Kept, Outbox, digest_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.outbox import Outbox, OutboxEntry, digest_of
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.submissions import Submission, Submissions, groups_of
-from p2pledger.client.api.transaction_lookup import from_blocks, judged
+from p2pledger.client.api.submissions import Submission, Submissions, split_into_messages
+from p2pledger.client.api.transaction_lookup import classify_refusal, outcome_from_blocks
 from p2pledger.engine.network.transport import Session
-from p2pledger.engine.rpc.arguments import checked, readable, signers
+from p2pledger.engine.rpc.arguments import checks_arguments, require_keypairs, require_valid_operations
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
-from p2pledger.engine.rpc.failover import PATIENCE_S
+from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
 from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
-from p2pledger.engine.rpc.staleness import allow_stale, preparing
+from p2pledger.engine.rpc.staleness import allow_stale, allow_stale_while_preparing
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
@@ -49,25 +50,25 @@ from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.queries import RowsAnswer
 from p2pledger.primitives.schema.field_types import Account
 
-__all__ = ["Deliveries", "NotFinalInTime", "WentBack"]
+__all__ = ["NotFinalInTime", "WentBack"]
 
-_VALID_HEIGHTS: Final = 1_000
+_VALIDITY_BLOCKS: Final = 1_000
 """The number of blocks for which a new transaction is valid, if the network's replay window allows it."""
 _RETRY_MS: Final = 20
 """Shortest pause before a busy node is asked again."""
-_TOLD_WITHIN_S: Final = 10.0
+_OUTCOME_TIMEOUT_S: Final = 10.0
 """A transaction without an outcome after this time is resubmitted."""
-_ON_ITS_WAY: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)
+_ACCEPTED_REASONS: Final = (Reason.OK, Reason.ALREADY_PENDING, Reason.DUPLICATE)
 """The submission codes after which the node will report the transaction's outcome."""
-_UNRECORDED: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE)
-_LATER: Final = (Reason.BUSY, Reason.NOT_READY)
-_PARAMETERS: Final = 0
-_BEFORE_FEE: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
+_UNRECORDED_REASONS: Final = (Reason.FEE_TOO_LOW, Reason.UNAUTHORISED, Reason.CANNOT_PAY_FEE)
+_RETRYABLE_REASONS: Final = (Reason.BUSY, Reason.NOT_READY)
+_PARAMETERS_TABLE: Final = 0
+_FEE_ROW_CURSOR: Final = list(Parameters.__dataclass_fields__).index("least_fee").to_bytes(2, "big")
 """The row key just before that of the fee parameter, from which a ``rows`` query reads the fee.
 
 Unlike views, rows are served by all releases.
 """
-FEE_QUERY: Final = "rows", (_PARAMETERS, _BEFORE_FEE, 1)
+FEE_QUERY: Final = "rows", (_PARAMETERS_TABLE, _FEE_ROW_CURSOR, 1)
 
 
 class NotFinalInTime(TimedOut, InvalidInput):
@@ -96,7 +97,7 @@ class WentBack(P2PLedgerError):
 
 
 @dataclass(slots=True)
-class Intent:
+class TransactionIntent:
     """A transaction to be signed, unless one was already signed under the idempotency key ``once``."""
 
     operations: Sequence[Operation]
@@ -106,36 +107,36 @@ class Intent:
     digest: bytes = b""
     """The digest of the operations (``digest_of``), or empty without an idempotency key."""
     request: bytes = b""
-    """The digest of the call's arguments before names were resolved (``Kept.request``)."""
+    """The digest of the call's arguments before names were resolved (``OutboxEntry.request``)."""
     outcome: Outcome | None = None
     fee_age_s: float = 0.0
     """The maximum age of a cached fee for this transaction. Using the cache saves a round trip."""
 
 
-class Deliveries(Submissions):
+class ReliableSubmitter(Submissions):
     """The part of the client that resubmits transactions until their outcomes are known."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._outbox = Outbox()
-        self._claimed: dict[str, trio.Event] = {}
+        self._claimed_idempotency_keys: dict[str, trio.Event] = {}
         """The idempotency keys of the running calls. Another call with such a key waits for the event."""
         self._sent_once: set[bytes] = set()
         """The ids of newly signed transactions that have been submitted at most once.
 
         No earlier copy of such a transaction can have settled.
         """
-        self._submissions = Batcher(self, self._submit_together, max_items=64, max_in_flight=8)
-        self._admissions = SendWindow()
+        self._submission_batcher = Batcher(self, self._submit_batch, max_items=64, max_in_flight=8)
+        self._admission_window = SendWindow()
         """The send window for transactions that the node has not yet accepted or refused."""
-        self._deferrals = SendWindow(MIN_WINDOW)
+        self._deferral_window = SendWindow(MIN_WINDOW)
         """The send window for transactions that are resubmitted after a full block.
 
         It is separate, so that they delay no other transactions.
         """
         self._last_fee = 0, -inf
         """The fee that was last read for signing, and the Trio time of that read."""
-        self.submitted_at_once = 64
+        self.submit_batch_size = 64
         """The maximum number of transactions that ``submit_and_wait`` sends in one message.
 
         A node keeps the order within a message.
@@ -162,27 +163,29 @@ class Deliveries(Submissions):
         """
         return self._outbox.transactions
 
-    @checked
+    @checks_arguments
     async def finish(self, *, timeout_s: float = 60.0) -> dict[bytes, Outcome]:
         """Wait until all unfinished transactions are final, and return their outcomes by id."""
-        return await self._deliver_within([Kept.of(signed) for signed in self.unfinished.values()], timeout_s)
+        return await self._deliver_within(
+            [OutboxEntry.from_signed(signed) for signed in self.unfinished.values()], timeout_s
+        )
 
-    async def go_back(self, height: int) -> None:
-        await super().go_back(height)
-        await self._outbox.go_back(height, height + self._valid_heights)
+    async def roll_back(self, height: int) -> None:
+        await super().roll_back(height)
+        await self._outbox.roll_back(height, height + self._validity_blocks)
 
     @property
-    def _valid_heights(self) -> int:
-        return min(_VALID_HEIGHTS, self._genesis.parameters.replay_window)
+    def _validity_blocks(self) -> int:
+        return min(_VALIDITY_BLOCKS, self._genesis.parameters.replay_window)
 
     async def least_fee(self) -> int:
         """Return the current fee for one operation, in native money."""
         for _, row in (await self._shared_reply(RowsAnswer, FEE_QUERY[0], *FEE_QUERY[1])).lines:
             values = decode(row, limit_bytes=len(row), what="parameter")
             return Fields(values, what="parameter", count=2, version=1).integer("least_fee")
-        raise self._broken("the node did not report the fee")
+        raise self._protocol_error("the node did not report the fee")
 
-    @checked
+    @checks_arguments
     async def draft(
         self,
         operations: Sequence[Operation],
@@ -190,16 +193,16 @@ class Deliveries(Submissions):
         *,
         max_fee: int | None = None,
         salt: bytes = b"",
-        valid_heights: int = _VALID_HEIGHTS,
+        valid_heights: int = _VALIDITY_BLOCKS,
     ) -> Transaction:
         """Return an unsigned atomic transaction of these operations, valid for the next ``valid_heights``.
 
         ``payer`` pays the fee, which is limited to the current one unless ``max_fee`` is given. ``salt`` has 16 bytes,
         and is random by default.
         """
-        readable(operations)
+        require_valid_operations(operations)
         await self._require_runnable(operations)
-        with preparing():
+        with allow_stale_while_preparing():
             if max_fee is None:
                 height, max_fee = 0, await self.least_fee() * len(operations)
             else:
@@ -213,24 +216,24 @@ class Deliveries(Submissions):
         for each in operations:
             if bytecode := getattr(each, "bytecode", b""):  # A client that only trades loads no market operations.
                 from p2pledger.primitives.chain.blocks import Block
-                from p2pledger.primitives.market.bytecode import require_nothing_missing, scan_deployment
+                from p2pledger.primitives.market.bytecode import require_supported_features, scan_deployment
 
                 scan = scan_deployment(bytecode, self._genesis.rules)
-                with preparing():
-                    if scan.missing and (height := await self.final_height()):  # Later rules may be in force.
+                with allow_stale_while_preparing():
+                    if scan.missing_feature and (height := await self.final_height()):  # Later rules may be in force.
                         header = Block.decode((await self.block(height)).block).header
                         scan = scan_deployment(bytecode, header.protocol_version)
-                require_nothing_missing(scan)
+                require_supported_features(scan)
 
     async def _best_height(self) -> int:
         """Return the final height, spending at most half of the caller's time on finding a current node."""
         left_s = max(0, trio.current_effective_deadline() - trio.current_time())
-        with trio.move_on_after(min(2 * PATIENCE_S, left_s / 2)):
+        with trio.move_on_after(min(2 * FAILOVER_TIMEOUT_S, left_s / 2)):
             await self.final_height()
             return self.seen_height
         return max(self.seen_height, (await self.status()).final_height)
 
-    @checked
+    @checks_arguments
     async def transact(
         self,
         operations: Sequence[Operation],
@@ -247,66 +250,71 @@ class Deliveries(Submissions):
         ``submit_and_wait``.
         """
         self.check_loop()
-        signing = signers(keypairs)
-        readable(operations)
-        intent = Intent(operations, payer, signing, once, digest_of(operations) if once else b"")
-        await self.carry_out([intent], timeout_s)
+        signing = require_keypairs(keypairs)
+        require_valid_operations(operations)
+        intent = TransactionIntent(operations, payer, signing, once, digest_of(operations) if once else b"")
+        await self.execute_intents([intent], timeout_s)
         assert intent.outcome is not None
         return intent.outcome
 
-    async def carry_out(self, intents: Sequence[Intent], timeout_s: float) -> None:
+    async def execute_intents(self, intents: Sequence[TransactionIntent], timeout_s: float) -> None:
         """Sign and submit independent transactions, and set their outcomes. An error leaves the unknown ones unset."""
         keypairs = {keypair.public_key: keypair for intent in intents for keypair in intent.keypairs}.values()
         for keypair in keypairs:
             if not keypair.is_external:  # The time at a prompt does not count against the timeout.
                 keypair.unlock()
         keys, released = {intent.once for intent in intents if intent.once}, trio.Event()
-        signed: dict[int, Kept] = {}
+        signed: dict[int, OutboxEntry] = {}
         with trio.move_on_after(timeout_s):
-            while busy := keys & self._claimed.keys():
-                await self._claimed[busy.pop()].wait()
-            self._claimed.update(dict.fromkeys(keys, released))
+            while busy := keys & self._claimed_idempotency_keys.keys():
+                await self._claimed_idempotency_keys[busy.pop()].wait()
+            self._claimed_idempotency_keys.update(dict.fromkeys(keys, released))
             try:
-                await self._carry_out(intents, signed)
+                await self._execute_intents(intents, signed)
                 return
             finally:
                 for key in keys:
-                    del self._claimed[key]
+                    del self._claimed_idempotency_keys[key]
                 released.set()
                 for at, kept in signed.items():
                     intents[at].outcome = intents[at].outcome or kept.outcome
                     self._sent_once.discard(kept.id)
         for at, intent in enumerate(intents):
-            if at not in signed and self.has_signed(intent.once) and (named := self._outbox.named(intent.once)):
-                self.require_unused(intent.once, intent.digest, intent.request)
+            if at not in signed and self.has_signed(intent.once) and (named := self._outbox.find_by_key(intent.once)):
+                self.require_unused_key(intent.once, intent.digest, intent.request)
                 signed[at], intent.outcome = named, named.outcome  # Another call has signed it.
         if unfinished := {kept.id: kept.signed for kept in signed.values() if kept.outcome is None}:
-            late = self._late(unfinished, len(intents), timeout_s)
-            late.where = f"transaction {late.transaction_id.hex()}, valid until height {_body(late.signed).valid_until}"
+            late = self._timeout_error(unfinished, len(intents), timeout_s)
+            late.where = (
+                f"transaction {late.transaction_id.hex()}, valid until height {_decode_body(late.signed).valid_until}"
+            )
             raise late
         if any(intent.outcome is None for intent in intents):
             who = "the signer or the node" if any(keypair.is_external for keypair in keypairs) else "the node"
-            why = self.why_late or f"{who} does not answer"
+            why = self.delay_reason or f"{who} does not answer"
             raise TimedOut(f"nothing was signed or sent within {timeout_s:g} s", why=why, hint="Try again")
 
-    async def _carry_out(self, intents: Sequence[Intent], signed: dict[int, Kept]) -> None:
-        """Implement ``carry_out``. ``signed`` receives each intent's transaction, by position, once it is stored."""
+    async def _execute_intents(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
+        """Implement ``execute_intents``.
+
+        ``signed`` receives each intent's transaction, by position, once it is stored.
+        """
         await self._sign(intents, signed)
         found = await self._deliver(list(signed.values()))
         for at, kept in signed.items():
             intents[at].outcome = found[kept.id]
 
-    async def _sign(self, intents: Sequence[Intent], signed: dict[int, Kept]) -> None:
+    async def _sign(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, unless it already has a transaction that may settle."""
-        named: dict[str, Kept] = {}
-        found: dict[int, Kept] = {}
-        new: list[Kept] = []
+        named: dict[str, OutboxEntry] = {}
+        found: dict[int, OutboxEntry] = {}
+        new: list[OutboxEntry] = []
         fee: int | None = None
         for at, intent in enumerate(intents):
             once = intent.once
-            self.require_unused(once, intent.digest, intent.request)
+            self.require_unused_key(once, intent.digest, intent.request)
             is_repeat = self.has_signed(once) or not intent.operations  # It shares the outcome, even an expiry.
-            if kept := named.get(once) or (self._outbox.named(once) if is_repeat else None):
+            if kept := named.get(once) or (self._outbox.find_by_key(once) if is_repeat else None):
                 found[at] = kept
                 continue
             if not intent.keypairs:
@@ -317,73 +325,83 @@ class Deliveries(Submissions):
                 fee = self._last_fee[0]
             while fee is None:
                 try:
-                    with preparing():
+                    with allow_stale_while_preparing():
                         fee = await self.least_fee()  # The answer also updates the height.
                     self._last_fee = fee, trio.current_time()
                 except ConnectionLost:
                     await self.reconnect()
-            operations, valid_until = tuple(intent.operations), self.seen_height + self._valid_heights
+            operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
             max_fee = fee * len(operations)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
-            found[at] = Kept.made(body.id, await _signed_by(body, intent.keypairs), operations, once, intent.digest)
+            found[at] = OutboxEntry.from_decoded(
+                body.id, await _sign_body(body, intent.keypairs), operations, once, intent.digest
+            )
             found[at].request = intent.request
             new.append(found[at])
             if once:
                 named[once] = found[at]
-        groups_of([kept.signed for kept in new])  # What fits no message is refused before it is kept.
+        split_into_messages([kept.signed for kept in new])  # What fits no message is refused before it is kept.
         await trio.lowlevel.checkpoint_if_cancelled()
-        await self._outbox.keep(new)
+        await self._outbox.store(new)
         signed.update(found)
         self._sent_once.update(kept.id for kept in new)
 
-    def require_unused(self, once: str, digest: bytes, request: bytes = b"") -> None:
+    def require_unused_key(self, once: str, digest: bytes, request: bytes = b"") -> None:
         """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
-        kept = self._outbox.named(once) if once else None
+        kept = self._outbox.find_by_key(once) if once else None
         if kept is not None and kept.digest != digest and not (request and kept.request == request):
-            raise name_reused(once)
+            raise idempotency_conflict_error(once)
 
     def has_signed(self, once: str, request: bytes = b"") -> bool:
         """Return whether a transaction with this idempotency key was signed and may have settled.
 
         With ``request``, it must also have been signed for a call with this digest.
         """
-        kept = self._outbox.named(once) if once else None
+        kept = self._outbox.find_by_key(once) if once else None
         if kept is None or request not in (b"", kept.request):
             return False
         return kept.outcome is None or kept.outcome.reason is not Reason.EXPIRED
 
-    @checked
+    @checks_arguments
     async def submit_and_wait(self, transactions: Sequence[bytes], *, timeout_s: float = 60.0) -> list[Outcome]:
         """Submit signed transactions, and return their final outcomes in order. It is not meant for bulk load.
 
         It retries a busy node and replaces a lost one. An outcome of height 0 is a refusal by the node. Raises
         NotFinalInTime, which holds the transactions that may still become final.
         """
-        return await self.submit_kept([Kept.of(data) for data in transactions], timeout_s=timeout_s)
+        return await self.submit_outbox_entries(
+            [OutboxEntry.from_signed(data) for data in transactions], timeout_s=timeout_s
+        )
 
-    async def submit_kept(self, given: Sequence[Kept], *, timeout_s: float = 60.0) -> list[Outcome]:
-        """Like ``submit_and_wait``, but take ``Kept`` records, whose known ids save decoding the transactions."""
+    async def submit_outbox_entries(self, given: Sequence[OutboxEntry], *, timeout_s: float = 60.0) -> list[Outcome]:
+        """Like ``submit_and_wait``, but take ``OutboxEntry`` records, whose known ids save decoding
+        the transactions.
+        """
         found = await self._deliver_within(given, timeout_s)
         return [found[kept.id] for kept in given]
 
-    async def _deliver_within(self, given: Sequence[Kept], timeout_s: float) -> dict[bytes, Outcome]:
+    async def _deliver_within(self, given: Sequence[OutboxEntry], timeout_s: float) -> dict[bytes, Outcome]:
         self.check_loop()
-        groups_of([kept.signed for kept in given])  # What fits no message is refused before it is kept.
+        split_into_messages([kept.signed for kept in given])  # What fits no message is refused before it is kept.
         self._sent_once.difference_update(kept.id for kept in given)
-        await self._outbox.keep(given)
+        await self._outbox.store(given)
         found: dict[bytes, Outcome] = {}
         with trio.move_on_after(timeout_s):
             return await self._deliver(given, found)
-        raise self._late({kept.id: kept.signed for kept in given if kept.id not in found}, len(given), timeout_s)
+        raise self._timeout_error(
+            {kept.id: kept.signed for kept in given if kept.id not in found}, len(given), timeout_s
+        )
 
-    def _late(self, unfinished: Mapping[bytes, bytes], count: int, timeout_s: float) -> NotFinalInTime:
+    def _timeout_error(self, unfinished: Mapping[bytes, bytes], count: int, timeout_s: float) -> NotFinalInTime:
         subject = "the transaction was not" if count == 1 else f"not all {count:,} transactions were"
         hint = "They may still become final: check before sending them again"
-        late = NotFinalInTime(f"{subject} final within {timeout_s:g} s", why=self.why_late, hint=hint)
+        late = NotFinalInTime(f"{subject} final within {timeout_s:g} s", why=self.delay_reason, hint=hint)
         late.unfinished = unfinished
         return late
 
-    async def _deliver(self, given: Sequence[Kept], found: dict[bytes, Outcome] | None = None) -> dict[bytes, Outcome]:
+    async def _deliver(
+        self, given: Sequence[OutboxEntry], found: dict[bytes, Outcome] | None = None
+    ) -> dict[bytes, Outcome]:
         """Submit transactions until all have outcomes, and return these by id.
 
         ``found`` receives them as they arrive.
@@ -395,62 +413,62 @@ class Deliveries(Submissions):
         try:
             while left := {key: data for key, data in transactions.items() if key not in found}:
                 if is_deferred:
-                    await self._deferrals.wait()
+                    await self._deferral_window.wait()
                 self._require_unrestored(times_restored)
                 try:
                     with allow_stale():  # An outcome is final, however old the state that shows it.
                         if is_deferred:
-                            await self._hand_in_deferred(left, found)
-                        elif await self._hand_in(left, found, is_first=is_first, is_urgent=is_urgent):
+                            await self._resubmit_deferred(left, found)
+                        elif await self._submit_and_collect(left, found, is_first=is_first, is_urgent=is_urgent):
                             is_deferred = not is_urgent
                 except ConnectionLost:
                     await self.reconnect()
                 self._sent_once.difference_update(left)
                 is_first = False
         finally:
-            await self._outbox.settle(found.values())
-        return {kept.id: kept.outcome or kept.completed(found[kept.id]) for kept in given}
+            await self._outbox.record_outcomes(found.values())
+        return {kept.id: kept.outcome or kept.add_created_ids(found[kept.id]) for kept in given}
 
     def _require_unrestored(self, times_restored: int) -> None:
         if self.times_restored != times_restored:
             raise WentBack("a snapshot was restored while the transaction was pending")
 
-    async def _submit_in_turn(self, transactions: list[bytes], times_restored: int) -> Submission:
+    async def _submit_throttled(self, transactions: list[bytes], times_restored: int) -> Submission:
         """Submit transactions when the send window has room.
 
         If a snapshot was restored meanwhile, send nothing and report *busy*, so that the callers notice the restore.
         """
-        window, count = self._admissions, len(transactions)
+        window, count = self._admission_window, len(transactions)
         await window.wait()
         if times_restored != self.times_restored:
             return Submission((Reason.BUSY,) * count, 0)
-        window.enter(count)
+        window.acquire(count)
         try:
             submission = await self.submit(transactions)
         except BaseException:
-            window.leave(count)
+            window.release(count)
             raise
         busy, pause_ms = submission.codes.count(Reason.BUSY), max(submission.retry_after_ms, _RETRY_MS)
-        window.leave(count, accepted=count - busy, refused=busy, pause_ms=pause_ms)
+        window.release(count, accepted=count - busy, refused=busy, pause_ms=pause_ms)
         return submission
 
-    async def _submit_together(self, items: list[tuple[bytes, int]]) -> list[Submission]:
+    async def _submit_batch(self, items: list[tuple[bytes, int]]) -> list[Submission]:
         """Submit several calls' transactions at once. Each item is a transaction and its call's ``times_restored``."""
-        submission = await self._submit_in_turn([data for data, _ in items], min([times for _, times in items]))
+        submission = await self._submit_throttled([data for data, _ in items], min([times for _, times in items]))
         answers = {code: Submission((code,), submission.retry_after_ms) for code in set(submission.codes)}
         return [answers[code] for code in submission.codes]
 
-    async def _hand_in_deferred(self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome]) -> None:
+    async def _resubmit_deferred(self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome]) -> None:
         """Resubmit the transactions that met a full block, as far as the window has room."""
-        window, deferred = self._deferrals, 0
-        part = dict(islice(transactions.items(), window.room(len(transactions))))
-        window.enter(len(part))
+        window, deferred = self._deferral_window, 0
+        part = dict(islice(transactions.items(), window.free_slots(len(transactions))))
+        window.acquire(len(part))
         try:
-            deferred = await self._hand_in(part, found, is_first=False, is_urgent=False)
+            deferred = await self._submit_and_collect(part, found, is_first=False, is_urgent=False)
         finally:
-            window.leave(len(part), accepted=len(part.keys() & found.keys()), refused=deferred)
+            window.release(len(part), accepted=len(part.keys() & found.keys()), refused=deferred)
 
-    async def _hand_in(
+    async def _submit_and_collect(
         self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome], *, is_first: bool, is_urgent: bool
     ) -> int:
         """Submit transactions, and wait some seconds for their outcomes. Return how many were deferred by a full block.
@@ -458,68 +476,76 @@ class Deliveries(Submissions):
         ``found`` receives the outcomes. Urgent transactions bypass the window, since even a busy node accepts them.
         """
         waiting, told_later = list(transactions), set[bytes]()
-        moves_before, times_restored = self._moves, self.times_restored
+        moves_before, times_restored = self._failover_count, self.times_restored
         if is_first:  # A refusal that the ledger does not record is not the outcome of another attempt.
             for identifier in waiting:
-                if identifier in self._outcomes and self._outcomes[identifier].code in _UNRECORDED:
+                if identifier in self._outcomes and self._outcomes[identifier].code in _UNRECORDED_REASONS:
                     del self._outcomes[identifier]
         while waiting:
             self._require_unrestored(times_restored)
-            moves = self._moves
-            count = self._admissions.share(self.submitted_at_once)
+            moves = self._failover_count
+            count = self._admission_window.batch_size(self.submit_batch_size)
             part, waiting = waiting[:count], waiting[count:]
             data = [transactions[identifier] for identifier in part]
             if is_urgent:
                 submission = await self.submit(data)
             elif len(transactions) == 1:
-                [submission] = await self._submissions.run([(data[0], times_restored)], len(data[0]))
+                [submission] = await self._submission_batcher.run([(data[0], times_restored)], len(data[0]))
             else:
-                submission = await self._submit_in_turn(data, times_restored)
+                submission = await self._submit_throttled(data, times_restored)
             again = []
             is_lagging = not is_first
             if Reason.TOO_FAR_AHEAD in submission.codes and is_first:
-                await self.leave_if_unfit(to_submit=True)  # The refusal may rest on an old height.
+                await self.fail_over_if_needed(to_submit=True)  # The refusal may rest on an old height.
                 standing = await self.standing()
-                is_lagging = moves != self._moves or standing.mark is not None or standing.height < self.seen_height
+                is_lagging = (
+                    moves != self._failover_count or standing.mark is not None or standing.height < self.seen_height
+                )
             for identifier, code in zip(part, submission.codes, strict=True):
-                if code in _LATER or (code == Reason.TOO_FAR_AHEAD and is_lagging):  # another node is a little behind
+                # another node is a little behind
+                if code in _RETRYABLE_REASONS or (code == Reason.TOO_FAR_AHEAD and is_lagging):
                     again.append(identifier)
-                elif code in _ON_ITS_WAY:
+                elif code in _ACCEPTED_REASONS:
                     told_later.add(identifier)
                 elif code == Reason.EXPIRED and identifier not in self._sent_once:  # It may have been executed.
-                    found[identifier] = await from_blocks(self, identifier, transactions[identifier])
+                    found[identifier] = await outcome_from_blocks(self, identifier, transactions[identifier])
                 else:
                     found[identifier] = Outcome(identifier, 0, 0, code, WHOLE_TRANSACTION)
-            if Reason.NOT_READY in submission.codes and await self._move_on(moves, to_submit=True):
-                raise self.lost()  # All of them are handed in again.
+            if Reason.NOT_READY in submission.codes and await self._fail_over(moves, to_submit=True):
+                raise self.connection_lost_error()  # All of them are handed in again.
             if again:
                 waiting = again + waiting
                 if is_urgent or Reason.BUSY not in submission.codes:  # Otherwise the window makes the pause.
                     await trio.sleep(max(submission.retry_after_ms, _RETRY_MS) / 1_000)
-        if moves_before != self._moves:
+        if moves_before != self._failover_count:
             return 0  # The node that has some of them was left.
         told: dict[bytes, Outcome] = {}
-        await self._wait_or_move(partial(self._told, told_later, told), to_submit=True, within_s=_TOLD_WITHIN_S)
+        await self._wait_or_fail_over(
+            partial(self._wait_for_outcomes, told_later, told), to_submit=True, timeout_s=_OUTCOME_TIMEOUT_S
+        )
         for identifier, outcome in told.items():
             if outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
                 self._outcomes.pop(identifier, None)
             else:
-                found[identifier] = await judged(self, outcome, transactions[identifier])
+                found[identifier] = await classify_refusal(self, outcome, transactions[identifier])
         return sum(outcome.code == Reason.BLOCK_FULL for outcome in told.values())
 
 
-def name_reused(once: str) -> InvalidInput:
+def idempotency_conflict_error(once: str) -> InvalidInput:
     hint = "Give each transaction its own idempotency key"
     return InvalidInput(
         f"the idempotency key {once!r} was already used for a different transaction", hint=hint, code="name_reused"
     )
 
 
-def _body(signed: bytes) -> Transaction:
+def _decode_body(signed: bytes) -> Transaction:
     return SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction
 
 
-async def _signed_by(body: Transaction, keypairs: Sequence[Keypair]) -> bytes:
+async def _sign_body(body: Transaction, keypairs: Sequence[Keypair]) -> bytes:
     if any(keypair.is_external for keypair in keypairs):  # Other tasks go on meanwhile.
         return await trio.to_thread.run_sync(body.sign, keypairs, abandon_on_cancel=True)
     return body.sign(keypairs)
+
+
+add_released_names(__name__)

@@ -21,30 +21,31 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import DRAFT_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, PublishProgramFile
 from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import Names, operation_plain, text_of
+from p2pledger.primitives.notation.operations import Names, format_operation_fields, format_value
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import Amount, operation_name
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.primitives.text.display import html_table, visible
+from p2pledger.primitives.text.display import escape_invisible, html_table
 
-__all__ = ["MAX_DRAFT_BYTES", "Draft", "agreed_drafts", "aligned", "operation_rows", "require_shown"]
+__all__ = ["MAX_DRAFT_BYTES", "Draft", "operation_rows"]
 
 MAX_DRAFT_BYTES: Final = 262_144
-_HEAD: Final = b"p2pledger draft\n"
+_FILE_MAGIC: Final = b"p2pledger draft\n"
 _HASH_BYTES: Final = 32
 _VERSION: Final = 1
-_WITH_POSTED: Final = 2
-_MOST: Final = 4_096
+_VERSION_WITH_POSTED: Final = 2
+_MAX_ROWS: Final = 4_096
 """The maximum length of each list in a draft file, such as its signers or signatures."""
 
 
@@ -69,7 +70,7 @@ class Draft:
         self.names = names or Names()
         self.posted = tuple(posted)
         self._signatures: dict[bytes, bytes] = {}
-        self._add(signatures or {})
+        self._add_signatures(signatures or {})
 
     @property
     def id(self) -> bytes:
@@ -79,7 +80,7 @@ class Draft:
     @property
     def shown_operations(self) -> list[Operation]:
         """The operations that signers are shown: the draft's own, and those of the posted drafts that it signs."""
-        return [*self.transaction.operations, *(one for _, _, each in agreed_drafts(self) for one in each)]
+        return [*self.transaction.operations, *(one for _, _, each in posted_drafts_signed_by(self) for one in each)]
 
     @property
     def signatures(self) -> Mapping[bytes, bytes]:
@@ -89,7 +90,9 @@ class Draft:
     @property
     def missing(self) -> tuple[str, ...]:
         """The accounts that still have to sign, by name or else in hexadecimal."""
-        return tuple(self._name(account) for account, policy in self.asked.items() if not self._has(policy))
+        return tuple(
+            self._account_name(account) for account, policy in self.asked.items() if not self._satisfies(policy)
+        )
 
     @property
     def signed(self) -> bytes:
@@ -118,7 +121,7 @@ class Draft:
     def sign(self, *keypairs: Keypair) -> Draft:
         """Add signatures. Raises InvalidInput ``stranger`` for a key that is not required."""
         message, body = self.transaction.message, self.transaction.encode()
-        self._add({keypair.public_key: keypair.sign_transaction(message, body) for keypair in keypairs})
+        self._add_signatures({keypair.public_key: keypair.sign_transaction(message, body) for keypair in keypairs})
         return self
 
     def merge(self, other: Draft) -> Draft:
@@ -126,10 +129,10 @@ class Draft:
         if other.id != self.id:
             hint = "Merge copies of one draft only"
             raise InvalidInput("these are drafts of different transactions", hint=hint, code="other_draft")
-        self._add(other.signatures)
+        self._add_signatures(other.signatures)
         return self
 
-    def _add(self, signatures: Mapping[bytes, bytes]) -> None:
+    def _add_signatures(self, signatures: Mapping[bytes, bytes]) -> None:
         known = {key for policy in self.asked.values() for key, _ in policy.keys}
         message = self.transaction.message
         for key, signature in signatures.items():
@@ -140,14 +143,14 @@ class Draft:
                 raise InvalidInput(f"the signature of the key {key.hex()} is wrong", code="bad_signature")
         self._signatures.update(signatures)
 
-    def _has(self, policy: Policy) -> bool:
+    def _satisfies(self, policy: Policy) -> bool:
         return policy.satisfied_by(self._signatures)
 
     # --- in words -----------------------------------------------------------------------------------------------------
 
     def text(self) -> str:
         """Describe the operations, the signers and the expiry."""
-        return aligned(self.rows())
+        return format_columns(self.rows())
 
     def __str__(self) -> str:
         return self.text()
@@ -159,19 +162,19 @@ class Draft:
         """Return ``text`` as pairs of label and value."""
         body = self.transaction
         rows = [("transaction", self.id.hex()), ("valid until", f"height {body.valid_until:,}")]
-        rows.append(("fee", f"at most {body.max_fee:,}, paid by {self._name(body.fee_payer)}"))
+        rows.append(("fee", f"at most {body.max_fee:,}, paid by {self._account_name(body.fee_payer)}"))
         rows += operation_rows(body.operations, self.names)
-        for identifier, post, operations in agreed_drafts(self):
+        for identifier, post, operations in posted_drafts_signed_by(self):
             if post is None:
                 rows.append(("WARNING", f"this agrees to draft {identifier.hex()}, whose content is not shown"))
             else:
                 rows.append(("agrees to", f"draft {identifier.hex()}, until {time_text(post.expires_ms)}"))
                 rows += [(f"   {what}", said) for what, said in operation_rows(operations, self.names)]
-        signed = [self._name(account) for account, policy in self.asked.items() if self._has(policy)]
+        signed = [self._account_name(account) for account, policy in self.asked.items() if self._satisfies(policy)]
         return [*rows, ("signed by", ", ".join(signed) or "nobody"), ("missing", ", ".join(self.missing) or "nobody")]
 
-    def _name(self, account: bytes) -> str:
-        return visible(self.names.name_of(account) or account.hex())
+    def _account_name(self, account: bytes) -> str:
+        return escape_invisible(self.names.name_of(account) or account.hex())
 
     # --- as bytes -----------------------------------------------------------------------------------------------------
 
@@ -179,32 +182,34 @@ class Draft:
         """Return the bytes of the draft's file."""
         asked = [(account, policy.values()) for account, policy in self.asked.items()]
         values = self.transaction.encode(), asked, sorted(self._signatures.items())
-        content = encode((_WITH_POSTED, *values, encoded(self.posted)) if self.posted else (_VERSION, *values))
-        return _limited(_HEAD + tagged_hash(DRAFT_TAG, content) + content)
+        content = encode(
+            (_VERSION_WITH_POSTED, *values, encode_operations(self.posted)) if self.posted else (_VERSION, *values)
+        )
+        return _check_size(_FILE_MAGIC + tagged_hash(DRAFT_TAG, content) + content)
 
     @classmethod
     def decode(cls, data: bytes, names: Names | None = None) -> Draft:
         """Parse a file. Raises InvalidInput ``too_large``, ``not_a_draft``, ``damaged_draft``, or as ``sign``."""
-        _limited(data)
-        content = data[len(_HEAD) + _HASH_BYTES :]
-        if data[: len(_HEAD) + _HASH_BYTES] != _HEAD + tagged_hash(DRAFT_TAG, content):
-            if b"p2pledger" not in data[: 2 * len(_HEAD)].replace(b"\0", b""):
+        _check_size(data)
+        content = data[len(_FILE_MAGIC) + _HASH_BYTES :]
+        if data[: len(_FILE_MAGIC) + _HASH_BYTES] != _FILE_MAGIC + tagged_hash(DRAFT_TAG, content):
+            if b"p2pledger" not in data[: 2 * len(_FILE_MAGIC)].replace(b"\0", b""):
                 raise InvalidInput("this is not a draft", code="not_a_draft")
             hint = "Ask for it again, and open it only with p2pledger: an editor damages it"
             raise InvalidInput("this draft is damaged", hint=hint, code="damaged_draft")
         try:
             values = decode(content, limit_bytes=len(content), what="draft")
             has_posted = isinstance(values, tuple) and len(values) == 5
-            count, version = (5, _WITH_POSTED) if has_posted else (4, _VERSION)
+            count, version = (5, _VERSION_WITH_POSTED) if has_posted else (4, _VERSION)
             fields = Fields(values, what="draft", count=count, version=version)
             body = fields.binary("transaction")
             transaction = Transaction.read(decode(body, limit_bytes=len(body), what="transaction"))
-            asked = {key: Policy.decode(row.value()) for key, row in _rows(fields, "asked")}
-            signatures = {key: row.binary("signature", 64) for key, row in _rows(fields, "signatures")}
+            asked = {key: Policy.decode(row.value()) for key, row in _read_keyed_rows(fields, "asked")}
+            signatures = {key: row.binary("signature", 64) for key, row in _read_keyed_rows(fields, "signatures")}
             if list(signatures) != sorted(signatures) or next(iter(asked), b"") != transaction.fee_payer:
                 what = "the draft's signatures are not sorted, or its first account is not the fee payer"
                 raise PeerFault(what, code="malformed")
-            posted = _posted(fields) if has_posted else []
+            posted = _read_posted_drafts(fields) if has_posted else []
         except PeerFault as fault:
             raise InvalidInput("this draft cannot be read", why=str(fault), code=fault.code) from None
         return cls(transaction, asked, signatures, names, posted=posted)
@@ -232,7 +237,7 @@ class Draft:
             raise
 
 
-def agreed_drafts(draft: Draft) -> Iterator[tuple[bytes, PostDraft | None, list[Operation]]]:
+def posted_drafts_signed_by(draft: Draft) -> Iterator[tuple[bytes, PostDraft | None, list[Operation]]]:
     """Yield the id, posting and operations of each posted draft that ``draft`` signs.
 
     If the file lacks a posting, it is None and has no operations.
@@ -248,9 +253,9 @@ def agreed_drafts(draft: Draft) -> Iterator[tuple[bytes, PostDraft | None, list[
             yield identifier, known[identifier], operations
 
 
-def require_shown(draft: Draft) -> None:
+def require_posted_contents(draft: Draft) -> None:
     """Raise InvalidInput ``unseen_draft`` if signers could not read everything that they would agree to."""
-    for identifier, post, _ in agreed_drafts(draft):
+    for identifier, post, _ in posted_drafts_signed_by(draft):
         if post is None:
             what = "this draft approves a posted draft, but does not include that draft's content"
             hint = f"Ask for the file of: p2pledger draft sign {identifier.hex()} WHO --draft FILE"
@@ -262,17 +267,17 @@ def operation_rows(operations: Iterable[Operation], names: Names) -> list[tuple[
     rows = []
     for number, operation in enumerate(operations, start=1):
         rows.append((f"{number}. {operation_name(type(operation))}", ""))
-        rows += [(f"   {field}", said) for field, said in _said(_readable(operation, names))]
+        rows += [(f"   {field}", said) for field, said in _field_rows(_display_fields(operation, names))]
     return rows
 
 
-def _readable(operation: Operation, names: Names) -> dict[str, Any]:
+def _display_fields(operation: Operation, names: Names) -> dict[str, Any]:
     """Return the fields of an operation, with the name and the units of its order book if that is known."""
-    plain = operation_plain(operation, names)
+    plain = format_operation_fields(operation, names)
     if book := names.order_books.get(getattr(operation, "book", b"")):
         plain["book"] = f"{book.name}: {asset_text(book.security)} for {asset_text(book.money)}"
         if isinstance(operation, EnterTradingOrder):
-            plain["quantity"] = text_of(Amount("quantity"), operation.quantity, names, asset=book.security)
+            plain["quantity"] = format_value(Amount("quantity"), operation.quantity, names, asset=book.security)
             if not operation.price:
                 plain["price"] = "any, within the book's price limit"
             elif book.quoted_per > 1:
@@ -294,55 +299,58 @@ def _readable(operation: Operation, names: Names) -> dict[str, Any]:
 def allowances_text(operation: CallProgram | DeployProgram, names: Names) -> str:
     """Describe the most that a program can take from the signer of an operation."""
     amounts = [
-        f"{text_of(Amount('amount'), each.amount, names, asset=each.asset)} {asset_text(each.asset)}"
+        f"{format_value(Amount('amount'), each.amount, names, asset=each.asset)} {asset_text(each.asset)}"
         for each in operation.allowances
     ]
-    who = visible(names.name_of(operation.by) or operation.by.hex())
+    who = escape_invisible(names.name_of(operation.by) or operation.by.hex())
     return f"at most {' and '.join(amounts)} from {who}" if amounts else f"nothing from {who}"
 
 
-def aligned(rows: list[tuple[str, str]]) -> str:
+def format_columns(rows: list[tuple[str, str]]) -> str:
     """Format pairs of label and value in two columns."""
     width = max(len(what) for what, _ in rows)
     return "\n".join([f"{what:<{width}}  {said}".rstrip() for what, said in rows])
 
 
-def _limited(data: bytes) -> bytes:
+def _check_size(data: bytes) -> bytes:
     if len(data) > MAX_DRAFT_BYTES:
         why = f"it would have more than {MAX_DRAFT_BYTES:,} bytes"
         raise InvalidInput("this is not a draft", why=why, code="too_large")
     return data
 
 
-def _posted(fields: Fields) -> list[PostDraft]:
-    found = fields.binaries("posted", most=_MOST)
+def _read_posted_drafts(fields: Fields) -> list[PostDraft]:
+    found = fields.binaries("posted", most=_MAX_ROWS)
     posted = [one for one in map(decode_operation, found) if isinstance(one, PostDraft)]
     if not 0 < len(posted) == len(found):
         raise PeerFault("field 'posted' is not a list of post_draft operations", code="malformed")
     return posted
 
 
-def _rows(fields: Fields, name: str) -> list[tuple[bytes, Fields]]:
+def _read_keyed_rows(fields: Fields, name: str) -> list[tuple[bytes, Fields]]:
     """Read a list of rows, and return each with its leading 32-byte key. Raises PeerFault for a repeated key."""
-    rows = [Fields(row, what=name, count=2) for row in fields.array(name, most=_MOST)]
+    rows = [Fields(row, what=name, count=2) for row in fields.array(name, most=_MAX_ROWS)]
     keys = [row.binary("key", 32) for row in rows]
     if len(set(keys)) != len(keys):
         raise PeerFault(f"field {name} lists the same key twice", code="malformed")
     return list(zip(keys, rows, strict=True))
 
 
-def _said(plain: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _field_rows(plain: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield a label and a text for each field, and for each item of a list."""
     for field, value in plain.items():
         if isinstance(value, list):
-            yield from ((f"{field} {number}", _line(item)) for number, item in enumerate(value, start=1))
+            yield from ((f"{field} {number}", _format_value(item)) for number, item in enumerate(value, start=1))
         elif value != "":
-            yield field, _line(value)
+            yield field, _format_value(value)
 
 
-def _line(plain: Any) -> str:
+def _format_value(plain: Any) -> str:
     if isinstance(plain, Mapping):
-        return ", ".join(f"{field} {_line(value)}" for field, value in plain.items() if value != "")
+        return ", ".join(f"{field} {_format_value(value)}" for field, value in plain.items() if value != "")
     if isinstance(plain, Iterable) and not isinstance(plain, str):
-        return "; ".join(map(_line, plain))
-    return visible(str(plain))
+        return "; ".join(map(_format_value, plain))
+    return escape_invisible(str(plain))
+
+
+add_released_names(__name__)

@@ -25,24 +25,25 @@ from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
 
-from p2pledger.client.api.index import Index, index_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.queries import Queries
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused
-from p2pledger.engine.rpc.failover import PATIENCE_S
-from p2pledger.engine.rpc.staleness import StaleAnswer, is_allowed
+from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S
+from p2pledger.engine.rpc.staleness import StaleAnswer, is_stale_allowed
 from p2pledger.primitives.chain.transactions import operation_with_code
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import (
     ENTRY_KINDS,
-    MOVEMENT_FIELDS,
+    MOVEMENT_FIELD_COUNT,
     WHOLE_BLOCK,
     BlockEntries,
     CauseEntry,
@@ -52,25 +53,25 @@ from p2pledger.primitives.responses.history import (
     Position,
 )
 from p2pledger.primitives.schema.fields import Account, AssetName
-from p2pledger.primitives.schema.forms import form_of, operation_name, reader_of
+from p2pledger.primitives.schema.forms import operation_name, reader_of, schema_of
 
-__all__ = ["Changed", "Event", "Events", "Moved", "events_of", "position_of"]
+__all__ = ["Changed", "Event", "Events", "Moved", "events_of"]
 
-_WAIT_MS: Final = 3_000
+_LONG_POLL_MS: Final = 3_000
 """How long the index holds a query for future events."""
-_LOOK_MS: Final = 100
+_SHORT_POLL_MS: Final = 100
 """How long the index may wait for new events before it answers, if the stream has an end height.
 
 The wait is short, because the stream must poll to notice that the end height was reached.
 """
 _PAUSE_S: Final = 0.1
 """The pause before reconnecting to a lost node."""
-_RETURNS_S: Final = 30.0
+_NODE_RETURN_TIMEOUT_S: Final = 30.0
 """How long a new stream waits for an unreachable node that may have an index.
 
 A stream with a cursor waits without limit.
 """
-_BUCKETS: Final = tuple([bucket.name.lower() for bucket in Bucket])
+_BUCKET_NAMES: Final = tuple([bucket.name.lower() for bucket in Bucket])
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,7 +148,7 @@ class Changed(Event):
     after: str
 
 
-def position_of(after: str | int) -> Position:
+def parse_cursor(after: str | int) -> Position:
     """Return the position of a cursor; a height means the end of its block. Raises InvalidInput ``bad_cursor``."""
     text = str(after).strip()
     if re.fullmatch(r"[0-9]{1,18}", text):
@@ -169,11 +170,11 @@ class Stream(Generic[_EventT]):
     node has one, ``not_entitled`` if the account may not be read, or ``foreign_cursor`` for another network's cursor.
     """
 
-    _index: Index | None = None
+    _index: IndexClient | None = None
 
     def __init__(
         self,
-        client: Questions,
+        client: Queries,
         names: Callable[[bool], Awaitable[Names]],
         account: str,
         asset: str = "",
@@ -188,17 +189,17 @@ class Stream(Generic[_EventT]):
         if isinstance(until, str) and until != "now":
             raise InvalidInput(f"{until!r} is not a height", hint="Give a number, or 'now'", code="bad_height")
         self._until = until
-        self._names_of = names
+        self._fetch_names = names
         self._account, self._asset = account, asset
         self._from_now = after == "now"
-        self._position = Position() if after in ("", "now") else position_of(after)
-        self._is_known = False
+        self._position = Position() if after in ("", "now") else parse_cursor(after)
+        self._has_names = False
         """Whether an index was ever found. If so, the stream waits for it to return."""
-        self._called: dict[bytes, str] = {b"": ""}
+        self._account_names: dict[bytes, str] = {b"": ""}
         """Account names by account; hexadecimal for accounts that had no name when first seen."""
         self._assets: dict[bytes, tuple[str, int]] = {}
         """The name and decimals of each asset."""
-        self._read: list[_EventT] = []
+        self._buffered_events: list[_EventT] = []
         self.stale: Staleness | None = None
         """Set while the stream has no current node. An absence of events then proves nothing."""
 
@@ -206,17 +207,17 @@ class Stream(Generic[_EventT]):
         return self
 
     async def __anext__(self) -> _EventT:
-        if not self._read:
-            self._read = (await self.page())[::-1]
-        if not self._read:
+        if not self._buffered_events:
+            self._buffered_events = (await self.page())[::-1]
+        if not self._buffered_events:
             raise StopAsyncIteration
-        return self._read.pop()
+        return self._buffered_events.pop()
 
     async def page(self) -> list[_EventT]:
         """Wait for an event, and return up to 1,000. The result is empty at the end of the stream."""
-        names = await self._learn(fresh=False)
-        account = field_value(Account("account"), self._account, names)
-        asset = field_value(AssetName("asset"), self._asset, names) if self._asset else b""
+        names = await self._refresh_names(fresh=False)
+        account = parse_scalar(Account("account"), self._account, names)
+        asset = parse_scalar(AssetName("asset"), self._asset, names) if self._asset else b""
         while True:
             try:
                 if self._from_now or self._until == "now":
@@ -226,14 +227,14 @@ class Stream(Generic[_EventT]):
                     self._position, self._from_now = Position(height, b"", WHOLE_BLOCK), False
                 if self._until == "now":
                     self._until = await self._client.final_height()
-                answer = await self._ask(account, asset)
+                answer = await self._request_page(account, asset)
                 events = [event for block in answer.blocks for event in await self._events_of(account, block, answer)]
             except (ConnectionLost, CannotConnect, NodeRefused, StaleAnswer) as error:
                 if isinstance(error, StaleAnswer):
-                    if not self._is_known:
+                    if not self._has_names:
                         raise
-                    self._note(error.mark)
-                await self._lost()
+                    self._set_staleness(error.mark)
+                await self._on_connection_lost()
                 continue
             is_stuck, self._position = answer.next == self._position, answer.next
             if isinstance(self._until, int):
@@ -244,24 +245,24 @@ class Stream(Generic[_EventT]):
             if events:
                 return events
 
-    async def _ask(self, account: bytes, asset: bytes) -> EventsAnswer:
+    async def _request_page(self, account: bytes, asset: bytes) -> EventsAnswer:
         """Return the next page from a current node's index. Raises ConnectionLost if the caller must retry."""
         index, mark = self._index, None
         if index is not None and (mark := (await index.needed_height())[1]) is not None:
-            self._note(mark)
+            self._set_staleness(mark)
             self.close()
-        index = await self._opened()
-        if mark is not None and is_allowed():
+        index = await self._ensure_index_session()
+        if mark is not None and is_stale_allowed():
             mark = (await index.needed_height())[1]
         else:
             mark = None
-        self._note(mark)
-        wait_ms = _WAIT_MS if self._until is None else _LOOK_MS
-        with trio.move_on_after(wait_ms / 1_000 + 2 * PATIENCE_S):
+        self._set_staleness(mark)
+        wait_ms = _LONG_POLL_MS if self._until is None else _SHORT_POLL_MS
+        with trio.move_on_after(wait_ms / 1_000 + 2 * FAILOVER_TIMEOUT_S):
             return await self._fetch(index, account, asset, wait_ms)
         raise ConnectionLost(f"the index of node {index.node.name} does not answer")
 
-    def _note(self, mark: Staleness | None) -> None:
+    def _set_staleness(self, mark: Staleness | None) -> None:
         if (mark is None) != (self.stale is None):
             words = "events are current again" if mark is None else f"events may be missing: {mark}"
             logging.getLogger("p2pledger").warning("%s", words)
@@ -270,51 +271,51 @@ class Stream(Generic[_EventT]):
     def close(self) -> None:
         """Close the session with the index, as ending or dropping the stream does. Reading again opens a new one."""
         if self._index is not None:
-            self._index.hang_up()
+            self._index.disconnect()
             self._index = None
 
     def __del__(self) -> None:
         if self._index is not None:
-            self._index.hang_up_soon()
+            self._index.disconnect_soon()
 
-    async def _learn(self, *, fresh: bool) -> Names:
-        names = await self._names_of(fresh)
+    async def _refresh_names(self, *, fresh: bool) -> Names:
+        names = await self._fetch_names(fresh)
         if fresh or not self._assets:
-            self._called.update({held: name for name, held in names.accounts.items()})
+            self._account_names.update({held: name for name, held in names.accounts.items()})
             self._assets.update({asset: (asset_text(asset), decimals) for asset, decimals in names.decimals.items()})
         return names
 
-    async def _opened(self) -> Index:
+    async def _ensure_index_session(self) -> IndexClient:
         if self._index is None:
-            self._index = await index_of(self._client, patience_s=self._patience_s())
-            self._is_known = True
+            self._index = await connect_index(self._client, patience_s=self._index_timeout_s())
+            self._has_names = True
         return self._index
 
-    def _patience_s(self) -> float:
+    def _index_timeout_s(self) -> float:
         """Return how long to wait for unreachable nodes when the reachable ones have no index."""
-        if self._is_known:
+        if self._has_names:
             return inf
-        if len(self._client.places()) == 1:  # Most likely the one that the user has named.
+        if len(self._client.endpoints()) == 1:  # Most likely the one that the user has named.
             return 0
-        return inf if self._position.block else _RETURNS_S
+        return inf if self._position.block else _NODE_RETURN_TIMEOUT_S
 
-    async def _lost(self) -> None:
+    async def _on_connection_lost(self) -> None:
         """Mark the stream stale, close its session and pause. Raises ConnectionLost if the client is closed."""
         if self._client.is_closed:
-            raise self._client.lost()
+            raise self._client.connection_lost_error()
         if self._index is not None and self.stale is None:
-            self._note(Staleness(self._index.node.name, "unreachable", self._position.height))
+            self._set_staleness(Staleness(self._index.node.name, "unreachable", self._position.height))
         self.close()
         await trio.sleep(_PAUSE_S)
 
-    async def _know(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:
+    async def _ensure_names(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:
         """Fetch the names again if any of these accounts or assets is unknown."""
-        if not (all(map(self._assets.__contains__, assets)) and all(map(self._called.__contains__, accounts))):
-            await self._learn(fresh=True)
+        if not (all(map(self._assets.__contains__, assets)) and all(map(self._account_names.__contains__, accounts))):
+            await self._refresh_names(fresh=True)
             for unnamed in accounts:
-                self._called.setdefault(unnamed, unnamed.hex())
+                self._account_names.setdefault(unnamed, unnamed.hex())
 
-    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+    async def _fetch(self, index: IndexClient, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
         raise NotImplementedError
 
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[_EventT]:
@@ -324,14 +325,14 @@ class Stream(Generic[_EventT]):
 class Events(Stream[Event]):
     """The stream of ``Ledger.events``: an account's movements and status changes."""
 
-    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+    async def _fetch(self, index: IndexClient, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
         return await index.explained_events(account, self._position, asset=asset, wait_ms=wait_ms)
 
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Event]:
         for entry in (movement for _, _, kind, *movement in block.entries if ENTRY_KINDS[kind] is MovementEntry):
             asset, _, source, _, _, target, *_ = entry
-            await self._know((source, target, *entry[MOVEMENT_FIELDS:][-1:]), (asset,))
-        return events_of(account, block, answer.height, self._called.__getitem__, self._assets.__getitem__)
+            await self._ensure_names((source, target, *entry[MOVEMENT_FIELD_COUNT:][-1:]), (asset,))
+        return events_of(account, block, answer.height, self._account_names.__getitem__, self._assets.__getitem__)
 
 
 def events_of(
@@ -350,22 +351,26 @@ def events_of(
     events: list[Event] = []
     for place, number, kind, *fields in block.entries:
         common = block.height, block.time_ms, ids.get(number), f"{named}-{place}", newest - block.height
-        entry = read_entry(ENTRY_KINDS[kind], fields[:MOVEMENT_FIELDS])
+        entry = read_entry(ENTRY_KINDS[kind], fields[:MOVEMENT_FIELD_COUNT])
         if isinstance(entry, DealingEntry):
             what = entry.kind.name.lower()
             events.append(Changed(*common, what, entry.identifier, entry.reference, entry.before, entry.after))
         else:
-            why = read_entry(CauseEntry, fields[MOVEMENT_FIELDS:]) if len(fields) > MOVEMENT_FIELDS else CauseEntry()
-            events.append(_moved(account, entry, why, common, called, *asset_of(entry.asset)))
+            why = (
+                read_entry(CauseEntry, fields[MOVEMENT_FIELD_COUNT:])
+                if len(fields) > MOVEMENT_FIELD_COUNT
+                else CauseEntry()
+            )
+            events.append(_to_movement_event(account, entry, why, common, called, *asset_of(entry.asset)))
     return events
 
 
-def _moved(
+def _to_movement_event(
     account: bytes,
     entry: MovementEntry,
     why: CauseEntry,
     common: tuple[int, int, bytes | None, str, int],
-    called: Callable[[bytes], str],
+    account_name: Callable[[bytes], str],
     asset: str,
     decimals: int,
 ) -> Moved:
@@ -382,31 +387,31 @@ def _moved(
         *common,
         asset,
         amount,
-        called(entry.source) if entry.source else "",
-        _BUCKETS[entry.source_bucket] if entry.source else "",
-        called(entry.target) if entry.target else "",
-        _BUCKETS[entry.target_bucket] if entry.target else "",
+        account_name(entry.source) if entry.source else "",
+        _BUCKET_NAMES[entry.source_bucket] if entry.source else "",
+        account_name(entry.target) if entry.target else "",
+        _BUCKET_NAMES[entry.target_bucket] if entry.target else "",
         change,
         free,
         entry.cause,
         "" if is_plain else (entry.target_reference or entry.source_reference).hex(),
-        _operation_named(entry.operation),
+        _operation_name_of(entry.operation),
         why.cause,
         why.own_reference,
         why.detail,
         why.subject.hex(),
-        called(why.counterparty) if why.counterparty else "",
+        account_name(why.counterparty) if why.counterparty else "",
     )
 
 
 @cache
-def _operation_named(code: int) -> str:
+def _operation_name_of(code: int) -> str:
     return operation_name(kind) if (kind := operation_with_code(code)) else ""
 
 
 def read_entry(schema: type[Any], fields: Sequence[Value]) -> Any:
     """Validate the fields of an entry that an index has sent. A later release may have added some."""
-    return reader_of(schema)(Fields(tuple(fields), what="entry", count=max(len(fields), len(form_of(schema)))))
+    return reader_of(schema)(Fields(tuple(fields), what="entry", count=max(len(fields), len(schema_of(schema)))))
 
 
 class EventCalls(LedgerBase):
@@ -418,4 +423,7 @@ class EventCalls(LedgerBase):
         ``after`` is the ``cursor`` of the last processed event, a height, ``now``, or "" for the first block. ``until``
         is the last height, ``now``, or None for no end. ``asset`` (``CNY@ICBC``) selects the movements of one asset.
         """
-        return Events(self.client, partial(self._names_with, account), account, asset, after, until)
+        return Events(self.client, partial(self._names_with_account, account), account, asset, after, until)
+
+
+add_released_names(__name__)

@@ -15,13 +15,13 @@ from fractions import Fraction
 from functools import partial
 
 from p2pledger.client.api.events import Event, Stream, read_entry
-from p2pledger.client.api.index import Index
+from p2pledger.client.api.index import IndexClient
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import Side, TimeInForce
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import (
-    LABEL_FIELDS,
+    LABEL_FIELD_COUNT,
     BookLabel,
     ExecutionEntry,
     execution_id,
@@ -86,22 +86,22 @@ class Execution(Event):
 class Executions(Stream[Execution]):
     """The stream of ``Ledger.executions``. It waits, fails over and raises like ``Events``."""
 
-    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+    async def _fetch(self, index: IndexClient, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
         return await index.executions(account, self._position, wait_ms=wait_ms)
 
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Execution]:
         ids, named, found = dict(block.ids), f"{block.height}-{block.block[:8].hex()}", []
         behind = answer.height - block.height
         for place, *fields in block.entries:
-            entry = read_entry(ExecutionEntry, fields[:-LABEL_FIELDS])
-            book = read_entry(BookLabel, fields[-LABEL_FIELDS:])
-            await self._know((book.venue, entry.account, entry.counterparty), (book.security, book.money))
+            entry = read_entry(ExecutionEntry, fields[:-LABEL_FIELD_COUNT])
+            book = read_entry(BookLabel, fields[-LABEL_FIELD_COUNT:])
+            await self._ensure_names((book.venue, entry.account, entry.counterparty), (book.security, book.money))
             common = block.height, block.time_ms, ids.get(entry.transaction), f"{named}-{place}", behind
-            found.append(execution_of(entry, book, common, self._called.__getitem__, self._assets.__getitem__))
+            found.append(to_execution(entry, book, common, self._account_names.__getitem__, self._assets.__getitem__))
         return found
 
 
-def execution_of(
+def to_execution(
     entry: ExecutionEntry,
     book: BookLabel,
     common: tuple[int, int, bytes | None, str, int],
@@ -138,4 +138,4 @@ class ExecutionCalls(LedgerBase):
 
     def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Executions:
         """Like ``events``, for the executions of an account's trading orders, and of all orders in a venue's books."""
-        return Executions(self.client, partial(self._names_with, account), account, "", after, until)
+        return Executions(self.client, partial(self._names_with_account, account), account, "", after, until)

@@ -15,11 +15,12 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.engine.network.transport import CannotConnect
-from p2pledger.engine.rpc.connection import Connection, ConnectionLost, NodeRefused, Place, RequestFailed
-from p2pledger.engine.rpc.failover import PATIENCE_S, SILENCE_S
-from p2pledger.engine.rpc.staleness import StaleAnswer, accept, is_allowed
+from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, NodeRefused, RequestFailed
+from p2pledger.engine.rpc.failover import FAILOVER_TIMEOUT_S, SILENCE_TIMEOUT_S
+from p2pledger.engine.rpc.staleness import StaleAnswer, accept_stale, is_stale_allowed
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput
@@ -35,41 +36,41 @@ from p2pledger.primitives.responses.history import (
 )
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
-__all__ = ["Earlier", "Index", "earlier", "index_of", "read_moment"]
+__all__ = ["Earlier"]
 
-_PAGE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
+_PAGE_SIZE: Final = min(1_000, MAX_MESSAGE_BYTES // 1_024)
 """The number of entries that one request asks for. Each entry is smaller than a kilobyte."""
 _PAUSE_S: Final = 0.1
 """The pause before asking again a node whose index is starting."""
 _STALE_PAUSE_S: Final = 1.0
-_CATCH_UP_S: Final = 15.0
+_CATCH_UP_TIMEOUT_S: Final = 15.0
 """How long to retry an index that refuses a session because it has not reached the block that admits the key."""
-_LOOK_S: Final = 0.02
-_LOOK_AGAIN_MS: Final = 100
-_CLOSED_PORT: Final = "Open its port, or wait: an index that is behind does not know later members"
-_OF_STATES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
+_POLL_INTERVAL_S: Final = 0.02
+_RECHECK_INTERVAL_MS: Final = 100
+_CLOSED_PORT_HINT: Final = "Open its port, or wait: an index that is behind does not know later members"
+_STATE_QUERIES: Final = ("holdings", "holders", "assets", "party", "rows", "supply", "view")
 """The state queries that an index can answer for earlier heights."""
 _T = TypeVar("_T")
-_IndexT = TypeVar("_IndexT", bound="Index")
+_IndexT = TypeVar("_IndexT", bound="IndexClient")
 
 
-class Index(Questions):
-    """A session with the index of a node. ``index_of`` opens it."""
+class IndexClient(Queries):
+    """A session with the index of a node. ``connect_index`` opens it."""
 
-    _source: tuple[Connection, Questions] | None = None
+    _source: tuple[Connection, Queries] | None = None
     """The client that opened this session, and its session with the index's node."""
 
-    def hang_up(self) -> None:
-        super().hang_up()
+    def disconnect(self) -> None:
+        super().disconnect()
         if self._source is not None:
-            self._source[1].hang_up()
+            self._source[1].disconnect()
 
     async def needed_height(self) -> tuple[int, Staleness | None]:
         """Return the height that the index must reach to be current, and a ``Staleness`` if its node is not current."""
         if self._source is None:
             return 0, None
         client, node = self._source
-        with trio.move_on_after(2 * SILENCE_S):
+        with trio.move_on_after(2 * SILENCE_TIMEOUT_S):
             standing = await node.standing()
             return max(standing.height, client.seen_height), standing.mark
         return 0, Staleness(self.node.name, "unreachable", client.seen_height)
@@ -77,28 +78,28 @@ class Index(Questions):
     async def _catch_up(self, height_of: Callable[[IndexStatus], int]) -> None:
         """Wait until the index is current. Raises StaleAnswer outside of ``allow_stale`` if it does not get there."""
         needed, mark = await self.needed_height()
-        until_s = trio.current_time() + PATIENCE_S
+        until_s = trio.current_time() + FAILOVER_TIMEOUT_S
         while mark is None and (reached := height_of(await self.index_status())) < needed:
             if trio.current_time() > until_s:
                 mark = Staleness(self.node.name, "index_behind", reached)
-            await self.reach(needed, wait_ms=_LOOK_AGAIN_MS)
+            await self.wait_for_height(needed, wait_ms=_RECHECK_INTERVAL_MS)
         if mark is not None:
-            accept(mark)
+            accept_stale(mark)
 
     async def index_status(self) -> IndexStatus:
         """Return the height of the index and its size on disk."""
-        return await self._reply(IndexStatus, "index_status")
+        return await self._query_and_decode(IndexStatus, "index_status")
 
-    async def reach(self, height: int, *, wait_ms: int = 5_000) -> IndexStatus:
+    async def wait_for_height(self, height: int, *, wait_ms: int = 5_000) -> IndexStatus:
         """Return the status as soon as the index has a height, or else after ``wait_ms`` (at most 20,000)."""
         try:
-            return await self._reply(IndexStatus, "reach", height, wait_ms)
+            return await self._query_and_decode(IndexStatus, "reach", height, wait_ms)
         except RequestFailed as refusal:
             if refusal.code != "unknown_query":
                 raise
         until_s = trio.current_time() + wait_ms / 1_000  # An index of an earlier release has to be polled.
         while (status := await self.index_status()).height < height and trio.current_time() < until_s:  # noqa: ASYNC110
-            await trio.sleep(_LOOK_S)
+            await trio.sleep(_POLL_INTERVAL_S)
         return status
 
     async def outcomes_of(self, ids: Sequence[bytes]) -> OutcomesAnswer:
@@ -115,74 +116,82 @@ class Index(Questions):
 
     async def outcomes_so_far(self, ids: Sequence[bytes]) -> OutcomesAnswer:
         """Like ``outcomes_of``, but do not wait for the index to catch up."""
-        return await self._reply(OutcomesAnswer, "outcomes", tuple(ids))
+        return await self._query_and_decode(OutcomesAnswer, "outcomes", tuple(ids))
 
-    async def happened_to(
-        self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE, wait_ms: int = 0
+    async def account_events(
+        self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE_SIZE, wait_ms: int = 0
     ) -> EventsAnswer:
         """Return a page of an account's events after a position; with ``asset``, only movements of that asset.
 
         If there is none yet, it waits up to ``wait_ms`` (at most 20,000).
         """
         place = position.height, position.block, position.skip
-        return await self._reply(EventsAnswer, "events", account, asset, *place, limit, wait_ms)
+        return await self._query_and_decode(EventsAnswer, "events", account, asset, *place, limit, wait_ms)
 
     async def explained_events(
-        self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE, wait_ms: int = 0
+        self, account: bytes, position: Position, *, asset: bytes = b"", limit: int = _PAGE_SIZE, wait_ms: int = 0
     ) -> EventsAnswer:
-        """Like ``happened_to``, with a ``CauseEntry`` after each movement unless the node is of an earlier release."""
+        """Like ``account_events``, with a ``CauseEntry`` after each movement unless the node is of an
+        earlier release.
+        """
         place = position.height, position.block, position.skip
         try:
-            return await self._reply(EventsAnswer, "explained_events", account, asset, *place, limit, wait_ms)
+            return await self._query_and_decode(
+                EventsAnswer, "explained_events", account, asset, *place, limit, wait_ms
+            )
         except RequestFailed as refusal:
             if refusal.code != "unknown_query":
                 raise
-        return await self.happened_to(account, position, asset=asset, limit=limit, wait_ms=wait_ms)
+        return await self.account_events(account, position, asset=asset, limit=limit, wait_ms=wait_ms)
 
     async def executions(
-        self, account: bytes, position: Position, *, limit: int = _PAGE, wait_ms: int = 0
+        self, account: bytes, position: Position, *, limit: int = _PAGE_SIZE, wait_ms: int = 0
     ) -> EventsAnswer:
-        """Return a page of an account's order executions after a position, waiting as ``happened_to`` does.
+        """Return a page of an account's order executions after a position, waiting as ``account_events`` does.
 
         Each entry has its position, an ``ExecutionEntry`` and a ``BookLabel``.
         """
         place = position.height, position.block, position.skip
-        return await self._reply(EventsAnswer, "executions", account, *place, limit, wait_ms)
+        return await self._query_and_decode(EventsAnswer, "executions", account, *place, limit, wait_ms)
 
-    async def retired_part(self, identifier: bytes, number: int = 0) -> RetiredPart:
+    async def record_proof_part(self, identifier: bytes, number: int = 0) -> RetiredPart:
         """Return a part of the proof of a retired record, counted from 0. ``Client.record_proof`` joins them."""
-        return await self._reply(RetiredPart, "retired", identifier, number)
+        return await self._query_and_decode(RetiredPart, "retired", identifier, number)
 
-    async def moment(self, at: str | int, *, register: bytes = b"") -> Moment:
+    async def resolve_moment(self, at: str | int, *, register: bytes = b"") -> Moment:
         """Return the block for a height, a time with its UTC offset, or the end of a date.
 
         A time means the last block that is not later. The result is limited to the first and the newest final block. A
         day ends by the calendar of ``register`` (4 bytes). Raises InvalidInput ``bad_time``, or RequestFailed
         ``index_behind`` if the index has not reached a final block.
         """
-        kind, number = read_moment(str(at))
-        if kind == "height" and (found := await self._reply(Moment, "moment", kind, number, register)).height >= number:
+        kind, number = parse_moment(str(at))
+        if (
+            kind == "height"
+            and (found := await self._query_and_decode(Moment, "moment", kind, number, register)).height >= number
+        ):
             return found
         await self._catch_up(lambda status: status.final_height)  # The index waits for the rest itself.
-        return await self._reply(Moment, "moment", kind, number, register)
+        return await self._query_and_decode(Moment, "moment", kind, number, register)
 
 
-class Earlier(Index):
-    """A node's queries, answered for the state after the earlier block ``of``. ``earlier`` opens it."""
+class Earlier(IndexClient):
+    """A node's queries, answered for the state after the earlier block ``of``. ``open_historical`` opens it."""
 
     of: Moment
 
     async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
-        """Like ``Questions.query``, for the state after the block ``of``."""
-        if kind in _OF_STATES:
+        """Like ``Queries.query``, for the state after the block ``of``."""
+        if kind in _STATE_QUERIES:
             return await super().query("at", self.of.height, kind, arguments)
         return await super().query(kind, *arguments)
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
-        """Like ``Questions.view``, with the block's time. A retired record comes from the last state that had it."""
+        """Like ``Queries.view``, with the block's time. A retired record comes from the last state that had it."""
         found = await super().view(kind, name, *arguments)
         return replace(
-            found, time_ms=(self.of if found.height == self.of.height else await self.moment(found.height)).time_ms
+            found,
+            time_ms=(self.of if found.height == self.of.height else await self.resolve_moment(found.height)).time_ms,
         )
 
     async def book_trades(self, book: bytes, *, limit: int = 100, after: bytes = b"") -> Viewed[BookTrades]:
@@ -199,11 +208,11 @@ class Earlier(Index):
         while page.is_cut and len(bars) <= limit:
             page = (await self.view(BookBars, "book_bars", book, page.interval_s, limit, page.next)).statement
             for bar in page.lines:
-                bars.append(_joined(bar, bars.pop()) if bar.time_ms == bars[-1].time_ms else bar)
+                bars.append(_merge_bars(bar, bars.pop()) if bar.time_ms == bars[-1].time_ms else bar)
         return replace(first, statement=replace(page, lines=tuple(bars[:limit]), is_cut=False, next=b""))
 
 
-def _joined(earlier: Bar, later: Bar) -> Bar:
+def _merge_bars(earlier: Bar, later: Bar) -> Bar:
     """Join two parts of one bar."""
     with localcontext(prec=80):
         volume, turnover = (
@@ -215,7 +224,7 @@ def _joined(earlier: Bar, later: Bar) -> Bar:
     return Bar(later.time_ms, earlier.open, high, low, later.close, f"{volume:f}", f"{turnover:f}", count)
 
 
-def read_moment(at: str) -> tuple[str, int]:
+def parse_moment(at: str) -> tuple[str, int]:
     """Parse ``at``, and return its kind (height, time or day) and its number."""
     text = at.strip()
     if re.fullmatch(r"[0-9]{1,18}", text):
@@ -230,36 +239,39 @@ def read_moment(at: str) -> tuple[str, int]:
 
 
 @asynccontextmanager
-async def earlier(client: Connection, at: str | int, *, register: bytes = b"") -> AsyncIterator[Earlier]:
-    """Query the state at a height, time or date, as ``Index.moment`` reads it. Errors are those of ``index_of``."""
+async def open_historical(client: Connection, at: str | int, *, register: bytes = b"") -> AsyncIterator[Earlier]:
+    """Query the state at a height, time or date, as ``IndexClient.resolve_moment`` reads it.
+
+    Errors are those of ``connect_index``.
+    """
     asking = await open_index(client, Earlier)
     try:
-        asking.of = await asking.moment(at, register=register)
+        asking.of = await asking.resolve_moment(at, register=register)
         yield asking
     finally:
-        asking.hang_up()
+        asking.disconnect()
 
 
-async def index_of(client: Connection, *, patience_s: float = 0.0) -> Index:
+async def connect_index(client: Connection, *, patience_s: float = 0.0) -> IndexClient:
     """Open a session with the index of a known node. It ends with the client.
 
     It waits for an index that is starting or behind, and ``patience_s`` for a silent node. Raises RequestFailed
     ``no_index``, CannotConnect, or StaleAnswer if no node with an index is current.
     """
-    return await open_index(client, Index, patience_s)
+    return await open_index(client, IndexClient, patience_s)
 
 
 async def open_index(client: Connection, kind: type[_IndexT], patience_s: float = 0.0) -> _IndexT:
-    """Open a session with an index as ``index_of`` does, but as an instance of the given class."""
+    """Open a session with an index as ``connect_index`` does, but as an instance of the given class."""
     began_s, refused_s = trio.current_time(), None
     while True:
         refusal: Exception = CannotConnect("no node is running")
         answered, is_starting = 0, False
         of_index: Exception | None = None
-        stale: list[tuple[Place, Staleness]] = []
-        for place in client.places():
+        stale: list[tuple[Endpoint, Staleness]] = []
+        for place in client.endpoints():
             try:
-                index = await _index_at(client, kind, place)
+                index = await _connect_index_at(client, kind, place)
             except StaleAnswer as error:
                 stale.append((place, error.mark))
             except RequestFailed as error:
@@ -271,29 +283,31 @@ async def open_index(client: Connection, kind: type[_IndexT], patience_s: float 
             except (CannotConnect, NodeRefused, ConnectionLost) as error:
                 if client.is_closed:
                     raise
-                if error.hint == _CLOSED_PORT:
+                if error.hint == _CLOSED_PORT_HINT:
                     of_index = error
                 refusal = refusal if answered else error
             else:
                 return index
         waited_s = trio.current_time() - began_s
-        if stale and (is_allowed() or waited_s >= PATIENCE_S):
+        if stale and (is_stale_allowed() or waited_s >= FAILOVER_TIMEOUT_S):
             place, mark = max(stale, key=lambda each: each[1].height)
-            accept(mark)
-            return await _index_at(client, kind, place, may_be_stale=True)
+            accept_stale(mark)
+            return await _connect_index_at(client, kind, place, may_be_stale=True)
         is_away = 0 < answered < len(client.genesis.validators)
         if isinstance(of_index, NodeRefused):
             refused_s = waited_s if refused_s is None else refused_s
-            is_starting = is_starting or waited_s < refused_s + _CATCH_UP_S
+            is_starting = is_starting or waited_s < refused_s + _CATCH_UP_TIMEOUT_S
         if not (stale or is_starting or (is_away and waited_s < patience_s)):
             raise of_index or refusal
         await trio.sleep(_STALE_PAUSE_S if stale else _PAUSE_S)
 
 
-async def _index_at(client: Connection, kind: type[_IndexT], place: Place, *, may_be_stale: bool = False) -> _IndexT:
-    node = await client.beside(Questions, place)
+async def _connect_index_at(
+    client: Connection, kind: type[_IndexT], endpoint: Endpoint, *, may_be_stale: bool = False
+) -> _IndexT:
+    node = await client.open_secondary(Queries, endpoint)
     try:
-        with trio.move_on_after(2 * SILENCE_S) as waiting:
+        with trio.move_on_after(2 * SILENCE_TIMEOUT_S) as waiting:
             port = await node.index_port()
             mark = None if may_be_stale else (await node.standing()).mark
         if waiting.cancelled_caught:
@@ -301,12 +315,15 @@ async def _index_at(client: Connection, kind: type[_IndexT], place: Place, *, ma
         if mark is not None:
             raise StaleAnswer(mark)
         try:
-            index = await client.beside(kind, replace(place, port=port, node_key=node.node.node_key))
+            index = await client.open_secondary(kind, replace(endpoint, port=port, node_key=node.node.node_key))
         except (CannotConnect, NodeRefused) as error:
-            error.hint = _CLOSED_PORT
+            error.hint = _CLOSED_PORT_HINT
             raise
     except BaseException:
-        node.hang_up()
+        node.disconnect()
         raise
     index._source = client, node
     return index
+
+
+add_released_names(__name__)

@@ -13,30 +13,21 @@ The required keys sign automatically. If one is missing, InvalidInput ``no_key``
 returns a draft for its owner to sign. ``ledger.client`` is the low-level client, which takes bytes.
 """
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.generated.calls import FeatureCalls
+from p2pledger.client.api.ledger_base import FieldInput as FieldInput
 from p2pledger.client.api.ledger_base import (
     Holdings,
     LedgerBase,
-    Written,
-    all_names,
-    drafted,
-    named_accounts,
-    no_signers,
-    signed_by,
 )
+from p2pledger.client.api.ledger_base import build_draft as build_draft
+from p2pledger.client.api.ledger_base import fetch_accounts_by_name as fetch_accounts_by_name
+from p2pledger.client.api.ledger_base import fetch_all_names as fetch_all_names
+from p2pledger.client.api.ledger_base import find_payer_and_keys as find_payer_and_keys
+from p2pledger.client.api.ledger_base import no_signers_error as no_signers_error
 from p2pledger.client.api.names import all_decimals
 
-__all__ = [
-    "Holdings",
-    "Ledger",
-    "Written",
-    "all_decimals",
-    "all_names",
-    "drafted",
-    "named_accounts",
-    "no_signers",
-    "signed_by",
-]
+__all__ = ["Holdings", "Ledger", "all_decimals"]
 
 
 class Ledger(FeatureCalls, LedgerBase):
@@ -46,3 +37,6 @@ class Ledger(FeatureCalls, LedgerBase):
     key is missing. ``ahead_ms`` returns how far a development cluster's clocks were advanced. ``open_wallet``
     enables confidential holdings; ``connect`` and ``Cluster.ledger`` supply it.
     """
+
+
+add_released_names(__name__)

@@ -12,52 +12,57 @@ from functools import cache, lru_cache, partial
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from p2pledger.client.api.amendments import with_present_terms
+from p2pledger.client.api.amendments import with_current_terms
 from p2pledger.client.api.client import Client, Outcome
-from p2pledger.client.api.deliveries import FEE_QUERY, Intent
+from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.expiry import with_expiry
 from p2pledger.client.api.market import Market
-from p2pledger.client.api.names import all_decimals, imitated_accounts, named_nodes
+from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.prefixes import is_prefix
-from p2pledger.client.api.references import TYPED, completed, record_named, with_accounts
+from p2pledger.client.api.references import (
+    TYPED_ARGUMENTS,
+    expand_references,
+    names_with_accounts,
+    resolve_retired_record,
+)
 from p2pledger.client.api.resolver import Resolver
-from p2pledger.client.api.shared_reads import Asked, ReadAhead
+from p2pledger.client.api.shared_reads import ReadAhead, ReadRequest
 from p2pledger.client.api.signing import keys_for
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
-from p2pledger.client.api.wallets import Deal, OpenWallet, Wallet, trade_sides
-from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.failover import answered
-from p2pledger.engine.rpc.staleness import preparing
+from p2pledger.client.api.wallets import TradeTerms, Wallet, WalletFactory, settle_local_sides
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.failover import read_with_retry
+from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.chain.transactions import Operation, Transfer
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
-from p2pledger.primitives.notation.operations import operation_of
-from p2pledger.primitives.notation.values import Names, field_value, is_core_operation, operation_kind
+from p2pledger.primitives.notation.operations import parse_operation
+from p2pledger.primitives.notation.values import Names, is_core_operation, operation_kind, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
-from p2pledger.primitives.text.amounts import IN_SMALLEST_UNITS, amount_of, units_of
+from p2pledger.primitives.text.amounts import SMALLEST_UNITS_NOTE, amount_of, parse_amount
 from p2pledger.primitives.text.display import html_table
 
 if TYPE_CHECKING:
     from p2pledger.client.api.drafts import Draft
 
 _T = TypeVar("_T")
-_TRADE: Final = "trade"
+_TRADE_OPERATION: Final = "trade"
 """The name of a pseudo-operation that stands for two transfers in one transaction."""
-_OF_A_TRADE: Final = ("seller", "buyer", "security", "quantity", "price")
+_TRADE_FIELDS: Final = ("seller", "buyer", "security", "quantity", "price")
 _asset_id: Final = lru_cache(1_024)(asset_id)
-_OF_A_TRANSFER: Final = {"source", "target", "asset", "amount"}
-_UNKNOWN: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
+_TRANSFER_FIELDS: Final = {"source", "target", "asset", "amount"}
+_UNKNOWN_NAME_CODES: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
 """The error codes after which a call is retried with fresh names and key files.
 
 An unknown name in a list or policy is reported as ``bad_field``.
 """
 
-Written = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
+FieldInput = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
 """A field's value as a user writes it. None omits the field."""
 
 
@@ -78,10 +83,10 @@ class LedgerBase:
         ahead_ms: Callable[[], int] | None = None,
         *,
         key_files: Callable[[], Mapping[str, Keypair]] = dict,
-        open_wallet: OpenWallet | None = None,
+        open_wallet: WalletFactory | None = None,
     ) -> None:
         self._open_wallet = open_wallet
-        self._ahead_ms = ahead_ms or (lambda: 0)
+        self._clock_offset_ms = ahead_ms or (lambda: 0)
         self.client = client
         self._resolver = Resolver(client, keypairs, key_files, self._read_names)
 
@@ -104,7 +109,7 @@ class LedgerBase:
         """Every operation as a method: ``await ledger.market.instruct(by="broker-1", ...)``."""
         return Market(self.do)
 
-    @checked
+    @checks_arguments
     async def transfer(
         self,
         source: str,
@@ -121,12 +126,14 @@ class LedgerBase:
         ``confidential`` pays from the source's notes, to a ticket that the target has lodged.
         """
         if confidential:
-            wallet, (named, units) = await self._wallet(source), await self._units(asset, amount)
-            return await wallet.transfer(await self._party(target), named, units, once=once, timeout_s=timeout_s)
+            wallet, (named, units) = await self._wallet_for(source), await self._amount_to_units(asset, amount)
+            return await wallet.transfer(
+                await self._resolve_party(target), named, units, once=once, timeout_s=timeout_s
+            )
         given = {"source": source, "target": target, "asset": asset, "amount": amount}
         return await self._execute([("transfer", given)], once, timeout_s)
 
-    @checked
+    @checks_arguments
     async def trade(
         self,
         seller: str,
@@ -145,137 +152,141 @@ class LedgerBase:
         """
         given = {"seller": seller, "buyer": buyer, "security": security, "quantity": quantity, "price": price}
         if confidential:
-            legs = [await self._units(str(leg["asset"]), leg["amount"]) for _, leg in _legs(given)]
-            deal = Deal(await self._party(seller), await self._party(buyer), *legs[0], *legs[1])
-            return await trade_sides([await self._wallet(seller), await self._wallet(buyer)], deal, once, timeout_s)
-        return await self._execute([(_TRADE, given)], once, timeout_s)
+            legs = [await self._amount_to_units(str(leg["asset"]), leg["amount"]) for _, leg in _trade_legs(given)]
+            deal = TradeTerms(await self._resolve_party(seller), await self._resolve_party(buyer), *legs[0], *legs[1])
+            return await settle_local_sides(
+                [await self._wallet_for(seller), await self._wallet_for(buyer)], deal, once, timeout_s
+            )
+        return await self._execute([(_TRADE_OPERATION, given)], once, timeout_s)
 
-    @checked
+    @checks_arguments
     async def enter_pool(
         self, who: str, asset: str, amount: str | int | Decimal, *, once: str = "", timeout_s: float = 60.0
     ) -> Outcome:
         """Turn free units into confidential notes. The account and the amount of this step are public."""
-        wallet = await self._wallet(who)
-        return await wallet.enter(*await self._units(asset, amount), once=once, timeout_s=timeout_s)
+        wallet = await self._wallet_for(who)
+        return await wallet.enter(*await self._amount_to_units(asset, amount), once=once, timeout_s=timeout_s)
 
-    @checked
+    @checks_arguments
     async def leave_pool(
         self, who: str, asset: str, amount: str | int | Decimal, *, once: str = "", timeout_s: float = 60.0
     ) -> Outcome:
         """Turn confidential notes into free units. The account and the amount of this step are public."""
-        wallet = await self._wallet(who)
-        return await wallet.leave(*await self._units(asset, amount), once=once, timeout_s=timeout_s)
+        wallet = await self._wallet_for(who)
+        return await wallet.leave(*await self._amount_to_units(asset, amount), once=once, timeout_s=timeout_s)
 
-    @checked
+    @checks_arguments
     async def lodge_tickets(self, who: str, asset: str, *, timeout_s: float = 60.0) -> None:
         """Deposit a party's tickets (signed one-time keys) with an asset's register keeper.
 
         Others can then pay the party confidentially in that keeper's assets.
         """
-        await (await self._wallet(who)).lodge(asset_id(asset), timeout_s=timeout_s)
+        await (await self._wallet_for(who)).lodge(asset_id(asset), timeout_s=timeout_s)
 
-    @checked
+    @checks_arguments
     async def withdraw_notes(self, who: str, asset: str, *, timeout_s: float = 60.0) -> list[Outcome]:
         """Open a party's unfrozen notes in public and pay them out, without the keeper. Each note has an outcome."""
-        return await (await self._wallet(who)).withdraw(asset_id(asset), timeout_s=timeout_s)
+        return await (await self._wallet_for(who)).withdraw(asset_id(asset), timeout_s=timeout_s)
 
-    async def _party(self, who: str) -> bytes:
-        return await self._answered(lambda: self._resolver.run(partial(self._account, who)))
+    async def _resolve_party(self, who: str) -> bytes:
+        return await self._read_with_retry(lambda: self._resolver.run(partial(self._resolve_account, who)))
 
-    async def _wallet(self, who: str) -> Wallet:
+    async def _wallet_for(self, who: str) -> Wallet:
         if self._open_wallet is None:
             raise InvalidInput("this ledger has no wallet", hint="Open it with p2pledger.connect", code="usage")
-        return self._open_wallet(self.client, await self._party(who), self._keypairs)
+        return self._open_wallet(self.client, await self._resolve_party(who), self._keypairs)
 
-    async def _units(self, asset: str, amount: Written) -> tuple[bytes, int]:
+    async def _amount_to_units(self, asset: str, amount: FieldInput) -> tuple[bytes, int]:
         """Convert an amount without asking the node about its asset."""
 
         async def convert(names: Names) -> tuple[bytes, int]:
             if named not in names.decimals:
                 raise InvalidInput(f"there is no asset {asset}", code="unknown_asset")
-            return named, units_of(str(plain_value("amount", amount)), names.decimals[named], asset)
+            return named, parse_amount(str(normalise_value("amount", amount)), names.decimals[named], asset)
 
         named = asset_id(asset)
-        return await self._answered(lambda: self._resolver.run(convert))
+        return await self._read_with_retry(lambda: self._resolver.run(convert))
 
-    @checked
-    async def do(self, operation: str, /, *, once: str = "", timeout_s: float = 60.0, **fields: Written) -> Outcome:
+    @checks_arguments
+    async def do(self, operation: str, /, *, once: str = "", timeout_s: float = 60.0, **fields: FieldInput) -> Outcome:
         """Execute one operation by its name and fields. ``trade`` is accepted too, with that method's arguments."""
         return await self._execute([(operation, fields)], once, timeout_s)
 
-    @checked
+    @checks_arguments
     async def all_of(
-        self, operations: Sequence[tuple[str, Mapping[str, Written]]], *, once: str = "", timeout_s: float = 60.0
+        self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]], *, once: str = "", timeout_s: float = 60.0
     ) -> Outcome:
         """Execute several operations atomically. ``once`` is an idempotency key, as in ``Client.transact``."""
         return await self._execute(operations, once, timeout_s)
 
     async def _execute(
-        self, operations: Sequence[tuple[str, Mapping[str, Written]]], once: str, timeout_s: float
+        self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]], once: str, timeout_s: float
     ) -> Outcome:
         with ReadAhead(self.client) as guesses:
-            intent = await self._intent(operations, once, timeout_s, guesses=guesses)
-            await self.client.carry_out([intent], timeout_s)
+            intent = await self._prepare_intent(operations, once, timeout_s, guesses=guesses)
+            await self.client.execute_intents([intent], timeout_s)
         assert intent.outcome is not None
         return intent.outcome
 
-    async def _intent(
+    async def _prepare_intent(
         self,
-        operations: Sequence[tuple[str, Mapping[str, Written]]],
+        operations: Sequence[tuple[str, Mapping[str, FieldInput]]],
         once: str,
         timeout_s: float,
         known_keys: dict[bytes, list[Keypair]] | None = None,
-        guesses: list[Asked] | None = None,
-    ) -> Intent:
+        guesses: list[ReadRequest] | None = None,
+    ) -> TransactionIntent:
         """Resolve a call's names, and find its payer and keys.
 
         The queries that this will probably need are appended to ``guesses``, so that they can share one request.
         """
-        plain = self._plain(operations := list(operations or ()))
+        plain = self._normalise_operations(operations := list(operations or ()))
         request = _digest_as_written(operations) if once else b""
         if self.client.has_signed(once, request):
-            return Intent((), bytes(32), (), once, b"", request)
+            return TransactionIntent((), bytes(32), (), once, b"", request)
         if guesses is not None:
-            guesses += FEE_QUERY, *self._resolver.guess_keys(_account_texts(plain, first_only=True))
+            guesses += FEE_QUERY, *self._resolver.predict_key_queries(_account_texts(plain, first_only=True))
 
-        async def prepare(names: Names) -> Intent:
-            made = [await self._operation(name, fields, names) for name, fields in plain]
+        async def prepare(names: Names) -> TransactionIntent:
+            made = [await self._build_operation(name, fields, names) for name, fields in plain]
             digest = digest_of(made) if once else b""
             if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
-                return Intent((), bytes(32), (), once, digest, request)
+                return TransactionIntent((), bytes(32), (), once, digest, request)
             sources = [each.source for each in made if isinstance(each, Transfer)]
             if len(sources) < len(made):
                 await confirm_upgrades(self.client, made)
-            accounts = sources if len(sources) == len(made) else await _signers(self.client, made)
+            accounts = sources if len(sources) == len(made) else await _fetch_required_signers(self.client, made)
             keypairs = await self._resolver.keys(accounts, names, known_keys)
-            return Intent(made, accounts[0], keypairs, once, digest, request)
+            return TransactionIntent(made, accounts[0], keypairs, once, digest, request)
 
-        with preparing():
+        with allow_stale_while_preparing():
             resolve = partial(self._resolver.run, prepare, _account_texts(plain), to_sign=True)
-            return await self._answered(resolve, timeout_s)
+            return await self._read_with_retry(resolve, timeout_s)
 
-    async def _account(self, who: str, names: Names) -> bytes:
-        names = await self._answered(lambda: with_accounts(self.client, names, who))
-        return bytes(field_value(Account("account"), who, names))
+    async def _resolve_account(self, who: str, names: Names) -> bytes:
+        names = await self._read_with_retry(lambda: names_with_accounts(self.client, names, who))
+        return bytes(parse_scalar(Account("account"), who, names))
 
     @property
     def _now_ms(self) -> int:
-        return time.time_ns() // 1_000_000 + self._ahead_ms()
+        return time.time_ns() // 1_000_000 + self._clock_offset_ms()
 
-    def _plain(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> list[tuple[str, Mapping[str, Any]]]:
-        """Convert operations to the names and fields that ``operation_of`` takes. A trade becomes two transfers."""
+    def _normalise_operations(
+        self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]]
+    ) -> list[tuple[str, Mapping[str, Any]]]:
+        """Convert operations to the names and fields that ``parse_operation`` takes. A trade becomes two transfers."""
         if not operations:
             raise InvalidInput(
                 "the transaction has no operation", hint="Name one, such as ('transfer', {...})", code="usage"
             )
-        spoken: list[tuple[str, Mapping[str, Written]]] = []
+        spoken: list[tuple[str, Mapping[str, FieldInput]]] = []
         for name, fields in operations:
-            spoken += _legs(fields) if name == _TRADE else [(name, fields)]
-        return [(name, self._plain_fields(name, fields)) for name, fields in spoken]
+            spoken += _trade_legs(fields) if name == _TRADE_OPERATION else [(name, fields)]
+        return [(name, self._normalise_fields(name, fields)) for name, fields in spoken]
 
-    def _plain_fields(self, name: str, fields: Mapping[str, Written]) -> Mapping[str, Any]:
+    def _normalise_fields(self, name: str, fields: Mapping[str, FieldInput]) -> Mapping[str, Any]:
         plain: Mapping[str, Any] = {
-            field: value if type(value) is str else plain_value(field, value)
+            field: value if type(value) is str else normalise_value(field, value)
             for field, value in fields.items()
             if value is not None
         }
@@ -289,15 +300,17 @@ class LedgerBase:
             plain, _ = with_offsets(name, plain, now_ms)
         return plain
 
-    async def _made(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
-        async def make(names: Names) -> list[Operation]:
-            return [await self._operation(name, fields, names) for name, fields in plain]
+    async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
+        async def build_all(names: Names) -> list[Operation]:
+            return [await self._build_operation(name, fields, names) for name, fields in plain]
 
-        return await self._resolver.run(make, _account_texts(plain))
+        return await self._resolver.run(build_all, _account_texts(plain))
 
-    async def operation(self, name: str, /, **fields: Written) -> Operation:
+    async def operation(self, name: str, /, **fields: FieldInput) -> Operation:
         """Build an operation for ``client.transact``. Raises InvalidInput, naming the wrong field."""
-        return (await self._answered(partial(self._made, [(name, self._plain_fields(name, fields))])))[0]
+        return (
+            await self._read_with_retry(partial(self._build_operations, [(name, self._normalise_fields(name, fields))]))
+        )[0]
 
     async def signing(self, operations: Sequence[Operation], *, payer: str = "") -> tuple[bytes, list[Keypair]]:
         """Return the fee payer and the local keys for ``client.transact``. Raises InvalidInput ``no_key``.
@@ -305,43 +318,43 @@ class LedgerBase:
         ``payer`` signs too. By default the first required signer pays.
         """
 
-        async def ask(names: Names) -> tuple[bytes, list[Keypair]]:
-            accounts: tuple[bytes, ...] = (await self._account(payer, names),) if payer else ()
+        async def resolve_signers(names: Names) -> tuple[bytes, list[Keypair]]:
+            accounts: tuple[bytes, ...] = (await self._resolve_account(payer, names),) if payer else ()
             if operations or not payer:
-                accounts += await _signers(self.client, operations, may_be_none=bool(payer))
+                accounts += await _fetch_required_signers(self.client, operations, may_be_none=bool(payer))
             return accounts[0], await self._resolver.keys(accounts, names)
 
-        return await self._answered(lambda: self._resolver.run(ask))
+        return await self._read_with_retry(lambda: self._resolver.run(resolve_signers))
 
     async def clock_ms(self) -> int:
         """Return this machine's Unix time, plus the time by which a development cluster's clocks were advanced."""
         return self._now_ms
 
-    async def _with_names(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
+    async def _run_with_names(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
         """Run ``work`` with the cached names, and once more with fresh ones if it lacks a name or a key."""
         try:
             return await work(await self.names())
         except InvalidInput as error:
-            if error.code not in _UNKNOWN:
+            if error.code not in _UNKNOWN_NAME_CODES:
                 raise
         return await work(await self.names(fresh=True))
 
-    async def _operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
-        if name == "transfer" and (transfer := _plain_transfer(plain, names)):
+    async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
+        if name == "transfer" and (transfer := _build_simple_transfer(plain, names)):
             return transfer
-        plain, names = await completed(self.client, names, name, plain)
-        operation = operation_of(name, plain, replace(names, say=self._note), os.urandom(16))
-        return await with_present_terms(self.client, operation, plain)
+        plain, names = await expand_references(self.client, names, name, plain)
+        operation = parse_operation(name, plain, replace(names, say=self._log_units_warning), os.urandom(16))
+        return await with_current_terms(self.client, operation, plain)
 
-    def _note(self, note: str) -> None:
+    def _log_units_warning(self, note: str) -> None:
         """Log the note as a warning if it says that a plain integer was read as smallest units.
 
         Unlike ``warnings``, logging cannot break an existing application.
         """
-        if IN_SMALLEST_UNITS in note:
+        if SMALLEST_UNITS_NOTE in note:
             logging.getLogger("p2pledger").warning("%s", note)
 
-    @checked
+    @checks_arguments
     async def holdings(self, who: str, *, at: str | int = "", confidential: bool = False) -> Holdings:
         """Return an account's free amounts, by asset.
 
@@ -351,11 +364,11 @@ class LedgerBase:
         if confidential:
             if at != "":
                 raise InvalidInput("confidential holdings cannot be read at an earlier height", code="usage")
-            lines = await self._answered((await self._wallet(who)).balances)
+            lines = await self._read_with_retry((await self._wallet_for(who)).balances)
             return Holdings({asset_text(line.asset): amount_of(line.free, line.decimals) for line in lines})
 
-        async def ask(names: Names) -> Holdings:
-            account = await self._account(who, names)
+        async def fetch_holdings(names: Names) -> Holdings:
+            account = await self._resolve_account(who, names)
             if at == "":
                 found = (await self.client.holdings(account)).lines
             else:
@@ -366,7 +379,7 @@ class LedgerBase:
             free = {line.asset: Decimal(line.free).scaleb(-names.decimals[line.asset]) for line in found}
             return Holdings({asset_text(asset): amount for asset, amount in free.items()})
 
-        return await self._answered(lambda: self._resolver.run(ask, [who]))
+        return await self._read_with_retry(lambda: self._resolver.run(fetch_holdings, [who]))
 
     async def record_proof(self, name: str | bytes) -> bytes:
         """Return the file that proves a retired record. ``p2pledger.check_record`` verifies it and returns its rows.
@@ -374,36 +387,36 @@ class LedgerBase:
         ``name`` is the identifier of any record, a unique prefix, or an instruction's reference. It needs an index.
         """
 
-        async def ask() -> bytes:
-            return await self.client.record_proof(await record_named(self.client, await self.names(), name))
+        async def fetch_proof() -> bytes:
+            return await self.client.record_proof(await resolve_retired_record(self.client, await self.names(), name))
 
-        return await self._answered(ask)
+        return await self._read_with_retry(fetch_proof)
 
-    async def _names_with(self, account: str, fresh: bool) -> Names:
+    async def _names_with_account(self, account: str, fresh: bool) -> Names:
         known = await self.names(fresh=fresh)
-        return await self._answered(lambda: with_accounts(self.client, known, account))
+        return await self._read_with_retry(lambda: names_with_accounts(self.client, known, account))
 
-    async def _answered(self, ask: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
-        return await answered([self.client], ask, timeout_s)
+    async def _read_with_retry(self, fetch: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
+        return await read_with_retry([self.client], fetch, timeout_s)
 
     async def names(self, *, fresh: bool = False) -> Names:
         """Return the resolver for parties, nodes, keys and decimals. It is cached unless ``fresh``."""
         self._resolver.drop_outdated()
         known = None if fresh else self._resolver.all_names
-        return known or await self._answered(self._read_names)
+        return known or await self._read_with_retry(self._read_names)
 
     async def _read_names(self) -> Names:
         resolver = self._resolver
         resolver.drop_outdated()
         keys = resolver.read_key_files()
-        resolver.all_names = replace(await all_names(self.client), keys=keys)
+        resolver.all_names = replace(await fetch_all_names(self.client), keys=keys)
         return resolver.all_names
 
 
-def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, Written]]]) -> bytes:
+def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, FieldInput]]]) -> bytes:
     """Return a digest of the call as written. Durations stay unconverted, so a repeated call has the same digest."""
     written = [
-        (name, {field: plain_value(field, value) for field, value in fields.items() if value is not None})
+        (name, {field: normalise_value(field, value) for field, value in fields.items() if value is not None})
         for name, fields in operations
     ]
     return sha256(repr(written).encode(errors="replace")).digest()
@@ -424,30 +437,32 @@ def _account_fields(operation: str) -> list[str]:
     return [field.name for field in operation_kind(operation).form if isinstance(field, Account)]
 
 
-def _plain_transfer(plain: Mapping[str, Any], names: Names) -> Transfer | None:
-    """Build a simple transfer quickly. Return None to leave prefixes and all errors to ``operation_of``."""
-    if plain.keys() != _OF_A_TRANSFER or not all(type(text) is str and text for text in plain.values()):
+def _build_simple_transfer(plain: Mapping[str, Any], names: Names) -> Transfer | None:
+    """Build a simple transfer quickly. Return None to leave prefixes and all errors to ``parse_operation``."""
+    if plain.keys() != _TRANSFER_FIELDS or not all(type(text) is str and text for text in plain.values()):
         return None
     if is_prefix(plain["source"].strip()) or is_prefix(plain["target"].strip()):
         return None
     try:
         source, target = names.find_account(plain["source"]), names.find_account(plain["target"])
         asset = _asset_id(plain["asset"])
-        amount = units_of(plain["amount"], names.decimals[asset], plain["asset"])
+        amount = parse_amount(plain["amount"], names.decimals[asset], plain["asset"])
     except (InvalidInput, KeyError):
         return None
     return Transfer(source, target, asset, amount) if source and target and 0 <= amount <= U64_MAX else None
 
 
-def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written]]]:
+def _trade_legs(fields: Mapping[str, FieldInput]) -> list[tuple[str, Mapping[str, FieldInput]]]:
     """Return the two transfers of a trade."""
-    for name in () if tuple(fields) == _OF_A_TRADE else [*fields, *_OF_A_TRADE]:
-        if name in fields and name in _OF_A_TRADE:
+    for name in () if tuple(fields) == _TRADE_FIELDS else [*fields, *_TRADE_FIELDS]:
+        if name in fields and name in _TRADE_FIELDS:
             continue
         what = f"there is no field {name!r}" if name in fields else f"field {name} is missing"
-        hint = f"The fields are {', '.join(_OF_A_TRADE)}"
-        raise InvalidInput(what, where=_TRADE, hint=hint, code="unknown_field" if name in fields else "missing_field")
-    seller, buyer, security, quantity, price = (fields[name] for name in _OF_A_TRADE)
+        hint = f"The fields are {', '.join(_TRADE_FIELDS)}"
+        raise InvalidInput(
+            what, where=_TRADE_OPERATION, hint=hint, code="unknown_field" if name in fields else "missing_field"
+        )
+    seller, buyer, security, quantity, price = (fields[name] for name in _TRADE_FIELDS)
     amount, _, money = str(price).strip().rpartition(" ")
     if not amount or "@" not in money:
         hint = "Write the amount and the money, such as '5012.50 CNY@ICBC'"
@@ -458,23 +473,23 @@ def _legs(fields: Mapping[str, Written]) -> list[tuple[str, Mapping[str, Written
     ]
 
 
-async def drafted(
+async def build_draft(
     client: Client, operations: Sequence[Operation], names: Names, *, payer: bytes = b"", max_fee: int | None = None
 ) -> Draft:
     """Return a draft of operations for all required signers. Without ``payer``, the first one pays the fee."""
     from p2pledger.client.api.drafts import Draft
-    from p2pledger.client.api.program_files import with_terms
+    from p2pledger.client.api.program_files import names_with_descriptions
 
     accounts: tuple[bytes, ...] = (payer,) if payer else ()
-    accounts += await _signers(client, operations, may_be_none=bool(payer))
+    accounts += await _fetch_required_signers(client, operations, may_be_none=bool(payer))
     window = client.genesis.parameters.replay_window
     transaction = await client.draft(operations, accounts[0], max_fee=max_fee, valid_heights=window)
     asked = {one: Policy.decode((await client.party(one)).policy) for one in dict.fromkeys(accounts)}
-    return Draft(transaction, asked, names=await with_terms(client, names, operations))
+    return Draft(transaction, asked, names=await names_with_descriptions(client, names, operations))
 
 
-def plain_value(name: str, value: Any) -> Any:
-    """Convert a value for ``operation_of``. Numbers become texts, so that they do not mean smallest units."""
+def normalise_value(name: str, value: Any) -> Any:
+    """Convert a value for ``parse_operation``. Numbers become texts, so that they do not mean smallest units."""
     match value:
         case float():
             why = "a float is not exact"
@@ -486,47 +501,49 @@ def plain_value(name: str, value: Any) -> Any:
         case int() | Decimal():
             return f"{value:f}" if isinstance(value, Decimal) else str(value)
         case Mapping():
-            return {key: plain_value(f"{name}.{key}", inner) for key, inner in value.items()}
+            return {key: normalise_value(f"{name}.{key}", inner) for key, inner in value.items()}
         case Sequence():
-            return [plain_value(name, inner) for inner in value]
+            return [normalise_value(name, inner) for inner in value]
     raise InvalidInput(f"field {name} is {value!r}", hint="Use a string, an int or a Decimal", code="bad_field")
 
 
-async def all_names(client: Client) -> Names:
+async def fetch_all_names(client: Client) -> Names:
     """Return the resolver for all parties, nodes and assets. Founders keep the names that the genesis gives them."""
     founders = {member.name: member.account for member in client.genesis.members}
-    accounts = {**await named_accounts(client), **founders}
-    nodes, imitated = await named_nodes(client), await imitated_accounts(client, accounts)
+    accounts = {**await fetch_accounts_by_name(client), **founders}
+    nodes, imitated = await fetch_node_names(client), await accounts_shadowed_by_names(client, accounts)
     names = Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated)
-    return await with_accounts(client, names, TYPED.get())
+    return await names_with_accounts(client, names, TYPED_ARGUMENTS.get())
 
 
-async def named_accounts(client: Client) -> dict[str, bytes]:
+async def fetch_accounts_by_name(client: Client) -> dict[str, bytes]:
     """Return the accounts of all parties by name. Of two with the same name, the first counts."""
     accounts: dict[str, bytes] = {}
-    for line in (await all_pages(client.directory)).statement.lines:
+    for line in (await fetch_all_pages(client.directory)).statement.lines:
         if line.name:
             accounts.setdefault(line.name, line.account)
     return accounts
 
 
-async def signed_by(
+async def find_payer_and_keys(
     client: Client, operations: Sequence[Operation], keypairs: Iterable[Keypair], names: Names
 ) -> tuple[bytes, list[Keypair]]:
     """Return the fee payer and the required keys. Raises InvalidInput ``no_key`` if one is missing."""
-    accounts = await _signers(client, operations)
+    accounts = await _fetch_required_signers(client, operations)
     return accounts[0], await keys_for(client, accounts, keypairs, names)
 
 
-async def _signers(client: Client, operations: Sequence[Operation], *, may_be_none: bool = False) -> tuple[bytes, ...]:
+async def _fetch_required_signers(
+    client: Client, operations: Sequence[Operation], *, may_be_none: bool = False
+) -> tuple[bytes, ...]:
     """Return the accounts that must sign in the current state."""
     accounts = (await client.signers([encode(operation.values()) for operation in operations])).statement.accounts
     if not accounts and not may_be_none:
-        raise no_signers(operations)
+        raise no_signers_error(operations)
     return tuple(accounts)
 
 
-def no_signers(operations: Sequence[Operation] = ()) -> InvalidInput:
+def no_signers_error(operations: Sequence[Operation] = ()) -> InvalidInput:
     """Return the error for operations of which no signer is known."""
     from p2pledger.primitives.market.escrow import FulfilEscrow
 

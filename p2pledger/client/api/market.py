@@ -10,9 +10,9 @@ from inspect import Parameter, Signature, getdoc, signature
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 from p2pledger.client.api.amendments import note_on_omitted_terms
-from p2pledger.primitives.notation.descriptions import expected, meant
-from p2pledger.primitives.notation.operations import may_be_left_out
-from p2pledger.primitives.notation.values import NAMES
+from p2pledger.primitives.notation.descriptions import describe_expected, suggest_closest
+from p2pledger.primitives.notation.operations import is_optional_field
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 
 if TYPE_CHECKING:
     from p2pledger.client.api.generated.operations import Operations
@@ -22,7 +22,7 @@ else:
 __all__ = ["Market"]
 
 _T = TypeVar("_T")
-IMPLIED: Final = {
+IMPLIED_FIELDS: Final = {
     "cancel_trading_order": ("", "by"),
     "cast_ballot": ("", "asset"),
     "enter_trading_order": ("replaces", "by book side quantity price"),
@@ -44,36 +44,38 @@ class Market(Operations[_T]):
     """
 
     def __init__(self, do: Callable[..., _T]) -> None:
-        self._do = do
+        self._execute = do
 
-    def _method(self, name: str) -> Callable[..., _T]:
-        from p2pledger.client.api.zones import ZONED
+    def _build_method(self, name: str) -> Callable[..., _T]:
+        from p2pledger.client.api.zones import OPERATION_WITH_ZONE
 
-        kind = NAMES.get(name)
+        kind = OPERATIONS_BY_NAME.get(name)
         if kind is None:
-            raise AttributeError(f"the market has no operation {name!r}. {meant(name, NAMES)}".rstrip())
-        do = self._do
+            raise AttributeError(
+                f"the market has no operation {name!r}. {suggest_closest(name, OPERATIONS_BY_NAME)}".rstrip()
+            )
+        do = self._execute
 
         def operation(*, once: str = "", timeout_s: float = 60.0, **fields: Any) -> _T:
             return do(name, once=once, timeout_s=timeout_s, **fields)
 
-        told = [f"{field.name}: {expected(field)}" for field in kind.form]
-        if name == ZONED:
+        told = [f"{field.name}: {describe_expected(field)}" for field in kind.form]
+        if name == OPERATION_WITH_ZONE:
             told.append("zone: a place such as Europe/Berlin, in place of utc_offset and offset_changes")
         operation.__name__ = operation.__qualname__ = name
         operation.__doc__ = "\n\n".join(filter(None, [getdoc(kind), note_on_omitted_terms(name), "\n".join(told)]))
-        implied = IMPLIED.get(name, ("", ""))[1].split()
-        is_optional = {field.name: may_be_left_out(kind, field) or field.name in implied for field in kind.form}
+        implied = IMPLIED_FIELDS.get(name, ("", ""))[1].split()
+        is_optional = {field.name: is_optional_field(kind, field) or field.name in implied for field in kind.form}
         fields = [
             Parameter(field, Parameter.KEYWORD_ONLY, default=None if optional else Parameter.empty)
-            for field, optional in (is_optional | ({"zone": True} if name == ZONED else {})).items()
+            for field, optional in (is_optional | ({"zone": True} if name == OPERATION_WITH_ZONE else {})).items()
         ]
         *options, _ = signature(operation).parameters.values()
         operation.__signature__ = Signature([*fields, *options])  # type: ignore[attr-defined]
         return operation
 
     if not TYPE_CHECKING:  # They would take it as a promise that every name exists.
-        __getattr__ = _method
+        __getattr__ = _build_method
 
     def __dir__(self) -> list[str]:
-        return list(NAMES)
+        return list(OPERATIONS_BY_NAME)

@@ -14,12 +14,12 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.names import node_names
 
-_VALIDATORS: Final = 7
-_GOVERNANCE: Final = 53
-_READERS: Final = b"\x01"
+_VALIDATORS_TABLE: Final = 7
+_GOVERNANCE_TABLE: Final = 53
+_READERS_PREFIX: Final = b"\x01"
 """The first byte of a reader's row key. Rows are read directly because, unlike views, all releases serve them."""
-_PAGE: Final = 64
-_ASSETS_PAGE: Final = 1_000
+_PAGE_SIZE: Final = 64
+_ASSETS_PAGE_SIZE: Final = 1_000
 
 
 async def all_decimals(client: Client) -> dict[bytes, int]:
@@ -27,27 +27,27 @@ async def all_decimals(client: Client) -> dict[bytes, int]:
     known: dict[bytes, int] = {}
     after = b""
     while True:
-        lines = (await client.assets(after=after, limit=_ASSETS_PAGE)).lines
+        lines = (await client.assets(after=after, limit=_ASSETS_PAGE_SIZE)).lines
         known.update({line.asset: line.decimals for line in lines})
-        if len(lines) < _ASSETS_PAGE:
+        if len(lines) < _ASSETS_PAGE_SIZE:
             return known
         after = lines[-1].asset
 
 
-async def named_nodes(client: Client) -> dict[bytes, str]:
+async def fetch_node_names(client: Client) -> dict[bytes, str]:
     """Return the names, by node key, of all past and present validators and of the read-only nodes."""
     seats = []
-    for data in (await rows_of_kind(client, _VALIDATORS)).values():
-        for values in _only_field(data).array("seats", most=1_024):
+    for data in (await rows_of_kind(client, _VALIDATORS_TABLE)).values():
+        for values in _decode_single_field(data).array("seats", most=1_024):
             seat = Fields(values, what="seat", count=3)
             key, _, name = seat.binary("key", 32), seat.integer("weight"), seat.text("name", most=64)
             seats.append((key, name))
-    rows = await rows_of_kind(client, _GOVERNANCE, _READERS)
-    readers = [(key[1:33], _only_field(data).text("name", most=64)) for key, data in rows.items()]
+    rows = await rows_of_kind(client, _GOVERNANCE_TABLE, _READERS_PREFIX)
+    readers = [(key[1:33], _decode_single_field(data).text("name", most=64)) for key, data in rows.items()]
     return node_names(client.genesis.engine, seats, readers)
 
 
-async def imitated_accounts(client: Client, names: Iterable[str]) -> frozenset[bytes]:
+async def accounts_shadowed_by_names(client: Client, names: Iterable[str]) -> frozenset[bytes]:
     """Return the existing accounts whose hexadecimal identifier is used as one of these names.
 
     An account that the client may not read counts as existing.
@@ -69,15 +69,15 @@ async def rows_of_kind(client: Client, table: int, kind: bytes = b"") -> dict[by
     after = kind.ljust(81, b"\0") if kind else b""
     while True:
         try:
-            lines = (await client.rows(table, after=after, limit=_PAGE)).lines
+            lines = (await client.rows(table, after=after, limit=_PAGE_SIZE)).lines
         except RequestFailed as error:
             if error.code == "bad_arguments":
                 return found
             raise
         found.update(line for line in lines if line[0].startswith(kind))
-        if len(lines) < _PAGE or not (after := lines[-1][0]).startswith(kind):
+        if len(lines) < _PAGE_SIZE or not (after := lines[-1][0]).startswith(kind):
             return found
 
 
-def _only_field(row: bytes) -> Fields:
+def _decode_single_field(row: bytes) -> Fields:
     return Fields(decode(row, limit_bytes=len(row), what="row"), what="row", count=2, version=1)

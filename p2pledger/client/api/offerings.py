@@ -7,15 +7,15 @@ from decimal import Decimal
 from functools import partial
 from hashlib import sha256
 
-from p2pledger.client.api.book_names import account_of
+from p2pledger.client.api.book_names import resolve_account
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.queries import Questions, Viewed
-from p2pledger.client.api.references import identifier_named
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.client.api.references import resolve_identifier
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.allotment import draw, draw_seed
+from p2pledger.primitives.market.allotment import draw_seed, draw_winners
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses import offerings as lines
@@ -110,44 +110,44 @@ class CheckedDraw:
     is_valid: bool
 
 
-async def offering_named(client: Questions, offering: str | bytes) -> Viewed[lines.OfferingLine]:
-    return await client.offering(await identifier_named(client, "offering", offering))
+async def resolve_offering(client: Queries, offering: str | bytes) -> Viewed[lines.OfferingLine]:
+    return await client.offering(await resolve_identifier(client, "offering", offering))
 
 
-async def campaign_named(client: Questions, campaign: str | bytes) -> Viewed[lines.Campaign]:
-    return await client.campaign(await identifier_named(client, "campaign", campaign))
+async def resolve_campaign(client: Queries, campaign: str | bytes) -> Viewed[lines.Campaign]:
+    return await client.campaign(await resolve_identifier(client, "campaign", campaign))
 
 
-async def offerings_of(client: Questions, security: str = "") -> Viewed[lines.Offerings]:
+async def fetch_offerings(client: Queries, security: str = "") -> Viewed[lines.Offerings]:
     """Return all offerings and campaigns, or those of one security, the latest close first."""
-    answer = await all_pages(partial(client.offerings, asset_id(security) if security else b""))
+    answer = await fetch_all_pages(partial(client.offerings, asset_id(security) if security else b""))
     latest_first = sorted(answer.statement.lines, key=lambda line: -line.closes_ms)
     return replace(answer, statement=replace(answer.statement, lines=tuple(latest_first)))
 
 
-async def subscriptions_of(
-    client: Questions, names: Names, offering: str | bytes, who: str
+async def fetch_subscriptions(
+    client: Queries, names: Names, offering: str | bytes, who: str
 ) -> Viewed[lines.Subscriptions]:
     """Return an offering's subscriptions; or a party's, to that offering or to all that are running."""
     if not (offering or who):
         raise InvalidInput("name an offering, a party, or both", code="usage")
-    identifier = await identifier_named(client, "offering", offering) if offering else b""
-    return await all_pages(partial(client.subscriptions, identifier, account_of(names, who) if who else b""))
+    identifier = await resolve_identifier(client, "offering", offering) if offering else b""
+    return await fetch_all_pages(partial(client.subscriptions, identifier, resolve_account(names, who) if who else b""))
 
 
-async def checked_draw(client: Questions, offering: str | bytes) -> CheckedDraw:
+async def recompute_lottery(client: Queries, offering: str | bytes) -> CheckedDraw:
     """Recompute a finished lottery from its secrets and entries."""
-    identifier = await identifier_named(client, "offering", offering)
-    page = (await all_pages(partial(client.lottery, identifier))).statement
+    identifier = await resolve_identifier(client, "offering", offering)
+    page = (await fetch_all_pages(partial(client.lottery, identifier))).statement
     entries, awarded = [each.number for each in page.lines], [each.number for each in page.lines if each.has_won]
     secrets = page.issuer_secret, page.witness_secret
     seed = draw_seed(identifier, *secrets)
-    winners = draw(seed, entries, page.offered, page.lot)
+    winners = draw_winners(seed, entries, page.offered, page.lot)
     are_committed = [sha256(each).digest() for each in secrets] == [page.issuer_hash, page.witness_hash]
     return CheckedDraw(seed.hex(), len(entries), tuple(winners), are_committed and winners == awarded)
 
 
-def offering_of(line: lines.OfferingLine, names: Names) -> Offering:
+def to_offering(line: lines.OfferingLine, names: Names) -> Offering:
     return Offering(
         line.offering.hex(),
         line.is_campaign,
@@ -173,18 +173,18 @@ def offering_of(line: lines.OfferingLine, names: Names) -> Offering:
     )
 
 
-def campaign_of(found: lines.Campaign, names: Names) -> Campaign:
+def to_campaign(found: lines.Campaign, names: Names) -> Campaign:
     reports = {each.milestone: each.document.hex() for each in found.reports}
     milestones = tuple(
         Milestone(one.number, one.title, Decimal(one.payout or 0), one.due_ms, one.status, reports.get(one.number, ""))
         for one in found.milestones
     )
     released, repaid, unreleased = map(Decimal, (found.released, found.repaid, found.unreleased))
-    offering = offering_of(found.offering, names)
+    offering = to_offering(found.offering, names)
     return Campaign(offering, released, repaid, unreleased, Decimal(found.stake_to_stop), milestones)
 
 
-def subscription_of(line: lines.SubscriptionLine, names: Names) -> Subscription:
+def to_subscription(line: lines.SubscriptionLine, names: Names) -> Subscription:
     return Subscription(
         line.offering.hex(),
         line.number,
@@ -204,33 +204,33 @@ def subscription_of(line: lines.SubscriptionLine, names: Names) -> Subscription:
 class OfferingCalls(LedgerBase):
     """The methods of ``Ledger`` for offerings and campaigns."""
 
-    @checked
+    @checks_arguments
     async def offerings(self, security: str = "") -> list[Offering]:
         """Return the offerings and campaigns, the latest close first. ``market.subscribe`` subscribes to one."""
-        answer, names = await self._answered(lambda: offerings_of(self.client, security)), await self.names()
-        return [offering_of(line, names) for line in answer.statement.lines]
+        answer, names = await self._read_with_retry(lambda: fetch_offerings(self.client, security)), await self.names()
+        return [to_offering(line, names) for line in answer.statement.lines]
 
-    @checked
+    @checks_arguments
     async def offering(self, offering: str | bytes) -> Offering:
         """Return the terms and results of an offering or a campaign."""
-        answer = await self._answered(lambda: offering_named(self.client, offering))
-        return offering_of(answer.statement, await self.names())
+        answer = await self._read_with_retry(lambda: resolve_offering(self.client, offering))
+        return to_offering(answer.statement, await self.names())
 
-    @checked
+    @checks_arguments
     async def campaign(self, campaign: str | bytes) -> Campaign:
         """Return a campaign with its money and milestones."""
-        answer = await self._answered(lambda: campaign_named(self.client, campaign))
-        return campaign_of(answer.statement, await self.names())
+        answer = await self._read_with_retry(lambda: resolve_campaign(self.client, campaign))
+        return to_campaign(answer.statement, await self.names())
 
-    @checked
+    @checks_arguments
     async def subscriptions(self, offering: str | bytes = "", who: str = "") -> list[Subscription]:
         """Return an offering's subscriptions; or a party's, to that offering or to all that are running."""
         names = await self.names(fresh=True)
-        party = (await self._account(who, names)).hex() if who else ""
-        answer = await self._answered(lambda: subscriptions_of(self.client, names, offering, party))
-        return [subscription_of(line, names) for line in answer.statement.lines]
+        party = (await self._resolve_account(who, names)).hex() if who else ""
+        answer = await self._read_with_retry(lambda: fetch_subscriptions(self.client, names, offering, party))
+        return [to_subscription(line, names) for line in answer.statement.lines]
 
-    @checked
+    @checks_arguments
     async def check_draw(self, offering: str | bytes) -> CheckedDraw:
         """Recompute a finished lottery on this machine, and compare the result with the ledger's."""
-        return await self._answered(lambda: checked_draw(self.client, offering))
+        return await self._read_with_retry(lambda: recompute_lottery(self.client, offering))

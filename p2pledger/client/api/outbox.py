@@ -8,7 +8,7 @@ The file is a sequence of entries, each its length in 4 bytes (big-endian) and t
 
     [1, name or "", request, signed transaction]                                      it is going to be sent
     [2, id, height, time_ms, code, operation, rule, open_until]                       its outcome is known
-    [3, height, valid_until]           the network was put back to this height: see ``go_back``
+    [3, height, valid_until]           the network was put back to this height: see ``roll_back``
 
 where *request* is a digest of the call as the caller wrote it. Earlier releases stored another digest, and read none.
 An entry that a crash has truncated was never sent.
@@ -28,19 +28,20 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.api.outcomes import Outcome, object_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.outcomes import Outcome, created_record_id
 from p2pledger.engine import system
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.schema.forms import Salt
 
-__all__ = ["Kept", "Outbox", "digest_of"]
+__all__ = ["Outbox", "digest_of"]
 
-_KEPT: Final = 1
-_KNOWN: Final = 2
-_BACK: Final = 3
-_COUNTS: Final = {4: 4, 3: 3}
+_TRANSACTION_ENTRY: Final = 1
+_OUTCOME_ENTRY: Final = 2
+_ROLLBACK_ENTRY: Final = 3
+_FIELD_COUNTS: Final = {4: 4, 3: 3}
 """Maps the length of a file entry to its expected number of fields. Any other entry must be an outcome, with 8."""
 _HEADER_BYTES: Final = 4
 _ENTRY_LIMIT_BYTES: Final = 1_048_576
@@ -48,7 +49,7 @@ _outcome_fields: Final = attrgetter("id", "height", "time_ms", "code", "operatio
 
 
 @dataclass(slots=True)
-class Kept:
+class OutboxEntry:
     """A signed transaction, with its idempotency key if it has one, and its outcome once that is known."""
 
     id: bytes
@@ -70,26 +71,28 @@ class Kept:
     """
 
     @classmethod
-    def of(cls, signed: bytes, name: str = "") -> Kept:
+    def from_signed(cls, signed: bytes, name: str = "") -> OutboxEntry:
         """Build a record by decoding a signed transaction. The digest is computed only if it has an idempotency key."""
         known = SignedTransaction.decode(signed, limit_bytes=len(signed))
         operations = known.transaction.operations
         digest = digest_of(operations) if name else b""
-        return cls.made(known.id, signed, operations, name, digest)
+        return cls.from_decoded(known.id, signed, operations, name, digest)
 
     @classmethod
-    def made(cls, identifier: bytes, signed: bytes, operations: Sequence[Operation], name: str, digest: bytes) -> Kept:
-        """Like ``of``, for a transaction whose operations are already decoded."""
+    def from_decoded(
+        cls, identifier: bytes, signed: bytes, operations: Sequence[Operation], name: str, digest: bytes
+    ) -> OutboxEntry:
+        """Like ``from_signed``, for a transaction whose operations are already decoded."""
         is_urgent = all(operation.is_urgent for operation in operations)
-        return cls(identifier, signed, name, digest, None, tuple(map(object_of, operations)), is_urgent)
+        return cls(identifier, signed, name, digest, None, tuple(map(created_record_id, operations)), is_urgent)
 
-    def completed(self, outcome: Outcome) -> Outcome:
+    def add_created_ids(self, outcome: Outcome) -> Outcome:
         """Add the created identifiers, which a node does not report, to a successful outcome."""
         return replace(outcome, objects=self.objects) if self.objects and outcome.ok else outcome
 
 
 @dataclass(slots=True)
-class _Write:
+class _GroupCommit:
     """The entries of concurrent calls, which share one write and one sync."""
 
     entries: list[bytes] = field(default_factory=list)
@@ -107,30 +110,32 @@ class Outbox:
     """
 
     def __init__(self, path: Path | None = None) -> None:
-        self._kept: dict[bytes, Kept] = {}
-        self._named: dict[str, Kept] = {}
+        self._by_id: dict[bytes, OutboxEntry] = {}
+        self._by_idempotency_key: dict[str, OutboxEntry] = {}
         self._path = path
-        self._end = 0
+        self._end_offset = 0
         """The size of the file in bytes."""
-        self._writing = trio.Lock()
-        self._next_write: _Write | None = None
-        self._unwritten: list[bytes] = []
+        self._write_lock = trio.Lock()
+        self._next_write: _GroupCommit | None = None
+        self._unwritten_entries: list[bytes] = []
         """The outcomes whose write failed.
 
         They are written before the next entry, so that a restart does not resend a refused transaction in addition to
         its replacement.
         """
-        self._keeping = 0
-        """The number of running ``keep`` calls, whose transactions may be in the file but are not in ``_kept`` yet."""
-        self._file = -1 if path is None else self._opened(path)
+        self._stores_in_progress = 0
+        """The number of running ``store`` calls, whose transactions may be in the file but are not in
+        ``_by_id`` yet.
+        """
+        self._file = -1 if path is None else self._open_file(path)
 
-    def _opened(self, path: Path) -> int:
+    def _open_file(self, path: Path) -> int:
         """Open and lock the file, load its entries, and truncate an incomplete last one. Return the descriptor."""
         file = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
         try:
             fcntl.flock(file, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            self._end = self._read(file)
-            os.ftruncate(file, self._end)
+            self._end_offset = self._read(file)
+            os.ftruncate(file, self._end_offset)
         except BlockingIOError:
             os.close(file)
             hint = "Give each connection its own outbox"
@@ -157,110 +162,116 @@ class Outbox:
                     )
                 if len(entry := entries.read(size_bytes)) < size_bytes:
                     break
-                self._take(decode(entry, limit_bytes=size_bytes, what="entry"))
+                self._replay_entry(decode(entry, limit_bytes=size_bytes, what="entry"))
                 whole_bytes += _HEADER_BYTES + size_bytes
         return whole_bytes
 
-    def _take(self, entry: Value) -> None:
+    def _replay_entry(self, entry: Value) -> None:
         count = len(entry) if type(entry) is tuple else 0
-        fields = Fields(entry, what="entry", count=_COUNTS.get(count, 8))
-        kind = fields.integer("kind", least=_KEPT, most=_BACK)
-        if kind == _BACK:
-            self._go_back(fields.integer("height"), fields.integer("valid_until"))
-        elif kind == _KEPT:
+        fields = Fields(entry, what="entry", count=_FIELD_COUNTS.get(count, 8))
+        kind = fields.integer("kind", least=_TRANSACTION_ENTRY, most=_ROLLBACK_ENTRY)
+        if kind == _ROLLBACK_ENTRY:
+            self._roll_back(fields.integer("height"), fields.integer("valid_until"))
+        elif kind == _TRANSACTION_ENTRY:
             name, request, signed = fields.text("name"), fields.binary("request"), fields.binary("signed")
-            self._add(replace(Kept.of(signed, name), request=request))
+            self._add(replace(OutboxEntry.from_signed(signed, name), request=request))
         else:
             identifier, height, time_ms = fields.binary("id", 32), fields.integer("height"), fields.integer("time_ms")
             code, operation, rule = fields.integer("code"), fields.integer("operation"), fields.text("rule")
-            self._settle(Outcome(identifier, height, time_ms, code, operation, rule, fields.integer("open_until")))
+            self._record_outcome(
+                Outcome(identifier, height, time_ms, code, operation, rule, fields.integer("open_until"))
+            )
 
-    def _add(self, kept: Kept) -> None:
-        self._kept[kept.id] = kept
+    def _add(self, kept: OutboxEntry) -> None:
+        self._by_id[kept.id] = kept
         if kept.name:
-            self._named[kept.name] = kept
+            self._by_idempotency_key[kept.name] = kept
 
-    def _settle(self, outcome: Outcome) -> None:
-        kept = self._kept.pop(outcome.id, None)
+    def _record_outcome(self, outcome: Outcome) -> None:
+        kept = self._by_id.pop(outcome.id, None)
         if kept is not None:
-            kept.outcome, kept.signed = kept.completed(outcome), b""
+            kept.outcome, kept.signed = kept.add_created_ids(outcome), b""
 
     @property
     def transactions(self) -> Mapping[bytes, bytes]:
         """The signed bytes, by id, of the transactions without a known outcome."""
-        return {kept.id: kept.signed for kept in list(self._kept.values())}  # Other threads read it too.
+        return {kept.id: kept.signed for kept in list(self._by_id.values())}  # Other threads read it too.
 
-    def named(self, name: str) -> Kept | None:
+    def find_by_key(self, name: str) -> OutboxEntry | None:
         """Return the transaction with this idempotency key."""
-        return self._named.get(name)
+        return self._by_idempotency_key.get(name)
 
-    async def keep(self, transactions: Iterable[Kept]) -> None:
+    async def store(self, transactions: Iterable[OutboxEntry]) -> None:
         """Store transactions before they are sent. With a file, they are durable when this returns."""
-        new = [kept for kept in transactions if kept.id not in self._kept]
-        self._keeping += 1
+        new = [kept for kept in transactions if kept.id not in self._by_id]
+        self._stores_in_progress += 1
         try:
-            await self._write([(_KEPT, kept.name, kept.request, kept.signed) for kept in new], durable=True)
+            await self._write(
+                [(_TRANSACTION_ENTRY, kept.name, kept.request, kept.signed) for kept in new], durable=True
+            )
         finally:
-            self._keeping -= 1
+            self._stores_in_progress -= 1
         for kept in new:
             self._add(kept)
 
-    async def settle(self, outcomes: Iterable[Outcome]) -> None:
-        """Record outcomes. This neither waits for the disk nor fails with it: the next ``keep`` makes them durable."""
-        known = [outcome for outcome in outcomes if outcome.id in self._kept]
+    async def record_outcomes(self, outcomes: Iterable[Outcome]) -> None:
+        """Record outcomes. This neither waits for the disk nor fails with it: the next ``store`` makes them durable."""
+        known = [outcome for outcome in outcomes if outcome.id in self._by_id]
         for outcome in known:
-            self._settle(outcome)
+            self._record_outcome(outcome)
         if self._file < 0 or not known:
             return
-        if self._kept or self._named or self._keeping:
+        if self._by_id or self._by_idempotency_key or self._stores_in_progress:
             with suppress(P2PLedgerError):
-                await self._write([(_KNOWN, *_outcome_fields(outcome)) for outcome in known], durable=False)
+                await self._write([(_OUTCOME_ENTRY, *_outcome_fields(outcome)) for outcome in known], durable=False)
         else:
             with trio.CancelScope(shield=True), suppress(OSError):  # A timeout must not hide an outcome that is known.
-                async with self._writing:
-                    if self._file >= 0 and not (self._kept or self._named or self._keeping):
+                async with self._write_lock:
+                    if self._file >= 0 and not (self._by_id or self._by_idempotency_key or self._stores_in_progress):
                         os.ftruncate(self._file, 0)
-                        self._end = 0
+                        self._end_offset = 0
 
-    async def go_back(self, height: int, valid_until: int) -> None:
+    async def roll_back(self, height: int, valid_until: int) -> None:
         """Forget everything after ``height``, because the network was restored to that height.
 
         Transactions with an idempotency key that were signed earlier stay, since they may have settled. To recognise
         them, ``valid_until`` gives the last valid height of a transaction signed at ``height``.
         """
-        self._go_back(height, valid_until)
-        await self._write([(_BACK, height, valid_until)], durable=True)
+        self._roll_back(height, valid_until)
+        await self._write([(_ROLLBACK_ENTRY, height, valid_until)], durable=True)
 
-    def _go_back(self, height: int, valid_until: int) -> None:
-        def stays(kept: Kept) -> bool:
+    def _roll_back(self, height: int, valid_until: int) -> None:
+        def survives_rollback(kept: OutboxEntry) -> bool:
             if kept.outcome is not None:
                 return 0 < kept.outcome.height <= height
             transaction = SignedTransaction.decode(kept.signed, limit_bytes=len(kept.signed)).transaction
             return transaction.valid_until < valid_until
 
-        self._named = {name: kept for name, kept in self._named.items() if stays(kept)}
-        self._kept = {kept.id: kept for kept in self._named.values() if kept.outcome is None}
+        self._by_idempotency_key = {
+            name: kept for name, kept in self._by_idempotency_key.items() if survives_rollback(kept)
+        }
+        self._by_id = {kept.id: kept for kept in self._by_idempotency_key.values() if kept.outcome is None}
 
     async def _write(self, entries: list[tuple[Value, ...]], *, durable: bool) -> None:
         """Append entries, shielded from cancellation so that the caller always knows what the file holds."""
         if self._file < 0 or not entries:
             return
         encoded, is_first = [encode(entry) for entry in entries], self._next_write is None
-        shared = self._next_write = self._next_write or _Write()
+        shared = self._next_write = self._next_write or _GroupCommit()
         shared.entries += encoded
         shared.outcomes += () if durable else encoded
         shared.is_durable |= durable
         with trio.CancelScope(shield=True):
             if is_first:
-                async with self._writing:
+                async with self._write_lock:
                     self._next_write = None
-                    shared.entries[:0] = self._unwritten
+                    shared.entries[:0] = self._unwritten_entries
                     try:
                         await trio.to_thread.run_sync(self._append, shared)
-                        self._unwritten.clear()
+                        self._unwritten_entries.clear()
                     except OSError as error:
                         shared.error = error
-                        self._unwritten += shared.outcomes
+                        self._unwritten_entries += shared.outcomes
                     shared.done.set()
             await shared.done.wait()
         if shared.error is not None:
@@ -268,18 +279,18 @@ class Outbox:
             hint = "Nothing was sent"
             raise P2PLedgerError("the outbox cannot be written", where=where, why=why, hint=hint, code="outbox_failed")
 
-    def _append(self, shared: _Write) -> None:
+    def _append(self, shared: _GroupCommit) -> None:
         data = b"".join([len(entry).to_bytes(_HEADER_BYTES, "big") + entry for entry in shared.entries])
         done = 0
         try:
             while done < len(data):
-                done += os.pwrite(self._file, data[done:], self._end + done)
+                done += os.pwrite(self._file, data[done:], self._end_offset + done)
             if shared.is_durable:
                 system.sync_file(self._file)
         except OSError:
-            os.ftruncate(self._file, self._end)
+            os.ftruncate(self._file, self._end_offset)
             raise
-        self._end += len(data)
+        self._end_offset += len(data)
 
     def close(self) -> None:
         if self._file >= 0:
@@ -289,11 +300,14 @@ class Outbox:
 
 def digest_of(operations: Iterable[Operation]) -> bytes:
     """Return a digest of operations that ignores their salts."""
-    return sha256(encode([*map(_unsalted, operations)])).digest()
+    return sha256(encode([*map(_values_without_salt, operations)])).digest()
 
 
-def _unsalted(operation: Operation) -> tuple[Value, ...]:
+def _values_without_salt(operation: Operation) -> tuple[Value, ...]:
     """Return an operation's values without its salt, which differs each time that the same request is made."""
     code, *values = operation.values()
     named = zip(operation.form, values, strict=False)  # Fields of later rules are left out where they are empty.
     return code, *[b"" if isinstance(part, Salt) else value for part, value in named]
+
+
+add_released_names(__name__)

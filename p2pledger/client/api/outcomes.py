@@ -5,15 +5,16 @@ from __future__ import annotations
 from dataclasses import field
 from typing import Self
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.messages import Progress, ProgressStatus, Settled
 from p2pledger.primitives.chain.transactions import Open, Operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.names import account_opened
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+from p2pledger.primitives.names import opened_account_id
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.text.display import html_table
 
-__all__ = ["News", "Outcome", "Refused", "object_of", "outcomes_of"]
+__all__ = ["Outcome", "Refused", "outcomes_of"]
 
 
 class Refused(P2PLedgerError):
@@ -29,7 +30,7 @@ class Refused(P2PLedgerError):
             else ""
         )
         super().__init__(
-            sentence_of(outcome.code).rstrip("."),
+            reason_message(outcome.code).rstrip("."),
             where="" if outcome.operation == WHOLE_TRANSACTION else f"operation {outcome.operation + 1}",
             why=outcome.rule,
             hint=hint,
@@ -78,7 +79,7 @@ class Outcome:
             return None
 
     def _repr_html_(self) -> str:
-        rows = [("outcome", sentence_of(self.code)), ("rule", self.rule), ("height", f"{self.height:,}")]
+        rows = [("outcome", reason_message(self.code)), ("rule", self.rule), ("height", f"{self.height:,}")]
         return html_table([row for row in (*rows, ("made", self.made), ("transaction", self.id.hex())) if row[1]])
 
     def check(self) -> Self:
@@ -89,7 +90,7 @@ class Outcome:
 
 
 @dataclass(frozen=True, slots=True)
-class News:
+class ProgressUpdate:
     """The progress of a transaction. ``status`` is None once it is final.
 
     Until then only the latest report counts, since a block can be replaced (docs/reference/protocol/queries.md).
@@ -99,10 +100,10 @@ class News:
     outcome: Outcome
 
 
-def object_of(operation: Operation) -> str:
+def created_record_id(operation: Operation) -> str:
     """Return the hexadecimal identifier of the record that an operation creates, or "" if it creates none."""
     if isinstance(operation, Open):
-        return account_opened(operation.opener, operation.salt, operation.policy.values()).hex()
+        return opened_account_id(operation.opener, operation.salt, operation.policy.values()).hex()
     made = getattr(operation, "id", b"")
     return made.hex() if isinstance(made, bytes) else ""
 
@@ -121,3 +122,6 @@ def outcomes_of(message: Settled | Progress) -> tuple[Outcome, ...]:
         )
         for i in range(len(message.ids) // 32)
     )
+
+
+add_released_names(__name__)

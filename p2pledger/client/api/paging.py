@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 _Page = TypeVar("_Page")
 
 
-async def all_pages(
+async def fetch_all_pages(
     ask: Callable[..., Awaitable[Viewed[_Page]]], *, key: Callable[[Any], Any] | None = None
 ) -> Viewed[_Page]:
     """Fetch all pages of a view, and return one response with all their lines, sorted by ``key`` if given.

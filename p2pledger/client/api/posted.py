@@ -12,38 +12,39 @@ from datetime import timedelta
 from functools import partial
 from typing import TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, Outcome
-from p2pledger.client.api.drafts import Draft, aligned, operation_rows
+from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
 from p2pledger.client.api.expiry import duration_ms
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.program_files import with_terms
-from p2pledger.client.api.references import identifier_named
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.program_files import names_with_descriptions
+from p2pledger.client.api.references import resolve_identifier
 from p2pledger.client.api.signing import keys_for
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
-from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.failover import answered
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.transactions import Operation, decode_operation
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.drafts import (
-    MOST_DRAFT_BYTES,
-    MOST_DRAFT_OPERATIONS,
+    MAX_DRAFT_BYTES,
+    MAX_DRAFT_OPERATIONS,
     ExecuteDraft,
     PostDraft,
     SignDraft,
-    encoded,
+    encode_operations,
 )
-from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.primitives.text.display import html_table, visible
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.display import escape_invisible, html_table
+from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_time
 
 __all__ = ["PostedDraft", "PostedDrafts"]
@@ -72,35 +73,35 @@ class PostedDraft:
     @property
     def missing(self) -> tuple[str, ...]:
         """The accounts that still have to sign, by name or else in hexadecimal."""
-        return tuple(map(self._name, self.line.missing))
+        return tuple(map(self._account_name, self.line.missing))
 
     def text(self) -> str:
         """Describe the operations, the signers and the deadline."""
-        return aligned(self._rows())
+        return format_columns(self._display_rows())
 
     def __str__(self) -> str:
         return self.text()
 
     def _repr_html_(self) -> str:
-        return html_table(self._rows())
+        return html_table(self._display_rows())
 
-    def _rows(self) -> list[tuple[str, str]]:
+    def _display_rows(self) -> list[tuple[str, str]]:
         line, status = self.line, self.status
-        status += f" by {self._name(line.ended_by)}" if line.ended_by else ""
+        status += f" by {self._account_name(line.ended_by)}" if line.ended_by else ""
         status += f" at height {line.ended_height:,}" if line.ended_height else ""
-        status += f": {visible(line.reason)}" if line.reason else ""
+        status += f": {escape_invisible(line.reason)}" if line.reason else ""
         return [
             ("draft", self.id.hex()),
             ("status", status),
-            ("posted by", self._name(line.by)),
+            ("posted by", self._account_name(line.by)),
             ("deadline", time_text(line.expires_ms)),
             *(operation_rows(self.operations, self.names) or [("about", ", ".join(line.about))]),
-            ("signed by", ", ".join(map(self._name, line.signed)) or "nobody"),
+            ("signed by", ", ".join(map(self._account_name, line.signed)) or "nobody"),
             ("missing", ", ".join(self.missing) or "nobody"),
         ]
 
-    def _name(self, account: bytes) -> str:
-        return visible(self.names.name_of(account) or account.hex())
+    def _account_name(self, account: bytes) -> str:
+        return escape_invisible(self.names.name_of(account) or account.hex())
 
 
 class PostedDrafts:
@@ -116,49 +117,49 @@ class PostedDrafts:
         """
 
     async def get(self, identifier: bytes, *, has_sent: bool = False) -> PostedDraft:
-        async def ask() -> PostedDraft:
-            draft = self._checked((await self.client.posted_draft(identifier)).statement, identifier)
-            return replace(draft, names=await with_terms(self.client, draft.names, draft.operations))
+        async def fetch_draft() -> PostedDraft:
+            draft = self._verify_draft((await self.client.posted_draft(identifier)).statement, identifier)
+            return replace(draft, names=await names_with_descriptions(self.client, draft.names, draft.operations))
 
-        return await answered([self.client], ask, self._timeout_s, has_sent=has_sent)
+        return await read_with_retry([self.client], fetch_draft, self._timeout_s, has_sent=has_sent)
 
-    async def of(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
+    async def for_party(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
         """Return the drafts that concern a party, earliest deadline first."""
-        lines = sorted((await self._lines(party))[0], key=lambda line: line.expires_ms)
-        return [self._checked(line, line.id) for line in lines if ended or line.status == "open"]
+        lines = sorted((await self._fetch_drafts(party))[0], key=lambda line: line.expires_ms)
+        return [self._verify_draft(line, line.id) for line in lines if ended or line.status == "open"]
 
     async def post(self, draft: Draft, by: bytes, deadline: str | timedelta, now_ms: int, *, sign: bool) -> PostedDraft:
         """Post a draft's operations, or return this account's earlier posting if it is open or executed."""
         body = draft.check(self.client.genesis.network_id).transaction
-        operations = encoded(body.operations)
+        operations = encode_operations(body.operations)
         if draft.signatures:
             why = "it could settle twice, from the file and from the ledger"
             raise InvalidInput("a signed draft cannot be posted", why=why, hint="Make a new one", code="signed_draft")
-        if len(operations) > MOST_DRAFT_OPERATIONS or sum(map(len, operations)) > MOST_DRAFT_BYTES:
-            why = f"the limits are {MOST_DRAFT_OPERATIONS} operations and {MOST_DRAFT_BYTES:,} bytes"
+        if len(operations) > MAX_DRAFT_OPERATIONS or sum(map(len, operations)) > MAX_DRAFT_BYTES:
+            why = f"the limits are {MAX_DRAFT_OPERATIONS} operations and {MAX_DRAFT_BYTES:,} bytes"
             raise InvalidInput(
                 "the draft is too large to post",
                 why=why,
                 hint="Send the draft file to the signers instead",
                 code="too_large",
             )
-        lines, ledger_ms = await self._lines(by)
+        lines, ledger_ms = await self._fetch_drafts(by)
         for line in lines:
             if (
                 line.status in ("open", "executed")
                 and line.id == PostDraft(by, body.salt, operations, line.expires_ms).id
             ):
-                return self._checked(line, line.id)
+                return self._verify_draft(line, line.id)
         post = PostDraft(by, body.salt, operations, _deadline_ms(deadline, max(now_ms, ledger_ms)))
-        asked = (await self._answered(partial(self.client.signers, operations))).statement.accounts
+        asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
         signs = sign and by in asked and len(asked) > 1
         (await self._send([post, SignDraft(post.id, by)] if signs else [post], by)).check()
         return await self.get(post.id, has_sent=True)
 
-    def _signature(self, draft: PostedDraft, by: bytes) -> tuple[Operation, ...]:
+    def _signing_operations(self, draft: PostedDraft, by: bytes) -> tuple[Operation, ...]:
         """Return the operations by which an account signs a posted draft; none if it has signed already."""
         if draft.status not in ("open", "executed"):
-            what, why = f"the draft is {draft.status}", visible(draft.line.reason)
+            what, why = f"the draft is {draft.status}", escape_invisible(draft.line.reason)
             raise InvalidInput(what, why=why, hint="Post a new one", code="draft_ended")
         if by in draft.line.signed:
             return ()
@@ -171,7 +172,7 @@ class PostedDrafts:
 
     async def sign(self, identifier: bytes, by: bytes) -> PostedDraft:
         """Sign for an account, and execute the draft if no other signature is missing."""
-        while operations := self._signature(await self.get(identifier), by):
+        while operations := self._signing_operations(await self.get(identifier), by):
             outcome = await self._send(operations, by)
             if outcome.code == Reason.LAST_SIGNATURE:  # Another signed at the same time.
                 continue
@@ -183,41 +184,43 @@ class PostedDrafts:
     async def signature_draft(self, identifier: bytes, by: bytes) -> Draft:
         """Return the transaction that ``sign`` would send, for an account with several key holders."""
         draft = await self.get(identifier)
-        operations = self._signature(draft, by)
+        operations = self._signing_operations(draft, by)
         if not operations:
             raise InvalidInput("this account has signed the draft already", code="usage")
         window = self.client.genesis.parameters.replay_window
         transaction = await self.client.draft(operations, by, valid_heights=window)
         asked = {by: Policy.decode((await self.client.party(by)).policy)}
-        posted = [_as_posted(draft.line)] if isinstance(operations[0], SignDraft) else []
+        posted = [_to_post_operation(draft.line)] if isinstance(operations[0], SignDraft) else []
         return Draft(transaction, asked, names=draft.names, posted=posted)
 
     async def decline(self, identifier: bytes, by: bytes, reason: str) -> PostedDraft:
         if (await self.get(identifier)).status != "declined":
-            decline = operation_of("decline_draft", {"draft": identifier, "by": by, "reason": reason}, self.names)
+            decline = parse_operation("decline_draft", {"draft": identifier, "by": by, "reason": reason}, self.names)
             (await self._send([decline], by)).check()
         return await self.get(identifier, has_sent=True)
 
     async def _send(self, operations: Sequence[Operation], by: bytes) -> Outcome:
-        await self._answered(partial(self.confirm, self.client, operations))
-        keypairs = await self._answered(partial(keys_for, self.client, [by], self._keypairs, self.names))
+        await self._read_with_retry(partial(self.confirm, self.client, operations))
+        keypairs = await self._read_with_retry(partial(keys_for, self.client, [by], self._keypairs, self.names))
         return await self.client.transact(operations, by, keypairs, timeout_s=self._timeout_s)
 
-    async def _lines(self, party: bytes) -> tuple[list[DraftLine], int]:
+    async def _fetch_drafts(self, party: bytes) -> tuple[list[DraftLine], int]:
         """Return a party's posted drafts, and the time of the newest block."""
-        found = (await self._answered(lambda: all_pages(partial(self.client.posted_drafts, party)))).statement
+        found = (
+            await self._read_with_retry(lambda: fetch_all_pages(partial(self.client.posted_drafts, party)))
+        ).statement
         return list(found.lines), found.time_ms
 
-    async def _answered(self, ask: Callable[[], Awaitable[_T]]) -> _T:
-        return await answered([self.client], ask, self._timeout_s)
+    async def _read_with_retry(self, fetch: Callable[[], Awaitable[_T]]) -> _T:
+        return await read_with_retry([self.client], fetch, self._timeout_s)
 
-    def _checked(self, line: DraftLine, identifier: bytes) -> PostedDraft:
+    def _verify_draft(self, line: DraftLine, identifier: bytes) -> PostedDraft:
         # An ended draft has no content to check, so it must never lead to a signature.
         has_ended = line.status in ("declined", "expired") or (line.status == "executed" and not line.missing)
         if has_ended and line.id == identifier:
             return PostedDraft(line, (), self.names)
         try:
-            post = _as_posted(line)
+            post = _to_post_operation(line)
             fits = line.status == "open" and post.id == line.id == identifier
         except ValueError:
             fits = False
@@ -228,14 +231,14 @@ class PostedDrafts:
         return PostedDraft(line, tuple(map(decode_operation, post.operations)), self.names)
 
 
-def _as_posted(line: DraftLine) -> PostDraft:
+def _to_post_operation(line: DraftLine) -> PostDraft:
     return PostDraft(line.by, bytes.fromhex(line.salt), tuple(map(bytes.fromhex, line.operations)), line.expires_ms)
 
 
 def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
     if isinstance(deadline, timedelta):
         return max(0, now_ms + deadline // timedelta(milliseconds=1))
-    text = narrow(str(deadline)).strip()
+    text = normalise_characters(str(deadline)).strip()
     if (span_ms := duration_ms(text)) is not None:
         return now_ms + span_ms
     try:
@@ -251,7 +254,7 @@ def _deadline_ms(deadline: str | timedelta, now_ms: int) -> int:
 class PostedDraftCalls(LedgerBase):
     """The methods of ``Ledger`` for posted drafts."""
 
-    @checked
+    @checks_arguments
     async def post(
         self, draft: Draft, *, by: str, deadline: str | timedelta = "24h", sign: bool = True, timeout_s: float = 60.0
     ) -> PostedDraft:
@@ -262,39 +265,42 @@ class PostedDraftCalls(LedgerBase):
         ``deadline`` is a duration (``30m``, ``8h``, ``3d``) or a time with its offset. Posting a draft again returns
         the first one while that is open or executed. Raises ``Refused``.
         """
-        drafts, account = await self._posted(by, timeout_s)
+        drafts, account = await self._drafts_and_account(by, timeout_s)
         return await drafts.post(draft, account, deadline, self._now_ms, sign=sign)
 
-    @checked
+    @checks_arguments
     async def drafts(self, who: str, *, ended: bool = False) -> list[PostedDraft]:
         """Return the open drafts that a party has posted or is asked to sign; with ``ended``, also the others."""
-        drafts, account = await self._posted(who)
-        return await drafts.of(account, ended=ended)
+        drafts, account = await self._drafts_and_account(who)
+        return await drafts.for_party(account, ended=ended)
 
-    @checked
+    @checks_arguments
     async def posted(self, draft: str | bytes) -> PostedDraft:
         """Return the posted draft with this ``id`` or unique prefix."""
         drafts = PostedDrafts(self.client, (), await self.names(fresh=True))
         return await drafts.get(await self._draft_id(draft))
 
-    @checked
+    @checks_arguments
     async def sign_posted(self, draft: str | bytes, *, by: str, timeout_s: float = 60.0) -> PostedDraft:
         """Sign a posted draft. The last signature executes it, and signing again has no effect.
 
         Raises ``Refused`` if the ledger refuses its operations. The draft then stays open, without this signature.
         """
-        drafts, account = await self._posted(by, timeout_s)
+        drafts, account = await self._drafts_and_account(by, timeout_s)
         return await drafts.sign(await self._draft_id(draft), account)
 
-    @checked
+    @checks_arguments
     async def decline(self, draft: str | bytes, *, by: str, reason: str = "", timeout_s: float = 60.0) -> PostedDraft:
         """End a posted draft for everybody. Raises ``Refused`` if it has been executed or has expired."""
-        drafts, account = await self._posted(by, timeout_s)
+        drafts, account = await self._drafts_and_account(by, timeout_s)
         return await drafts.decline(await self._draft_id(draft), account, reason)
 
     async def _draft_id(self, draft: str | bytes) -> bytes:
-        return await self._answered(lambda: identifier_named(self.client, "draft", draft))
+        return await self._read_with_retry(lambda: resolve_identifier(self.client, "draft", draft))
 
-    async def _posted(self, who: str, timeout_s: float = 60.0) -> tuple[PostedDrafts, bytes]:
-        names = await self._answered(self._read_names, timeout_s)
-        return PostedDrafts(self.client, self._keypairs, names, timeout_s), await self._account(who, names)
+    async def _drafts_and_account(self, who: str, timeout_s: float = 60.0) -> tuple[PostedDrafts, bytes]:
+        names = await self._read_with_retry(self._read_names, timeout_s)
+        return PostedDrafts(self.client, self._keypairs, names, timeout_s), await self._resolve_account(who, names)
+
+
+add_released_names(__name__)

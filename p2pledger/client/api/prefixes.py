@@ -8,26 +8,26 @@ from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
 
-_PREFIX: Final = re.compile("[0-9a-fA-F]{4,63}")
-_WHOLE: Final = re.compile("[0-9a-fA-F]{64}")
-_MAX_NAMED: Final = 5
+_PREFIX_PATTERN: Final = re.compile("[0-9a-fA-F]{4,63}")
+_FULL_ID_PATTERN: Final = re.compile("[0-9a-fA-F]{64}")
+_MAX_SHOWN_CANDIDATES: Final = 5
 """The maximum number of candidates that an error lists."""
 
 
 def is_prefix(text: object) -> bool:
     """Return whether a value is 4 to 63 hexadecimal digits."""
-    return isinstance(text, str) and _PREFIX.fullmatch(text) is not None
+    return isinstance(text, str) and _PREFIX_PATTERN.fullmatch(text) is not None
 
 
-def is_whole(text: str) -> bool:
+def is_full_id(text: str) -> bool:
     """Return whether a text is all 64 digits of an identifier."""
-    return _WHOLE.fullmatch(text) is not None
+    return _FULL_ID_PATTERN.fullmatch(text) is not None
 
 
-def ambiguous(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
+def ambiguous_prefix_error(text: str, kinds: str, candidates: Sequence[tuple[bytes, str]]) -> InvalidInput:
     """Return the error for an ambiguous text. It shows each candidate with enough digits to tell them apart."""
     length = next((n for n in (16, 32) if len({each.hex()[:n] for each, _ in candidates}) == len(candidates)), 64)
     shown = [f"{each.hex()[:length]} {detail}".strip() for each, detail in candidates]
-    why = ", ".join(shown[:_MAX_NAMED]) + (", ..." if len(shown) > _MAX_NAMED else "")
+    why = ", ".join(shown[:_MAX_SHOWN_CANDIDATES]) + (", ..." if len(shown) > _MAX_SHOWN_CANDIDATES else "")
     hint = "Give more digits" if is_prefix(text) else "Give the first digits of one identifier"
     return InvalidInput(f"{text} matches several {kinds}", why=why, hint=hint, code="ambiguous")

@@ -12,20 +12,20 @@ from typing import Any, Final, TypeAlias
 
 import trio
 
-from p2pledger.client.api.book_names import account_of
+from p2pledger.client.api.book_names import resolve_account
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.program_files import (
     MAX_GETTERS,
     OpenedProgram,
-    file_of,
-    interface_of,
+    call_read_only,
+    call_read_only_with_height,
+    expelled_deployer_warning,
+    fetch_program_file,
     open_program,
+    parse_interface,
     program_name,
-    program_named,
-    read_data,
-    state_of,
-    viewed_read,
-    warning_of,
+    read_getters,
+    resolve_program,
 )
 from p2pledger.client.api.program_results import (
     Failure,
@@ -37,24 +37,24 @@ from p2pledger.client.api.program_results import (
     TracedLine,
     Verification,
 )
-from p2pledger.client.api.queries import Questions, Viewed
-from p2pledger.client.api.retired import history_of
+from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.client.api.retired import open_history
 from p2pledger.client.programs.compiler import (
     COMPILER,
-    Compiled,
+    CompiledProgram,
     compile_file,
     compile_source,
     known_faults,
-    place_text,
     source_line,
+    source_location_text,
 )
-from p2pledger.client.programs.interface import Entry
-from p2pledger.client.programs.values import Arguments, Coder, Event, allowances_of, amount_of, signature_text
+from p2pledger.client.programs.interface import AbiEntry
+from p2pledger.client.programs.values import AbiCoder, Arguments, Event, amount_of, parse_allowances, signature_text
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.market.bytecode import Scan, require_nothing_missing, scan_deployment
+from p2pledger.primitives.market.bytecode import Scan, require_supported_features, scan_deployment
 from p2pledger.primitives.market.programs import (
     MAX_DATA_BYTES,
     MAX_GAS,
@@ -64,7 +64,7 @@ from p2pledger.primitives.market.programs import (
     RunningOperation,
     WakeProgram,
 )
-from p2pledger.primitives.notation.operations import operation_of
+from p2pledger.primitives.notation.operations import parse_operation
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.programs import (
     ProgramEvent,
@@ -79,9 +79,9 @@ from p2pledger.primitives.responses.programs import (
     events_hash,
 )
 
-Source: TypeAlias = str | os.PathLike[str] | Compiled
+Source: TypeAlias = str | os.PathLike[str] | CompiledProgram
 """The path of a Vyper file, or a program that is compiled already."""
-Allow: TypeAlias = str | Sequence[str]
+AllowanceInput: TypeAlias = str | Sequence[str]
 """The most that a program may take, such as ``100.00 CNY@ICBC``; one text for each asset."""
 
 _MAX_TRACE_PAGES: Final = 8
@@ -90,7 +90,7 @@ _SIGNING_BYTES: Final = 4_096
 
 
 @dataclass(frozen=True, slots=True)
-class Prepared:
+class PreparedCall:
     """A deployment or call, with the source and ABI needed to explain its result.
 
     ``entry`` is the called function, if that is known.
@@ -100,8 +100,8 @@ class Prepared:
     program: bytes
     name: str
     source: bytes
-    coder: Coder
-    entry: Entry | None = None
+    coder: AbiCoder
+    entry: AbiEntry | None = None
     files: tuple[PublishProgramFile, ...] = ()
     warning: str = ""
 
@@ -120,7 +120,7 @@ class Prepared:
     def result(self, output: bytes) -> Any:
         if self.entry is None or not isinstance(self.operation, CallProgram):
             return None
-        return self.coder.result(self.entry, self.operation.data, output)
+        return self.coder.decode_result(self.entry, self.operation.data, output)
 
     def failure(self, output: bytes, stated: str, line: int) -> Failure:
         """Describe a failed run from its output and source line.
@@ -129,30 +129,39 @@ class Prepared:
         """
         coder = self.coder
         if self.entry is not None and isinstance(self.operation, CallProgram):
-            coder = coder.beside_arguments(self.entry, self.operation.data[4:])
+            coder = coder.with_argument_assets(self.entry, self.operation.data[4:])
         return Failure(
-            coder.reason(output, stated), line, place_text(self.name, self.source, line), coder.error(output)
+            coder.describe_failure(output, stated),
+            line,
+            source_location_text(self.name, self.source, line),
+            coder.decode_error(output),
         )
 
     def events(self, events: Sequence[ProgramEvent]) -> tuple[Event, ...]:
-        return tuple(self.coder.event(each) for each in events if each.program == self.program)
+        return tuple(self.coder.decode_event(each) for each in events if each.program == self.program)
 
 
-async def compiled_of(source: Source) -> Compiled:
-    return source if isinstance(source, Compiled) else await trio.to_thread.run_sync(compile_file, source)
+async def ensure_compiled(source: Source) -> CompiledProgram:
+    return source if isinstance(source, CompiledProgram) else await trio.to_thread.run_sync(compile_file, source)
 
 
 def prepare_deployment(
-    names: Names, now_ms: int, who: str, compiled: Compiled, arguments: Arguments, allow: Allow, **terms: str | int
-) -> Prepared:
+    names: Names,
+    now_ms: int,
+    who: str,
+    compiled: CompiledProgram,
+    arguments: Arguments,
+    allow: AllowanceInput,
+    **terms: str | int,
+) -> PreparedCall:
     """Prepare a deployment. ``terms`` are ``name``, ``slots`` and ``salt``. Raises InvalidInput ``missing_feature``."""
-    coder = Coder(compiled.interface, names, {}, now_ms)
+    coder = AbiCoder(compiled.interface, names, {}, now_ms)
     constructor, name = coder.interface.constructor, terms.get("name") or compiled.name
     if "@" in str(name):
         raise InvalidInput("a program's name must not contain @", hint="Give another name", code="bad_field")
     scan = scan_deployment(compiled.bytecode)
-    line = coder.interface.line_at(scan.missing.pc) if scan.missing else 0
-    require_nothing_missing(scan, place_text(str(name), compiled.source, line) if line else "")
+    line = coder.interface.line_at(scan.missing_feature.pc) if scan.missing_feature else 0
+    require_supported_features(scan, source_location_text(str(name), compiled.source, line) if line else "")
     fields = {
         "by": who,
         "bytecode": compiled.bytecode + coder.encode(constructor, arguments),
@@ -160,39 +169,39 @@ def prepare_deployment(
         "abi": sha256(compiled.abi).digest(),
         "compiler": COMPILER,
     }
-    operation = operation_of("deploy_program", {**fields, **terms, "name": name}, names, os.urandom(16))
+    operation = parse_operation("deploy_program", {**fields, **terms, "name": name}, names, os.urandom(16))
     assert isinstance(operation, DeployProgram)
-    operation = replace(operation, allowances=allowances_of(allow, names))
-    coder = coder.beside_arguments(constructor, operation.bytecode[len(compiled.bytecode) :])
+    operation = replace(operation, allowances=parse_allowances(allow, names))
+    coder = coder.with_argument_assets(constructor, operation.bytecode[len(compiled.bytecode) :])
     files = tuple(PublishProgramFile(operation.by, operation.id, each) for each in (compiled.abi, compiled.source))
-    warning = "; ".join(_zeros_read(scan))
-    return Prepared(operation, operation.id, operation.name, compiled.source, coder, constructor, files, warning)
+    warning = "; ".join(_always_zero_warnings(scan))
+    return PreparedCall(operation, operation.id, operation.name, compiled.source, coder, constructor, files, warning)
 
 
-def _zeros_read(scan: Scan) -> list[str]:
-    return [f"the program reads {name}, which is always zero here" for name in sorted(scan.zeros)]
+def _always_zero_warnings(scan: Scan) -> list[str]:
+    return [f"the program reads {name}, which is always zero here" for name in sorted(scan.always_zero_reads)]
 
 
 async def prepare_call(
-    client: Questions,
+    client: Queries,
     names: Names,
     now_ms: int,
     who: str,
     program: str | bytes,
     function: str | None,
     arguments: Arguments,
-    allow: Allow = (),
+    allow: AllowanceInput = (),
     gas: int = MAX_GAS,
     may_be_finished: bool = False,
-    arrange: Callable[[Entry, Any], Arguments] = lambda _, given: given,
-) -> Prepared:
+    arrange: Callable[[AbiEntry, Any], Arguments] = lambda _, given: given,
+) -> PreparedCall:
     """Prepare a call of a program or, if ``function`` is None, the retry of a failed wake-up.
 
     ``who`` may be empty only for a read. ``may_be_finished`` accepts a finished program, so that a call which may have
     finished it can be repeated. ``arrange`` maps command-line arguments to the function's parameters.
     """
-    caller = account_of(names, who) if who else b""
-    line = await program_named(client, names, program)
+    caller = resolve_account(names, who) if who else b""
+    line = await resolve_program(client, names, program)
     if line.heir and not may_be_finished:
         hint = "The account named as its heir can collect any remaining units with 'p2pledger program sweep'"
         raise InvalidInput(f"program {line.program.hex()} has finished", hint=hint, code="program_finished")
@@ -201,20 +210,20 @@ async def prepare_call(
     opened = await open_program(client, names, line, now_ms, caller)
     files = line.program, program_name(line, names), opened.source, opened.coder
     if function is None:
-        return Prepared(WakeProgram(caller, line.program), *files)
-    entry, data = opened.coder.call(function, arguments, arrange)
+        return PreparedCall(WakeProgram(caller, line.program), *files)
+    entry, data = opened.coder.encode_call(function, arguments, arrange)
     if len(data) > MAX_DATA_BYTES:
         raise InvalidInput(f"the arguments exceed {MAX_DATA_BYTES:,} bytes", code="bad_field")
-    operation = CallProgram(caller, line.program, data, gas, allowances_of(allow, names))
-    return Prepared(operation, *files, entry, warning=warning_of(line))
+    operation = CallProgram(caller, line.program, data, gas, parse_allowances(allow, names))
+    return PreparedCall(operation, *files, entry, warning=expelled_deployer_warning(line))
 
 
-async def read(client: Questions, prepared: Prepared) -> Any:
+async def read(client: Queries, prepared: PreparedCall) -> Any:
     """Return the result of a function that changes nothing. Raises ProgramFailed."""
-    return (await viewed_result(client, prepared)).statement
+    return (await read_with_height(client, prepared)).statement
 
 
-async def viewed_result(client: Questions, prepared: Prepared) -> Viewed[Any]:
+async def read_with_height(client: Queries, prepared: PreparedCall) -> Viewed[Any]:
     """Like ``read``, but also return the height and root of the state that was read."""
     operation, entry = prepared.operation, prepared.entry
     if not isinstance(operation, CallProgram) or entry is None or not entry.is_view:
@@ -222,21 +231,23 @@ async def viewed_result(client: Questions, prepared: Prepared) -> Viewed[Any]:
         raise InvalidInput(
             f"{entry.name if entry else 'a wake-up'} is not a view (read-only) function", hint=hint, code="not_a_view"
         )
-    found = await viewed_read(client, operation.program, operation.by, operation.data, prepared.coder.now_ms)
+    found = await call_read_only_with_height(
+        client, operation.program, operation.by, operation.data, prepared.coder.now_ms
+    )
     run = found.statement
     if run.status != "returned":
         if not operation.by:
             # Only a call with a caller can be traced. The deployer stands in, if its read fails in the same way.
             with suppress(RequestFailed):
                 deployer = (await client.view(ProgramLine, "program", operation.program)).statement.party
-                again = await read_data(client, operation.program, deployer, operation.data, prepared.coder.now_ms)
+                again = await call_read_only(client, operation.program, deployer, operation.data, prepared.coder.now_ms)
                 if (again.pc, again.gas_used) == (run.pc, run.gas_used):
                     prepared = replace(prepared, operation=replace(operation, by=deployer))
-        raise ProgramFailed(await _failure(client, prepared, run.output, run.failure, run.pc))
+        raise ProgramFailed(await _diagnose_failure(client, prepared, run.output, run.failure, run.pc))
     return replace(found, statement=prepared.result(run.output))
 
 
-async def simulated(client: Questions, prepared: Prepared) -> ProgramSimulation:
+async def request_simulation(client: Queries, prepared: PreparedCall) -> ProgramSimulation:
     """Simulate a call at the present time, or at the newest block's time if the reader may not choose one."""
     data = encode(prepared.operation.values())
     try:
@@ -247,14 +258,14 @@ async def simulated(client: Questions, prepared: Prepared) -> ProgramSimulation:
     return (await client.view(ProgramSimulation, "program_simulation", data, 0)).statement
 
 
-async def simulation_of(client: Questions, prepared: Prepared, *, traces: bool) -> Simulation:
-    found, names = await simulated(client, prepared), prepared.coder.names
+async def simulate_with_details(client: Queries, prepared: PreparedCall, *, traces: bool) -> Simulation:
+    found, names = await request_simulation(client, prepared), prepared.coder.names
 
-    def called(account: bytes) -> str:
+    def account_name(account: bytes) -> str:
         return prepared.name if account == prepared.program else names.name_of(account) or account.hex()
 
     payments = tuple(
-        Payment(called(each.source), called(each.target), amount_of(each.amount, each.asset, names))
+        Payment(account_name(each.source), account_name(each.target), amount_of(each.amount, each.asset, names))
         for each in found.movements
     )
     simulation = Simulation(found.code, found.rule, payments=payments)
@@ -262,16 +273,18 @@ async def simulation_of(client: Questions, prepared: Prepared, *, traces: bool) 
         return simulation
     [run] = found.run
     if traces:
-        return explained(simulation, prepared, run, *await _steps(client, prepared))
-    failure = None if run.status == "returned" else await _failure(client, prepared, run.output, run.failure, run.pc)
-    return replace(explained(simulation, prepared, run, [], False), failure=failure)
+        return with_run_details(simulation, prepared, run, *await _fetch_trace(client, prepared))
+    failure = (
+        None if run.status == "returned" else await _diagnose_failure(client, prepared, run.output, run.failure, run.pc)
+    )
+    return replace(with_run_details(simulation, prepared, run, [], False), failure=failure)
 
 
-def explained(
-    simulation: Simulation, prepared: Prepared, run: ProgramRun, steps: Sequence[TraceStep], is_cut: bool
+def with_run_details(
+    simulation: Simulation, prepared: PreparedCall, run: ProgramRun, steps: Sequence[TraceStep], is_cut: bool
 ) -> Simulation:
     """Return a simulation with the run's gas, result, events, failure and trace filled in."""
-    lines, has_returned = _traced_lines(prepared, steps), run.status == "returned"
+    lines, has_returned = _group_steps_by_line(prepared, steps), run.status == "returned"
     line = prepared.line_at(run.pc) or (lines[-1].line if lines and not is_cut else 0)
     return replace(
         simulation,
@@ -285,12 +298,12 @@ def explained(
     )
 
 
-async def _steps(client: Questions, prepared: Prepared) -> tuple[list[TraceStep], bool]:
+async def _fetch_trace(client: Queries, prepared: PreparedCall) -> tuple[list[TraceStep], bool]:
     data = encode(prepared.operation.values())
-    return await paged_steps(partial(client.view, ProgramTrace, "program_trace", data, prepared.coder.now_ms))
+    return await fetch_trace_pages(partial(client.view, ProgramTrace, "program_trace", data, prepared.coder.now_ms))
 
 
-async def paged_steps(ask: Callable[[int], Awaitable[Viewed[ProgramTrace]]]) -> tuple[list[TraceStep], bool]:
+async def fetch_trace_pages(ask: Callable[[int], Awaitable[Viewed[ProgramTrace]]]) -> tuple[list[TraceStep], bool]:
     """Return the first pages of a trace, and whether there are more."""
     steps = list[TraceStep]()
     for _ in range(_MAX_TRACE_PAGES):
@@ -301,7 +314,7 @@ async def paged_steps(ask: Callable[[int], Awaitable[Viewed[ProgramTrace]]]) -> 
     return steps, True
 
 
-def _traced_lines(prepared: Prepared, steps: Sequence[TraceStep]) -> tuple[TracedLine, ...]:
+def _group_steps_by_line(prepared: PreparedCall, steps: Sequence[TraceStep]) -> tuple[TracedLine, ...]:
     """Group a trace by source line. Compiler-generated instructions count towards the preceding line."""
     own, starts = [step for step in steps if not step.depth], list[tuple[int, int]]()
     for step in own:
@@ -314,29 +327,29 @@ def _traced_lines(prepared: Prepared, steps: Sequence[TraceStep]) -> tuple[Trace
     )
 
 
-async def _failure(client: Questions, prepared: Prepared, output: bytes, stated: str, pc: int) -> Failure:
+async def _diagnose_failure(client: Queries, prepared: PreparedCall, output: bytes, stated: str, pc: int) -> Failure:
     line = prepared.line_at(pc)
     if not line and prepared.coder.interface.lines and prepared.operation.by:
         # Checks without a reason share one REVERT. A trace that ends there too shows the way to it.
         with suppress(RequestFailed):
-            steps, is_cut = await _steps(client, prepared)
-            if (lines := _traced_lines(prepared, steps)) and not is_cut and steps[-1].pc == pc:
+            steps, is_cut = await _fetch_trace(client, prepared)
+            if (lines := _group_steps_by_line(prepared, steps)) and not is_cut and steps[-1].pc == pc:
                 line = lines[-1].line
     return prepared.failure(output, stated, line)
 
 
-async def forecast(client: Questions, prepared: Prepared) -> ProgramRun | None:
+async def forecast_run(client: Queries, prepared: PreparedCall) -> ProgramRun | None:
     """Simulate a call and return the expected run, or None if the node refuses.
 
     The run's events and output are used later only if the receipt confirms them.
     """
     with suppress(RequestFailed):
-        return next(iter((await simulated(client, prepared)).run), None)
+        return next(iter((await request_simulation(client, prepared)).run), None)
     return None
 
 
 async def outcome_of(
-    client: Questions, prepared: Prepared, outcome: Outcome, expected: ProgramRun | None
+    client: Queries, prepared: PreparedCall, outcome: Outcome, expected: ProgramRun | None
 ) -> ProgramOutcome:
     """Return the outcome with the details of the run's receipt, which the state keeps until the transaction expires."""
     plain = replace(ProgramOutcome(*astuple(outcome)), warnings=(prepared.warning,) if prepared.warning else ())
@@ -349,7 +362,9 @@ async def outcome_of(
             continue
         output, events = await _output_and_events(client, outcome, run, expected)
         if not has_returned:
-            return replace(plain, failure=await _failure(client, prepared, output or run.output, outcome.rule, run.pc))
+            return replace(
+                plain, failure=await _diagnose_failure(client, prepared, output or run.output, outcome.rule, run.pc)
+            )
         result = None if output is None else prepared.result(output)
         shown = None if events is None else prepared.events(events)
         return replace(plain, result=result, events=shown, is_result_omitted=output is None)
@@ -357,7 +372,7 @@ async def outcome_of(
 
 
 async def _output_and_events(
-    client: Questions, outcome: Outcome, run: RunReceipt, expected: ProgramRun | None
+    client: Queries, outcome: Outcome, run: RunReceipt, expected: ProgramRun | None
 ) -> tuple[bytes | None, tuple[ProgramEvent, ...] | None]:
     """Return the full output and events, which a receipt abridges; None if no simulation or index has them."""
     output = run.output if run.output_bytes == len(run.output) else None
@@ -367,14 +382,14 @@ async def _output_and_events(
     events = next((each for each in candidates if events_hash(each) == run.events_hash), None)
     if output is None or events is None:
         with suppress(P2PLedgerError):  # The transaction is final, whatever happens to the index.
-            async with history_of(client, outcome.height) as past:
+            async with open_history(client, outcome.height) as past:
                 for line in (await past.view(ProgramRuns, "transaction_runs", outcome.id)).statement.lines:
-                    if _fits(run, line.run):
+                    if _matches_receipt(run, line.run):
                         return line.run.output, line.run.events
     return output, events
 
 
-def _fits(receipt: RunReceipt, run: ProgramRun) -> bool:
+def _matches_receipt(receipt: RunReceipt, run: ProgramRun) -> bool:
     """Return whether a run matches a receipt.
 
     Under rules version 5, only the start and length of a long output can be compared.
@@ -384,30 +399,32 @@ def _fits(receipt: RunReceipt, run: ProgramRun) -> bool:
     return is_same_output and receipt.events_hash in hashes
 
 
-def program_of(line: ProgramLine, names: Names) -> Program:
+def to_program(line: ProgramLine, names: Names) -> Program:
     party, heir = (names.name_of(each) or each.hex() for each in (line.party, line.heir))
     due_ms, failure = next(((each.due_ms, each.failure) for each in line.wake_up), (0, ""))
     terms = line.program.hex(), line.name, party, line.status, heir, line.deployed_ms, due_ms, failure
     return Program(*terms, is_deployer_expelled=line.is_deployer_expelled)
 
 
-async def described(client: Questions, opened: OpenedProgram, caller: bytes = b"") -> Program:
+async def describe_program(client: Queries, opened: OpenedProgram, caller: bytes = b"") -> Program:
     """Return a program with its functions, state and source."""
     getters = opened.interface.getters[:MAX_GETTERS]
     return replace(
-        program_of(opened.line, opened.coder.names),
+        to_program(opened.line, opened.coder.names),
         functions=tuple(signature_text(each) for each in opened.interface.functions if each not in getters),
-        state=await state_of(client, opened, caller),
+        state=await read_getters(client, opened, caller),
         source=opened.source.decode(errors="replace"),
     )
 
 
-async def verified(client: Questions, names: Names, line: ProgramLine, path: str | os.PathLike[str]) -> Verification:
+async def verify_source(client: Queries, names: Names, line: ProgramLine, path: str | os.PathLike[str]) -> Verification:
     """Compile a file, or else the published source, and compare the result with the deployment and its files.
 
     The creation code decides the program's code and first state, so nothing else needs comparing.
     """
-    source, abi, bytecode = [await file_of(client, line.program, each) for each in ("source", "abi", "bytecode")]
+    source, abi, bytecode = [
+        await fetch_program_file(client, line.program, each) for each in ("source", "abi", "bytecode")
+    ]
     if not bytecode:
         raise InvalidInput("the program has finished, and its code is deleted", code="program_finished")
     if path:
@@ -416,16 +433,20 @@ async def verified(client: Questions, names: Names, line: ProgramLine, path: str
         compiled = await trio.to_thread.run_sync(partial(compile_source, source, line.name, is_deployed=True))
     else:
         raise InvalidInput("the source is not published", hint="Give the source file", code="unknown_file")
-    coder, differences, arguments = Coder(compiled.interface, names), [], None
+    coder, differences, arguments = AbiCoder(compiled.interface, names), [], None
     if not bytecode.startswith(compiled.bytecode):
         differences.append(f"the deployed code differs from the result of compiling this source with {COMPILER}")
-    elif (arguments := coder.arguments(coder.interface.constructor, bytecode[len(compiled.bytecode) :])) is None:
+    elif (arguments := coder.decode_arguments(coder.interface.constructor, bytecode[len(compiled.bytecode) :])) is None:
         differences.append("the deployed code is followed by other bytes than the constructor's arguments")
     if source not in (b"", compiled.source):
         differences.append("the published source is another one")
-    if abi and interface_of(abi) not in map(interface_of, compiled.abis):
+    if abi and parse_interface(abi) not in map(parse_interface, compiled.abi_versions):
         differences.append("the published ABI has other functions, units or lines than this source")
     scan = scan_deployment(bytecode)
-    lacked = [f"the program needs {scan.missing.name}, which the ledger does not support"] if scan.missing else []
-    warnings = *known_faults(compiled.source), *compiled.unit_faults, *lacked, *_zeros_read(scan)
+    lacked = (
+        [f"the program needs {scan.missing_feature.name}, which the ledger does not support"]
+        if scan.missing_feature
+        else []
+    )
+    warnings = *known_faults(compiled.source), *compiled.unit_faults, *lacked, *_always_zero_warnings(scan)
     return Verification(tuple(differences), arguments or {}, warnings)

@@ -9,13 +9,13 @@ from typing import Any, Self
 from p2pledger.client.api.outcomes import Outcome, Refused
 from p2pledger.client.programs.values import Amount, Event
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.programs import TraceStep
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 __all__ = ["Failure", "Program", "ProgramFailed", "ProgramOutcome", "Run", "Simulation", "TracedLine", "Verification"]
 
-_HINTS = {
+_FAILURE_HINTS = {
     "allowance_exceeded": "Allow the program to take more, with --allow or allow=, such as '100.00 CNY@ICBC'",
     "insufficient_free": (
         "The caller has too few free units for what the program takes, or the program too few for what it pays"
@@ -42,7 +42,7 @@ class Failure:
 
     @property
     def hint(self) -> str:
-        return next((hint for start, hint in _HINTS.items() if self.reason.startswith(start)), "")
+        return next((hint for start, hint in _FAILURE_HINTS.items() if self.reason.startswith(start)), "")
 
 
 class ProgramFailed(P2PLedgerError):
@@ -163,7 +163,7 @@ class Simulation:
 
     @property
     def sentence(self) -> str:
-        return f"{sentence_of(self.code)} {visible(self.rule)}".strip()
+        return f"{reason_message(self.code)} {escape_invisible(self.rule)}".strip()
 
 
 @dataclass(frozen=True, slots=True)

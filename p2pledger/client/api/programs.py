@@ -12,31 +12,31 @@ from typing import Any
 from p2pledger.client.api import program_calls, program_history
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.ledger_base import LedgerBase, drafted, plain_value, signed_by
-from p2pledger.client.api.program_files import OpenedProgram, open_program, program_named, programs_of
+from p2pledger.client.api.ledger_base import LedgerBase, build_draft, find_payer_and_keys, normalise_value
+from p2pledger.client.api.program_files import OpenedProgram, fetch_programs, open_program, resolve_program
 from p2pledger.client.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
-from p2pledger.client.api.references import with_accounts
-from p2pledger.client.api.resolver import for_display
+from p2pledger.client.api.references import names_with_accounts
+from p2pledger.client.api.resolver import names_for_display
 from p2pledger.client.programs.values import Arguments
 from p2pledger.client.programs.values import Event as ProgramEvent
-from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.failover import answered
-from p2pledger.engine.rpc.staleness import preparing
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.failover import read_with_retry
+from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
 from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_GAS
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.text.dates import DAY_MS, day_text
-from p2pledger.primitives.text.typed_text import plain_number
+from p2pledger.primitives.text.typed_text import normalise_number
 
 
 class ProgramCalls(LedgerBase):
-    @checked
+    @checks_arguments
     async def deploy_program(
         self,
         who: str,
         source: program_calls.Source,
         arguments: Arguments = (),
         *,
-        allow: program_calls.Allow = (),
+        allow: program_calls.AllowanceInput = (),
         name: str = "",
         slots: int = 1_024,
         once: str = "",
@@ -47,14 +47,14 @@ class ProgramCalls(LedgerBase):
         ``allow`` is the most that the constructor may take, such as ``100.00 CNY@ICBC``. ``name`` is by default the
         file's. Raises InvalidInput ``compile_error``, ``missing_extra`` or ``missing_feature``.
         """
-        compiled, names = await program_calls.compiled_of(source), await self._names_with(who, fresh=True)
+        compiled, names = await program_calls.ensure_compiled(source), await self._names_with_account(who, fresh=True)
         # A repeated deployment must name the same program.
         salt = sha256(once.encode()).digest()[:16] if once else os.urandom(16)
         terms: dict[str, Any] = {"name": name, "slots": slots, "salt": salt}
         prepared = program_calls.prepare_deployment(names, self._now_ms, who, compiled, arguments, allow, **terms)
         return await self._run(prepared, once, timeout_s)
 
-    @checked
+    @checks_arguments
     async def call_program(
         self,
         who: str,
@@ -62,7 +62,7 @@ class ProgramCalls(LedgerBase):
         function: str,
         arguments: Arguments = (),
         *,
-        allow: program_calls.Allow = (),
+        allow: program_calls.AllowanceInput = (),
         gas: int = DEFAULT_GAS,
         once: str = "",
         timeout_s: float = 60.0,
@@ -71,10 +71,10 @@ class ProgramCalls(LedgerBase):
 
         ``arguments`` are a dict or a list of names, decimal amounts and the like (docs/reference/programs.md).
         """
-        prepared = await self._call(who, program, function, arguments, allow, gas, self.client.has_signed(once))
+        prepared = await self._prepare_call(who, program, function, arguments, allow, gas, self.client.has_signed(once))
         return await self._run(prepared, once, timeout_s)
 
-    @checked
+    @checks_arguments
     async def draft_program_call(
         self,
         who: str,
@@ -82,22 +82,22 @@ class ProgramCalls(LedgerBase):
         function: str,
         arguments: Arguments = (),
         *,
-        allow: program_calls.Allow = (),
+        allow: program_calls.AllowanceInput = (),
         gas: int = DEFAULT_GAS,
     ) -> Draft:
         """Like ``call_program``, but return an unsigned draft. Its text has the call, and what that may take."""
-        operation = (await self._call(who, program, function, arguments, allow, gas)).operation
-        return await self._answered(lambda: self._with_names(partial(drafted, self.client, [operation])))
+        operation = (await self._prepare_call(who, program, function, arguments, allow, gas)).operation
+        return await self._read_with_retry(lambda: self._run_with_names(partial(build_draft, self.client, [operation])))
 
-    @checked
+    @checks_arguments
     async def read_program(
         self, program: str | bytes, function: str, arguments: Arguments = (), *, who: str = ""
     ) -> Any:
         """Return the result of a view function, called by ``who`` or by nobody. Raises ``ProgramFailed``."""
-        prepared = await self._call(who, program, function, arguments, (), MAX_GAS)
-        return await self._answered(lambda: program_calls.read(self.client, prepared))
+        prepared = await self._prepare_call(who, program, function, arguments, (), MAX_GAS)
+        return await self._read_with_retry(lambda: program_calls.read(self.client, prepared))
 
-    @checked
+    @checks_arguments
     async def trace_program(
         self,
         who: str,
@@ -105,98 +105,105 @@ class ProgramCalls(LedgerBase):
         function: str,
         arguments: Arguments = (),
         *,
-        allow: program_calls.Allow = (),
+        allow: program_calls.AllowanceInput = (),
         gas: int = DEFAULT_GAS,
     ) -> Simulation:
         """Return what a call would do now, with its payments and source lines. Nothing is signed or sent."""
-        prepared = await self._call(who, program, function, arguments, allow, gas)
-        return await self._answered(lambda: program_calls.simulation_of(self.client, prepared, traces=True))
+        prepared = await self._prepare_call(who, program, function, arguments, allow, gas)
+        return await self._read_with_retry(
+            lambda: program_calls.simulate_with_details(self.client, prepared, traces=True)
+        )
 
-    @checked
+    @checks_arguments
     async def trace_program_run(self, program: str | bytes, run: str) -> Simulation:
         """Trace a past run, by the ``id`` from ``program_runs``. It needs a node with an index."""
-        opened = await self._opened(program, "")
-        return await self._answered(lambda: program_history.traced_run(self.client, opened, run))
+        opened = await self._open_program(program, "")
+        return await self._read_with_retry(lambda: program_history.trace_past_run(self.client, opened, run))
 
-    @checked
+    @checks_arguments
     async def program(self, program: str | bytes, *, who: str = "") -> Program:
         """Return a program with its functions, its source, and its state as seen by the caller ``who``."""
-        opened, caller = await self._opened(program, who), await self._caller(who)
-        return await self._answered(lambda: program_calls.described(self.client, opened, caller))
+        opened, caller = await self._open_program(program, who), await self._resolve_caller(who)
+        return await self._read_with_retry(lambda: program_calls.describe_program(self.client, opened, caller))
 
-    @checked
+    @checks_arguments
     async def programs(self, who: str = "") -> list[Program]:
         """Return a party's programs, or all that may be read, the newest first."""
-        names = await self._names_with(who, fresh=True)
-        answer = await self._answered(lambda: programs_of(self.client, names, who))
-        return [program_calls.program_of(line, names) for line in answer.statement.lines]
+        names = await self._names_with_account(who, fresh=True)
+        answer = await self._read_with_retry(lambda: fetch_programs(self.client, names, who))
+        return [program_calls.to_program(line, names) for line in answer.statement.lines]
 
-    @checked
+    @checks_arguments
     async def program_runs(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[Run]:
         """Return a program's runs from a height on, failed ones too; or only those of ``who``. It needs an index."""
-        opened, caller = await self._opened(program, who), await self._caller(who)
-        return await self._answered(lambda: program_history.runs_of(self.client, opened, caller, since))
+        opened, caller = await self._open_program(program, who), await self._resolve_caller(who)
+        return await self._read_with_retry(lambda: program_history.fetch_runs(self.client, opened, caller, since))
 
-    @checked
+    @checks_arguments
     async def program_events(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[ProgramEvent]:
         """Return the events of the runs that ``program_runs`` lists, the oldest first."""
         return [event for run in await self.program_runs(program, who=who, since=since) for event in run.events]
 
-    @checked
+    @checks_arguments
     async def verify_program(self, program: str | bytes, source: str | os.PathLike[str] = "") -> Verification:
         """Compile the published source, or a file, and compare it with the deployed code and the published ABI."""
         names = await self.names(fresh=True)
-        line = await self._answered(lambda: program_named(self.client, names, program))
-        return await self._answered(lambda: program_calls.verified(self.client, names, line, source), 180.0)
+        line = await self._read_with_retry(lambda: resolve_program(self.client, names, program))
+        return await self._read_with_retry(lambda: program_calls.verify_source(self.client, names, line, source), 180.0)
 
-    @checked
+    @checks_arguments
     async def publish_price(self, who: str, name: str, price: str | int | Decimal, *, day: str = "") -> Outcome:
         """Publish the price of one unit, or a rate, for a date (by default today in UTC). Contracts can read it."""
-        value = plain_value("price", price)
+        value = normalise_value("price", price)
         with suppress(ValueError):  # The ledger takes only the shortest form, and refuses what is no number.
-            value = plain_number(str(value))
+            value = normalise_number(str(value))
             value = value.rstrip("0").rstrip(".") if "." in value else value
         return await self.do(
             "publish_value", by=who, name=name, value=value, day=day or day_text(self._now_ms // DAY_MS)
         )
 
-    async def _caller(self, who: str) -> bytes:
-        return await self._account(who, await self.names()) if who else b""
+    async def _resolve_caller(self, who: str) -> bytes:
+        return await self._resolve_account(who, await self.names()) if who else b""
 
-    async def _opened(self, program: str | bytes, who: str) -> OpenedProgram:
-        async def ask() -> OpenedProgram:
+    async def _open_program(self, program: str | bytes, who: str) -> OpenedProgram:
+        async def fetch_program() -> OpenedProgram:
             names = await self.names(fresh=True)
-            line = await program_named(self.client, names, program)
-            return await open_program(self.client, names, line, self._now_ms, await self._caller(who))
+            line = await resolve_program(self.client, names, program)
+            return await open_program(self.client, names, line, self._now_ms, await self._resolve_caller(who))
 
-        return await self._answered(ask)
+        return await self._read_with_retry(fetch_program)
 
-    async def _call(
+    async def _prepare_call(
         self,
         who: str,
         program: str | bytes,
         function: str,
         arguments: Arguments,
-        allow: program_calls.Allow,
+        allow: program_calls.AllowanceInput,
         gas: int,
         is_repeated: bool = False,
-    ) -> program_calls.Prepared:
-        async def prepare(present: Names) -> program_calls.Prepared:
-            names = for_display(present, await self.names())
-            names, terms = await with_accounts(self.client, names, who), (program, function, arguments, allow, gas)
+    ) -> program_calls.PreparedCall:
+        async def prepare(present: Names) -> program_calls.PreparedCall:
+            names = names_for_display(present, await self.names())
+            names, terms = (
+                await names_with_accounts(self.client, names, who),
+                (program, function, arguments, allow, gas),
+            )
             return await program_calls.prepare_call(self.client, names, self._now_ms, who, *terms, is_repeated)
 
-        return await self._answered(lambda: self._resolver.run(prepare))
+        return await self._read_with_retry(lambda: self._resolver.run(prepare))
 
-    async def _run(self, prepared: program_calls.Prepared, once: str, timeout_s: float) -> ProgramOutcome:
+    async def _run(self, prepared: program_calls.PreparedCall, once: str, timeout_s: float) -> ProgramOutcome:
         first, *later = prepared.transactions(self.client.genesis.parameters.max_transaction_bytes)
-        with preparing():
-            sign = partial(signed_by, self.client, first[:1])
-            payer, keys = await self._answered(lambda: self._with_names(lambda names: sign(self._keypairs, names)))
-            expected = await self._answered(lambda: program_calls.forecast(self.client, prepared))
+        with allow_stale_while_preparing():
+            sign = partial(find_payer_and_keys, self.client, first[:1])
+            payer, keys = await self._read_with_retry(
+                lambda: self._run_with_names(lambda names: sign(self._keypairs, names))
+            )
+            expected = await self._read_with_retry(lambda: program_calls.forecast_run(self.client, prepared))
         outcome = await self.client.transact(first, payer, keys, timeout_s=timeout_s, once=once)
         for number, files in enumerate(later if outcome.ok else ()):
             key = once and f"{once} file {number}"
             (await self.client.transact(files, payer, keys, timeout_s=timeout_s, once=key)).check()
         details = partial(program_calls.outcome_of, self.client, prepared, outcome, expected)
-        return await answered([self.client], details, has_sent=True)
+        return await read_with_retry([self.client], details, has_sent=True)

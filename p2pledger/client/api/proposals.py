@@ -7,24 +7,25 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.changes import CHANGES, AdmitMember, Change, change_name, decode_change
 from p2pledger.primitives.market.governance import NO_CHANGE, Decree, Option, Propose
-from p2pledger.primitives.names import account_named
-from p2pledger.primitives.notation.descriptions import defaults_of, meant
-from p2pledger.primitives.notation.operations import Names, Plain, form_plain, operation_of, value_of
-from p2pledger.primitives.schema.forms import Record, form_of
+from p2pledger.primitives.names import genesis_account_id
+from p2pledger.primitives.notation.descriptions import defaults_of, suggest_closest
+from p2pledger.primitives.notation.operations import Names, PlainValue, format_fields, parse_field, parse_operation
+from p2pledger.primitives.schema.forms import Record, schema_of
 from p2pledger.primitives.text.amounts import units_without_asset
-from p2pledger.primitives.text.display import visible
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_text import normalise_characters
 
-__all__ = ["ProposalFile", "change_plain", "change_text", "option_names", "ranking_of"]
+__all__ = ["ProposalFile", "change_text", "option_names"]
 
-_KINDS: Final = {change_name(kind): kind for kind in CHANGES.values()}
-_MOST_BYTES: Final = 1_048_576
-_CODE: Final = "bad_proposal"
+_CHANGES_BY_NAME: Final = {change_name(kind): kind for kind in CHANGES.values()}
+_MAX_BYTES: Final = 1_048_576
+_ERROR_CODE: Final = "bad_proposal"
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,95 +39,106 @@ class ProposalFile:
     def load(cls, path: Path) -> ProposalFile:
         try:
             with path.open("rb") as file:
-                data = file.read(_MOST_BYTES + 1)
+                data = file.read(_MAX_BYTES + 1)
         except OSError as error:
             raise InvalidInput(f"{path} cannot be read", why=error.strerror or str(error), code="no_file") from None
-        if len(data) > _MOST_BYTES:
-            raise InvalidInput("this is not a proposal", where=str(path), why="it is larger than 1 MiB", code=_CODE)
-        return cls(toml_of(text_of(data, str(path), code=_CODE), str(path), "the proposal", code=_CODE), str(path))
+        if len(data) > _MAX_BYTES:
+            raise InvalidInput(
+                "this is not a proposal", where=str(path), why="it is larger than 1 MiB", code=_ERROR_CODE
+            )
+        return cls(
+            parse_toml_file(
+                decode_text(data, str(path), code=_ERROR_CODE), str(path), "the proposal", code=_ERROR_CODE
+            ),
+            str(path),
+        )
 
     def proposal(self, by: bytes, salt: bytes, names: Names) -> Propose:
         """Build the operation that submits the proposal. Raises InvalidInput, naming the option, change and field."""
         try:
-            TomlTable(self.tables, code=_CODE).check_keys(("title", "height", "change", "option"))
+            TomlTable(self.tables, code=_ERROR_CODE).check_keys(("title", "height", "change", "option"))
             if ("change" in self.tables) == ("option" in self.tables):
-                raise InvalidInput("a proposal has either [[change]] or [[option]] tables", code=_CODE)
+                raise InvalidInput("a proposal has either [[change]] or [[option]] tables", code=_ERROR_CODE)
             if "change" in self.tables:
-                options = [{"name": "yes", "changes": _changes(self.tables, names)}]
+                options = [{"name": "yes", "changes": _parse_changes(self.tables, names)}]
             else:
-                options = [_option(table, names) for table in _tables(self.tables, "option")]
+                options = [_parse_option(table, names) for table in _read_tables(self.tables, "option")]
             given = {key: self.tables[key] for key in ("title", "height") if key in self.tables}
-            made = operation_of("propose", {"by": by, "options": options, **given}, names, salt)
+            made = parse_operation("propose", {"by": by, "options": options, **given}, names, salt)
         except InvalidInput as error:
-            raise _within(self.where, error) from None
+            raise _add_error_location(self.where, error) from None
         assert isinstance(made, Propose), "an operation is made by its name"
         return made
 
     def decree(self, by: bytes, salt: bytes, names: Names) -> Decree:
         made = self.proposal(by, salt, names)
         if made.height or made.options[1:]:
-            raise InvalidInput("a decree cannot have options or a height", where=self.where, code=_CODE)
+            raise InvalidInput("a decree cannot have options or a height", where=self.where, code=_ERROR_CODE)
         return Decree(by, salt, made.title, made.options[0].changes)
 
 
-def _within(where: str, error: InvalidInput) -> InvalidInput:
+def _add_error_location(where: str, error: InvalidInput) -> InvalidInput:
     error.where = ", ".join(filter(None, (where, error.where)))
     return error
 
 
-def _tables(around: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
+def _read_tables(around: Mapping[str, Any], key: str) -> list[dict[str, Any]]:
     found = around.get(key)
     tables = [found] if isinstance(found, dict) else found
     if not isinstance(tables, list) or not tables or not all(isinstance(table, dict) for table in tables):
-        raise InvalidInput(f"{key} must be one or more tables", hint=f"Begin each with [[{key}]]", code=_CODE)
+        raise InvalidInput(f"{key} must be one or more tables", hint=f"Begin each with [[{key}]]", code=_ERROR_CODE)
     return tables
 
 
-def _option(table: Mapping[str, Any], names: Names) -> dict[str, Plain]:
+def _parse_option(table: Mapping[str, Any], names: Names) -> dict[str, PlainValue]:
     name = table.get("name")
     try:
-        TomlTable(table, code=_CODE).check_keys(("name", "change"))
-        return {"changes": _changes(table, names), **({} if name is None else {"name": name})}
+        TomlTable(table, code=_ERROR_CODE).check_keys(("name", "change"))
+        return {"changes": _parse_changes(table, names), **({} if name is None else {"name": name})}
     except InvalidInput as error:
-        raise _within(f"option {name!r}", error) from None
+        raise _add_error_location(f"option {name!r}", error) from None
 
 
-def _changes(around: Mapping[str, Any], names: Names) -> list[bytes]:
+def _parse_changes(around: Mapping[str, Any], names: Names) -> list[bytes]:
     changes = []
-    for number, table in enumerate(_tables(around, "change"), start=1):
+    for number, table in enumerate(_read_tables(around, "change"), start=1):
         try:
-            change = _change(table, names)
+            change = _parse_change(table, names)
         except InvalidInput as error:
-            raise _within(f"change {number}", error) from None
+            raise _add_error_location(f"change {number}", error) from None
         if isinstance(change, AdmitMember):  # Later changes may name it.
-            names = replace(names, accounts={change.name: account_named(change.name), **names.accounts})
+            names = replace(names, accounts={change.name: genesis_account_id(change.name), **names.accounts})
         changes.append(change.encode())
     return changes
 
 
-def _change(table: Mapping[str, Any], names: Names) -> Change:
+def _parse_change(table: Mapping[str, Any], names: Names) -> Change:
     name = str(table.get("do", "")).strip().replace("-", "_")
-    if name not in _KINDS:
+    if name not in _CHANGES_BY_NAME:
         what = f"{name!r} is not a known change" if name else "field 'do' is missing"
-        raise InvalidInput(what, hint=meant(name, _KINDS) or f"It is one of {', '.join(_KINDS)}", code=_CODE)
+        raise InvalidInput(
+            what,
+            hint=suggest_closest(name, _CHANGES_BY_NAME) or f"It is one of {', '.join(_CHANGES_BY_NAME)}",
+            code=_ERROR_CODE,
+        )
     fields = {key: value for key, value in table.items() if key != "do"}
-    change: Change = value_of(Record(name, _KINDS[name]), fields, names)
+    change: Change = parse_field(Record(name, _CHANGES_BY_NAME[name]), fields, names)
     units_without_asset(getattr(change, "most_amount", 0), lambda note: names.say(f"most_amount: {note}"))
     return change
 
 
-def change_plain(data: bytes, names: Names) -> dict[str, Plain]:
+def change_to_table(data: bytes, names: Names) -> dict[str, PlainValue]:
     """Return an encoded change as its table in a proposal file."""
     change = decode_change(data)
-    form = form_of(type(change))
+    form = schema_of(type(change))
     values = {field.name: getattr(change, field.name) for field in form}
-    return {"do": change_name(type(change)), **form_plain(form, values, names)}
+    return {"do": change_name(type(change)), **format_fields(form, values, names)}
 
 
 def change_text(data: bytes, names: Names) -> str:
     """Describe an encoded change in one line. A draft may hold a malformed one."""
     try:
-        plain = change_plain(data, names)
+        plain = change_to_table(data, names)
     except PeerFault:
         return "a malformed change, which the ledger will refuse"
     kind = plain.pop("do")
@@ -134,14 +146,14 @@ def change_text(data: bytes, names: Names) -> str:
     for key, default in defaults_of(type(change)).items():
         if type(default) is int and default == getattr(change, key) == 0:  # An optional number that was omitted.
             del plain[key]
-    fields = [f"{key}={_listed(value)}" for key, value in plain.items() if value]
-    return visible("  ".join([kind, *fields]))
+    fields = [f"{key}={_join_values(value)}" for key, value in plain.items() if value]
+    return escape_invisible("  ".join([kind, *fields]))
 
 
-def _listed(value: Plain) -> str:
+def _join_values(value: PlainValue) -> str:
     if isinstance(value, dict):
-        return ":".join(map(_listed, value.values()))
-    return ",".join(map(_listed, value)) if isinstance(value, list) else str(value)
+        return ":".join(map(_join_values, value.values()))
+    return ",".join(map(_join_values, value)) if isinstance(value, list) else str(value)
 
 
 def option_names(options: Sequence[Option]) -> list[str]:
@@ -149,17 +161,22 @@ def option_names(options: Sequence[Option]) -> list[str]:
     return ["no", *([option.name for option in options] if options[1:] else ["yes"])]
 
 
-def ranking_of(text: str, options: Sequence[Option]) -> tuple[int, ...]:
+def parse_ranking(text: str, options: Sequence[Option]) -> tuple[int, ...]:
     """Parse yes, no, abstain, or a comma-separated list of option names or numbers."""
     if text.strip().lower() == "abstain":
         return ()
     names, ranking = option_names(options), []
     for word in [part.strip() for part in text.replace("\N{FULLWIDTH COMMA}", ",").split(",")]:
-        plain = narrow(word).lower()
+        plain = normalise_characters(word).lower()
         found = [NO_CHANGE] if plain == "no" else [at for at, name in enumerate(names) if name == word]
         found = found or [at for at, name in enumerate(names) if plain in (name.lower(), str(at))]
         if len(found) != 1 or found[0] in ranking:
-            hint = f"Vote abstain, or rank these options, best first and each once: {visible(', '.join(names))}"
+            hint = (
+                f"Vote abstain, or rank these options, best first and each once: {escape_invisible(', '.join(names))}"
+            )
             raise InvalidInput(f"{text!r} is not a valid vote on this proposal", hint=hint, code="bad_vote")
         ranking += found
     return tuple(ranking)
+
+
+add_released_names(__name__)

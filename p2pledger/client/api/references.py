@@ -12,61 +12,64 @@ from contextvars import ContextVar
 from dataclasses import replace
 from typing import TYPE_CHECKING, Any, Final
 
-from p2pledger.client.api.prefixes import ambiguous, is_prefix, is_whole
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.prefixes import ambiguous_prefix_error, is_full_id, is_prefix
 from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:  # The command line loads a client only when it needs one.
-    from p2pledger.client.api.queries import Questions
+    from p2pledger.client.api.queries import Queries
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.identifiers import IdentifierLine
     from p2pledger.primitives.responses.views import InstructionLine
     from p2pledger.primitives.schema.forms import Field, Operation
 
-__all__ = ["INSTRUCTION", "instruction_meant", "instruction_named"]
+__all__: list[str] = []
 
-INSTRUCTION: Final = "instruction"
+INSTRUCTION_KIND: Final = "instruction"
 """The name of the field by which operations refer to an instruction."""
-TYPED: Final[ContextVar[object]] = ContextVar("typed", default=())
+TYPED_ARGUMENTS: Final[ContextVar[object]] = ContextVar("typed", default=())
 """The arguments of the running command. ``all_names`` resolves any account prefixes that occur in them."""
-_MOST_PAGES: Final = 10
+_MAX_PAGES: Final = 10
 """The maximum number of pages of instructions that are searched to suggest a correction for a mistyped reference."""
-_MAX_NAMESAKES: Final = 1_000
+_MAX_REFERENCE_MATCHES: Final = 1_000
 """The maximum number of instructions with the same reference that are considered."""
-_DELIBERATE_DIGITS: Final = 8
+_MIN_INTENDED_PREFIX_DIGITS: Final = 8
 """The number of digits from which a text that matches an identifier's prefix is taken to be meant as that prefix."""
-_MAY_HAVE_RETIRED: Final = ". It may have retired: ask a node with an index that reaches back to that day"
+_RETIRED_HINT: Final = ". It may have retired: ask a node with an index that reaches back to that day"
 
 
-async def identifier_named(client: Questions, kind: str, name: str | bytes) -> bytes:
+async def resolve_identifier(client: Queries, kind: str, name: str | bytes) -> bytes:
     """Return the identifier of a record of a kind, given in full or by a prefix.
 
     A proposal also has its number, and a contract its ``contractID``.
 
     Raises InvalidInput ``unknown_KIND``, ``ambiguous`` or ``bad_field``.
     """
-    from p2pledger.primitives.notation.values import Names, field_value
+    from p2pledger.primitives.notation.values import Names, parse_scalar
     from p2pledger.primitives.schema.fields import Reference
 
     if isinstance(name, str) and _needs_lookup(kind, name):
-        return (await line_named(client, kind, name)).id
-    return bytes(field_value(Reference(kind), name, Names()))
+        return (await find_unique_match(client, kind, name)).id
+    return bytes(parse_scalar(Reference(kind), name, Names()))
 
 
 def _needs_lookup(kind: str, text: str) -> bool:
     if kind == "contract":
-        return bool(text) and not is_whole(text)
+        return bool(text) and not is_full_id(text)
     return is_prefix(text) or (kind == "proposal" and re.fullmatch("[0-9]{1,3}", text) is not None)
 
 
-async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
+async def find_unique_match(client: Queries, kind: str, text: str) -> IdentifierLine:
     """Return the one record, transaction or block whose identifier equals or begins with ``text``."""
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.responses.identifiers import MIN_DIGITS, IdentifierLine
 
-    is_digits = len(text) >= MIN_DIGITS and (kind != "contract" or is_prefix(text) or is_whole(text))
-    lines, has_index = await _matches(client, kind, text) if is_digits else ([], True)
+    is_digits = len(text) >= MIN_DIGITS and (kind != "contract" or is_prefix(text) or is_full_id(text))
+    lines, has_index = await _find_prefix_matches(client, kind, text) if is_digits else ([], True)
     if kind == "contract":
-        lines += [line for line in await _contracts_named(client, text, is_needed=not lines) if line not in lines]
+        lines += [
+            line for line in await _contracts_by_reference(client, text, is_needed=not lines) if line not in lines
+        ]
     if kind == "proposal" and re.fullmatch("[0-9]{1,18}", text) and int(text):
         try:
             found = (await client.proposal(int(text))).statement.proposal
@@ -77,7 +80,7 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
             others = [line for line in lines if line.id != found.id]
             lines = [IdentifierLine(found.id, kind, f"number {found.number}", found.number), *others]
     if len(lines) > 1:
-        raise ambiguous(text, f"{kind}s", [(line.id, line.detail) for line in lines])
+        raise ambiguous_prefix_error(text, f"{kind}s", [(line.id, line.detail) for line in lines])
     if not lines:
         hint = "" if has_index else "The nodes have no index. Only an index (--index) can search the past"
         why = f"no identifier that you may read begins with {text}"
@@ -88,7 +91,7 @@ async def line_named(client: Questions, kind: str, text: str) -> IdentifierLine:
     return lines[0]
 
 
-async def _contracts_named(client: Questions, reference: str, *, is_needed: bool) -> tuple[IdentifierLine, ...]:
+async def _contracts_by_reference(client: Queries, reference: str, *, is_needed: bool) -> tuple[IdentifierLine, ...]:
     """Return the contracts whose ``contractID`` is ``reference``.
 
     If there are too many contracts to search, raise InvalidInput if ``is_needed``, and otherwise return none.
@@ -109,7 +112,7 @@ async def _contracts_named(client: Questions, reference: str, *, is_needed: bool
         return ()
 
 
-async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
+async def _find_prefix_matches(client: Queries, kind: str, digits: str) -> tuple[list[IdentifierLine], bool]:
     """Return the current and past records whose identifiers begin with ``digits``, and whether an index answered."""
     from p2pledger.client.api.retired import past_identifiers
     from p2pledger.engine.rpc.connection import RequestFailed
@@ -122,11 +125,11 @@ async def _matches(client: Questions, kind: str, digits: str) -> tuple[list[Iden
         hint = "Give all 64 digits" + " and --valid-until" * (kind == "transaction")
         what = f"the node's release is too old to look up a {kind} by {digits}"
         raise InvalidInput(what, hint=hint, code="bad_field") from None
-    past = [] if lines and is_whole(digits) else await past_identifiers(client, kind, digits)
+    past = [] if lines and is_full_id(digits) else await past_identifiers(client, kind, digits)
     return lines + [line for line in past or () if all(line.id != each.id for each in lines)], past is not None
 
 
-async def with_accounts(client: Questions, names: Names, given: object) -> Names:
+async def names_with_accounts(client: Queries, names: Names, given: object) -> Names:
     """Return ``names`` extended to resolve the account prefixes in ``given``: a text, or lists and tables of texts."""
     from p2pledger.engine.rpc.connection import RequestFailed
 
@@ -166,8 +169,8 @@ def _has_account(field: Field) -> bool:
     return any(map(_has_account, field.form)) if isinstance(field, Record | Row) else isinstance(field, Account)
 
 
-async def completed(
-    client: Questions, names: Names, operation: str, fields: Mapping[str, Any]
+async def expand_references(
+    client: Queries, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
     """Expand the identifier prefixes and references in an operation's fields.
 
@@ -179,48 +182,48 @@ async def completed(
     from p2pledger.primitives.schema.forms import ListOf, operation_name
 
     form, given = operation_kind(operation).form, dict(fields)
-    names = await with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
+    names = await names_with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
     if not is_core_operation(operation):
         from p2pledger.client.api.book_names import with_trading_fields
 
         given = await with_trading_fields(client, names, operation, given)
-    if isinstance(program := given.get("program"), str) and program and not is_whole(program):
-        from p2pledger.client.api.program_files import program_named
+    if isinstance(program := given.get("program"), str) and program and not is_full_id(program):
+        from p2pledger.client.api.program_files import resolve_program
 
-        given["program"] = (await program_named(client, names, program)).program.hex()
+        given["program"] = (await resolve_program(client, names, program)).program.hex()
     for field, kind in record_kinds(operation_kind(operation)).items():
         text = given.get(field)
-        if not isinstance(text, str) or not text or is_whole(text):
+        if not isinstance(text, str) or not text or is_full_id(text):
             continue
-        if kind == INSTRUCTION:
-            given[field] = (await instruction_meant(client, names, operation, given)).hex()
+        if kind == INSTRUCTION_KIND:
+            given[field] = (await resolve_instruction_field(client, names, operation, given)).hex()
         elif _needs_lookup(kind, text):
-            given[field] = (await line_named(client, kind, text)).id.hex()
+            given[field] = (await find_unique_match(client, kind, text)).id.hex()
         if given[field] != text and (is_prefix(text) or kind == "contract"):
             names.say(f"{text} is {kind} {given[field]}")
     for each in form:
         if each.name == "only" and isinstance(each, ListOf) and given.get("only"):
-            given["only"] = await _encumbrances_named(client, names, given, list_items(each, given["only"], names))
+            given["only"] = await _resolve_encumbrances(client, names, given, list_items(each, given["only"], names))
         if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
             given[each.name] = names.node_key(given[each.name]).hex()
     if not is_core_operation(operation):
-        given = await _with_terms(client, names, operation_name(operation_kind(operation)), given)
+        given = await _fill_from_records(client, names, operation_name(operation_kind(operation)), given)
     return given, names
 
 
-async def _with_terms(client: Questions, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+async def _fill_from_records(client: Queries, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of a market operation, completed from the terms of the records that it names."""
-    from p2pledger.client.api.subscribing import require_secret_due, with_quantities
-    from p2pledger.client.api.voters import with_voter
+    from p2pledger.client.api.subscribing import convert_quantities, require_reveal_due
+    from p2pledger.client.api.voters import infer_voter_fields
 
-    fields = await _with_share(client, operation, fields)
+    fields = await _add_sale_asset(client, operation, fields)
     if operation == "reveal_secret":
-        await require_secret_due(client, names, fields)
-    fields = await with_voter(client, names, operation, fields)
-    return await with_quantities(client, operation, fields)
+        await require_reveal_due(client, names, fields)
+    fields = await infer_voter_fields(client, names, operation, fields)
+    return await convert_quantities(client, operation, fields)
 
 
-async def _with_share(client: Questions, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+async def _add_sale_asset(client: Queries, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Add the sale's share to the fields of a first refusal or a tag-along.
 
     The quantity is then read in that share's units.
@@ -229,27 +232,27 @@ async def _with_share(client: Questions, operation: str, fields: dict[str, Any])
 
     if operation not in ("exercise_first_refusal", "tag_along") or fields.get("asset") or not fields.get("sale"):
         return fields
-    sale = await client.sale(await identifier_named(client, "sale", fields["sale"]))
+    sale = await client.sale(await resolve_identifier(client, "sale", fields["sale"]))
     return {**fields, "asset": asset_text(sale.statement.asset)}
 
 
-async def _encumbrances_named(
-    client: Questions, names: Names, order: Mapping[str, Any], items: Sequence[Any]
+async def _resolve_encumbrances(
+    client: Queries, names: Names, order: Mapping[str, Any], items: Sequence[Any]
 ) -> list[Any]:
     """Resolve the items of a seizure's field ``only`` to the full identifiers of locks and encumbrances.
 
     An item is a controller's name, or a prefix of an identifier in the holder's positions.
     """
     from p2pledger.primitives.names import asset_text
-    from p2pledger.primitives.notation.values import field_value
+    from p2pledger.primitives.notation.values import parse_scalar
     from p2pledger.primitives.schema.fields import Account, AssetName
 
-    short = [text for text in items if isinstance(text, str) and not is_whole(text)]
+    short = [text for text in items if isinstance(text, str) and not is_full_id(text)]
     holder = order.get("account") or order.get("party")
     if not short or not holder:
         return list(items)
-    asset = field_value(AssetName("asset"), order["asset"], names) if order.get("asset") else b""
-    positions = (await client.positions(field_value(Account("account"), holder, names))).statement
+    asset = parse_scalar(AssetName("asset"), order["asset"], names) if order.get("asset") else b""
+    positions = (await client.positions(parse_scalar(Account("account"), holder, names))).statement
     lines = [line for line in positions.lines if asset in (b"", line.asset)]
     held = {each.reference: each.what for line in lines for each in line.buckets if any(each.reference)}
     whole = {}
@@ -257,7 +260,7 @@ async def _encumbrances_named(
         controller, digits = names.find_account(text), text.lower() if is_prefix(text) else None
         found = [(key, what) for key, what in held.items() if key == controller or key.hex()[: len(text)] == digits]
         if len(found) > 1:
-            raise ambiguous(text, "encumbrances", found)
+            raise ambiguous_prefix_error(text, "encumbrances", found)
         if not found:
             raise InvalidInput(
                 f"{text!r} names no lock or encumbrance of this holder" + (f" in {asset_text(asset)}" if asset else ""),
@@ -269,8 +272,8 @@ async def _encumbrances_named(
     return [whole[text] if text in short else text for text in items]
 
 
-async def instruction_named(
-    client: Questions,
+async def resolve_instruction(
+    client: Queries,
     names: Names,
     text: str,
     *,
@@ -287,19 +290,19 @@ async def instruction_named(
     """
     from p2pledger.client.api.retired import retired_instructions
 
-    if is_whole(text):
+    if is_full_id(text):
         return bytes.fromhex(text)
-    lines = await _instructions_referenced(client, text, party, by)
-    is_long_prefix = is_prefix(text) and len(text) >= _DELIBERATE_DIGITS
+    lines = await _instructions_by_reference(client, text, party, by)
+    is_long_prefix = is_prefix(text) and len(text) >= _MIN_INTENDED_PREFIX_DIGITS
     is_answered = bool(lines) and not is_long_prefix
     retired = [] if is_answered or len(text.encode()) > 63 else await retired_instructions(client, text, party, by)
-    begun = await _instructions_beginning(client, text) if is_prefix(text) else []
+    begun = await _instructions_by_prefix(client, text) if is_prefix(text) else []
     for line in (*begun, *(retired or ())):
         if all(line.id != each.id for each in lines):
             lines.append(line)
     count = len(lines)
     if any(line.reference == text for line in lines):
-        lines = await _preferred(client, text, lines, party, by, rather)
+        lines = await _narrow_matches(client, text, lines, party, by, rather)
         if either_side and len(lines) == 2 and (await client.instruction(lines[0].id)).statement.pair == lines[1].id:
             lines = lines[:1]
     senders = [(line.id, f"by {names.name_of(line.by) or line.by.hex()[:16]}") for line in lines]
@@ -308,23 +311,23 @@ async def instruction_named(
             names.say(f"{text} matches {count} instructions; this is {lines[0].id.hex()[:16]} {senders[0][1]}")
         return await _retired_id(client, lines[0]) if lines[0] in (retired or ()) else lines[0].id
     if not lines:
-        near = await _nearest(client, text, party, by)
+        near = await _suggest_reference(client, text, party, by)
         raise InvalidInput(
             f"there is no instruction {text or repr(text)}",
             why="no instruction has this reference, or an identifier with these first digits"
-            + ("" if retired is not None else _MAY_HAVE_RETIRED),
+            + ("" if retired is not None else _RETIRED_HINT),
             hint=f"{near} 'p2pledger instruction list' shows references and identifiers".lstrip(),
             code="unknown_instruction",
         )
     raise InvalidInput(
         f"{text} matches {len(lines)} instructions",
-        why=ambiguous(text, "instructions", senders).why,
+        why=ambiguous_prefix_error(text, "instructions", senders).why,
         hint="Give the first digits of one identifier. 'instruction show' and 'simulate' also take the sender, as --by",
         code="unknown_instruction",
     )
 
 
-async def _instructions_referenced(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine]:
+async def _instructions_by_reference(client: Queries, text: str, party: bytes, by: bytes) -> list[InstructionLine]:
     """Return the instructions with a reference. All pages are read, since an empty page need not be the last."""
     lines: list[InstructionLine] = []
     after = b""
@@ -333,14 +336,17 @@ async def _instructions_referenced(client: Questions, text: str, party: bytes, b
         lines += [each.line for each in page.lines]
         if not (after := page.next):
             break
-        if len(lines) >= _MAX_NAMESAKES:
-            what, hint = f"{text} matches more than {_MAX_NAMESAKES:,} instructions", "Give the identifier of one"
+        if len(lines) >= _MAX_REFERENCE_MATCHES:
+            what, hint = (
+                f"{text} matches more than {_MAX_REFERENCE_MATCHES:,} instructions",
+                "Give the identifier of one",
+            )
             raise InvalidInput(what, hint=hint, code="unknown_instruction")
     return lines
 
 
-async def _preferred(
-    client: Questions,
+async def _narrow_matches(
+    client: Queries,
     text: str,
     lines: list[InstructionLine],
     party: bytes,
@@ -352,27 +358,27 @@ async def _preferred(
     Anybody can choose a reference that copies a prefix. So neither a long prefix nor a reference takes precedence over
     the other. Both matches remain, and the caller refuses the text as ambiguous.
     """
-    if len(text) >= _DELIBERATE_DIGITS and any(line.reference != text for line in lines):
+    if len(text) >= _MIN_INTENDED_PREFIX_DIGITS and any(line.reference != text for line in lines):
         return lines
 
-    async def may_be_meant(line: InstructionLine) -> bool:
+    async def is_candidate(line: InstructionLine) -> bool:
         if line.reference == text or not (party or by):
             return True
         before = (int.from_bytes(line.id) - 1).to_bytes(32)
         page = await client.instruction_list(party, by=by, reference=line.reference, after=before, limit=1)
         return any(each.line.id == line.id for each in page.statement.lines)
 
-    chosen = lines = [line for line in lines if await may_be_meant(line)]
+    chosen = lines = [line for line in lines if await is_candidate(line)]
     for is_meant in (rather, _is_open):
         chosen = list(filter(is_meant, chosen)) or chosen
     return chosen if all(line.reference == text for line in chosen) else lines
 
 
-async def _instructions_beginning(client: Questions, digits: str) -> list[InstructionLine]:
+async def _instructions_by_prefix(client: Queries, digits: str) -> list[InstructionLine]:
     from p2pledger.engine.rpc.connection import RequestFailed
 
     try:
-        found = (await client.identifiers(INSTRUCTION, digits)).statement.lines
+        found = (await client.identifiers(INSTRUCTION_KIND, digits)).statement.lines
     except RequestFailed as refusal:
         if refusal.code != "unknown_view":
             raise
@@ -382,7 +388,7 @@ async def _instructions_beginning(client: Questions, digits: str) -> list[Instru
     return [(await client.instruction(line.id)).statement.line for line in found]
 
 
-async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
+async def _retired_id(client: Queries, line: InstructionLine) -> bytes:
     """Return a retired instruction's identifier. Raises InvalidInput if a later instruction has reused it."""
     from p2pledger.engine.rpc.connection import RequestFailed
     from p2pledger.primitives.text.dates import day_text
@@ -402,41 +408,41 @@ async def _retired_id(client: Questions, line: InstructionLine) -> bytes:
     return line.id
 
 
-async def _nearest(client: Questions, text: str, party: bytes, by: bytes) -> str:
+async def _suggest_reference(client: Queries, text: str, party: bytes, by: bytes) -> str:
     """Suggest the nearest reference; empty if none is near."""
-    from p2pledger.primitives.notation.descriptions import meant
+    from p2pledger.primitives.notation.descriptions import suggest_closest
 
     known, after = set[str](), b""
-    for _ in range(_MOST_PAGES):
+    for _ in range(_MAX_PAGES):
         page = (await client.instruction_list(party, by=by, after=after, limit=500)).statement
         known.update(each.line.reference for each in page.lines)
         if not (after := page.next):
             break
-    return meant(text, sorted(known - {""}))
+    return suggest_closest(text, sorted(known - {""}))
 
 
 def _is_open(line: InstructionLine) -> bool:
     return line.processing in ("pending", "accepted") and line.settlement != "settled"
 
 
-async def instruction_meant(client: Questions, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:
+async def resolve_instruction_field(client: Queries, names: Names, operation: str, fields: Mapping[str, Any]) -> bytes:
     """Return the id of the instruction that an operation names, among the instructions of the acting account.
 
     If both sides of a trade use the same reference, the account's own instruction is chosen. For ``affirm``, the
     counterparty's is chosen.
     """
-    from p2pledger.primitives.notation.values import field_value
+    from p2pledger.primitives.notation.values import parse_scalar
     from p2pledger.primitives.schema.fields import Account
 
     who = next((fields[field] for field in ("by", "account", "party") if field in fields), "")
-    acting = field_value(Account("account"), who, names) if who else b""
+    acting = parse_scalar(Account("account"), who, names) if who else b""
     affirms = operation.replace("-", "_") == "affirm"
-    return await instruction_named(
-        client, names, fields[INSTRUCTION], party=acting, rather=lambda line: (line.by == acting) != affirms
+    return await resolve_instruction(
+        client, names, fields[INSTRUCTION_KIND], party=acting, rather=lambda line: (line.by == acting) != affirms
     )
 
 
-async def record_named(client: Questions, names: Names, name: str | bytes, *, by: bytes = b"") -> bytes:
+async def resolve_retired_record(client: Queries, names: Names, name: str | bytes, *, by: bytes = b"") -> bytes:
     """Resolve a name to the identifier of a retired record of any kind.
 
     A matched pair of instructions counts as one record.
@@ -455,9 +461,14 @@ async def record_named(client: Questions, names: Names, name: str | bytes, *, by
     others = [line for kind in kinds for line in await past_identifiers(client, kind, name) or ()]
     if others and len(others) + len(lines) > 1:
         described = [(line.id, f"{line.kind} {line.detail}") for line in others]
-        raise ambiguous(name, "records", [*((line.id, INSTRUCTION) for line in lines), *described])
+        raise ambiguous_prefix_error(name, "records", [*((line.id, INSTRUCTION_KIND) for line in lines), *described])
     if others:
         return others[0].id
     return (
-        await _retired_id(client, lines[0]) if len(lines) == 1 else await instruction_named(client, names, name, by=by)
+        await _retired_id(client, lines[0])
+        if len(lines) == 1
+        else await resolve_instruction(client, names, name, by=by)
     )
+
+
+add_released_names(__name__)

@@ -7,10 +7,10 @@ from decimal import Decimal
 from functools import partial
 
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.queries import Questions, Viewed
-from p2pledger.client.api.references import identifier_named
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.client.api.references import resolve_identifier
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
@@ -52,21 +52,21 @@ class ExpectedOutturn:
     receives: Mapping[str, Decimal]
 
 
-async def reorganisation_named(client: Questions, action: str) -> Viewed[ReorganisationStatus]:
+async def resolve_reorganisation(client: Queries, action: str) -> Viewed[ReorganisationStatus]:
     """Return the reorganisation with this identifier or unique prefix."""
-    return await client.reorganisation(await identifier_named(client, "action", action))
+    return await client.reorganisation(await resolve_identifier(client, "action", action))
 
 
-async def outturns_of(client: Questions, party: bytes) -> Viewed[Outturns]:
+async def fetch_outturns(client: Queries, party: bytes) -> Viewed[Outturns]:
     """Return all pages of a party's outturns."""
-    return await all_pages(partial(client.outturns, party))
+    return await fetch_all_pages(partial(client.outturns, party))
 
 
-def _amounts(amounts: Iterable[AssetAmount]) -> dict[str, Decimal]:
+def _amounts_by_asset(amounts: Iterable[AssetAmount]) -> dict[str, Decimal]:
     return {asset_text(each.asset): Decimal(each.amount) for each in amounts}
 
 
-def reorganisation_of(found: ReorganisationStatus, names: Names) -> Reorganisation:
+def to_reorganisation(found: ReorganisationStatus, names: Names) -> Reorganisation:
     """Convert a node's response to a ``Reorganisation``, with party names and decimal amounts."""
     return Reorganisation(
         found.action.hex(),
@@ -77,11 +77,11 @@ def reorganisation_of(found: ReorganisationStatus, names: Names) -> Reorganisati
         found.status,
         found.next,
         {each.option: Decimal(each.elected) for each in found.options},
-        _amounts(found.needs),
+        _amounts_by_asset(found.needs),
     )
 
 
-def outturn_of(line: OutturnLine, names: Names) -> ExpectedOutturn:
+def to_outturn(line: OutturnLine, names: Names) -> ExpectedOutturn:
     """Convert a line of a node's response to an ``ExpectedOutturn``, with party names and decimal amounts."""
     return ExpectedOutturn(
         line.action.hex(),
@@ -91,22 +91,22 @@ def outturn_of(line: OutturnLine, names: Names) -> ExpectedOutturn:
         line.effective_ms,
         line.option,
         Decimal(line.units),
-        _amounts(line.receives),
+        _amounts_by_asset(line.receives),
     )
 
 
 class ReorganisationCalls(LedgerBase):
     """The methods of ``Ledger`` for reorganisations."""
 
-    @checked
+    @checks_arguments
     async def reorganisation(self, action: str) -> Reorganisation:
         """Return a split, merger, tender or the like. ``market.announce_reorganisation`` announces one."""
-        answer = await self._answered(lambda: reorganisation_named(self.client, action))
-        return reorganisation_of(answer.statement, await self.names(fresh=True))
+        answer = await self._read_with_retry(lambda: resolve_reorganisation(self.client, action))
+        return to_reorganisation(answer.statement, await self.names(fresh=True))
 
-    @checked
+    @checks_arguments
     async def outturns(self, who: str) -> list[ExpectedOutturn]:
         """Return a party's elections, and its expected proceeds from announced reorganisations."""
-        party = await self._account(who, names := await self.names(fresh=True))
-        answer = await self._answered(lambda: outturns_of(self.client, party))
-        return [outturn_of(line, names) for line in answer.statement.lines]
+        party = await self._resolve_account(who, names := await self.names(fresh=True))
+        answer = await self._read_with_retry(lambda: fetch_outturns(self.client, party))
+        return [to_outturn(line, names) for line in answer.statement.lines]

@@ -23,10 +23,10 @@ import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import all_decimals
-from p2pledger.client.api.prefixes import is_prefix, is_whole
-from p2pledger.client.api.shared_reads import Asked
-from p2pledger.client.api.signing import held_keys
-from p2pledger.engine.rpc.staleness import accept, allow_stale
+from p2pledger.client.api.prefixes import is_full_id, is_prefix
+from p2pledger.client.api.shared_reads import ReadRequest
+from p2pledger.client.api.signing import local_signing_keys
+from p2pledger.engine.rpc.staleness import accept_stale, allow_stale
 from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -35,16 +35,16 @@ from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import PartyAnswer, RowsAnswer
 
 _T = TypeVar("_T")
-_LOOKALIKES: Final = 22
-_PARTY_NAME: Final = 2
+_LOOKALIKES_TABLE: Final = 22
+_PARTY_NAME_KIND: Final = 2
 """The code for a party's name in the ledger's table of registered names."""
 _MAX_CACHED: Final = 65_536
 _STALE_PAUSE_S: Final = 0.25
-_NEED_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
+_CODES_NEEDING_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
 """Errors that the names of all parties and nodes may resolve or explain."""
 
 
-class _NotLookedUp(Exception):
+class _NeedsLookup(Exception):
     """Raised when the text in ``args`` must be looked up before it can be resolved."""
 
 
@@ -53,7 +53,7 @@ class _NeedsDirectory(Exception):
 
 
 @dataclass(frozen=True, slots=True)
-class _SomeNames(Names):
+class _PartialNames(Names):
     """A partial name resolver.
 
     It resolves the texts in ``fixed`` and ``asked`` as the whole directory of parties would, and raises for any other
@@ -68,26 +68,26 @@ class _SomeNames(Names):
         if text in self.fixed:
             return self.fixed[text]
         if text not in self.asked:
-            raise _NotLookedUp(text)
+            raise _NeedsLookup(text)
         if (account := Names.find_account(self, text)) is None:
             raise _NeedsDirectory
         return account
 
 
 @dataclass(frozen=True, slots=True)
-class _Displaying(Names):
+class _DisplayNames(Names):
     present: Names = field(kw_only=True)
 
     def find_account(self, text: str) -> bytes | None:
         return replace(self.present, prefixes=self.prefixes).find_account(text)
 
 
-def for_display(present: Names, directory: Names) -> Names:
+def names_for_display(present: Names, directory: Names) -> Names:
     """Return a resolver that parses names with ``present``, and displays accounts with ``directory``.
 
     The directory may be older.
     """
-    return _Displaying(
+    return _DisplayNames(
         directory.accounts, directory.decimals, nodes=directory.nodes, keys=present.keys, present=present
     )
 
@@ -107,12 +107,12 @@ class Resolver:
         self.all_names: Names | None = None
         """The whole directory, if it was read and no lookup has contradicted it since."""
         self._founders = {member.name: member.account for member in client.genesis.members}
-        self._base: _SomeNames | None = None
-        self._loading = trio.Lock()
-        self._existing: set[bytes] = set()
-        self._last_meant: dict[str, bytes] = {}
+        self._base_names: _PartialNames | None = None
+        self._load_lock = trio.Lock()
+        self._existing_accounts: set[bytes] = set()
+        self._last_resolved: dict[str, bytes] = {}
         """The account that each name last resolved to. Used only to guess which keys to read ahead."""
-        self._since = client.times_restored, client.times_lost
+        self._cache_generation = client.times_restored, client.times_lost
 
     def read_key_files(self) -> dict[str, bytes]:
         """Add the keys in the key files to ``keypairs``, and return their public keys by name."""
@@ -123,12 +123,12 @@ class Resolver:
 
     def drop_outdated(self) -> None:
         """Forget everything if a session has ended or a snapshot was restored."""
-        if self._since != (since := (self._client.times_restored, self._client.times_lost)):
-            self._since, self._base, self.all_names, self._existing = since, None, None, set()
+        if self._cache_generation != (since := (self._client.times_restored, self._client.times_lost)):
+            self._cache_generation, self._base_names, self.all_names, self._existing_accounts = since, None, None, set()
 
-    def guess_keys(self, texts: Iterable[str]) -> list[Asked]:
+    def predict_key_queries(self, texts: Iterable[str]) -> list[ReadRequest]:
         """Return the reads that ``keys`` will probably make for the accounts that these texts name."""
-        accounts = [self._founders.get(text) or self._last_meant.get(text) for text in texts]
+        accounts = [self._founders.get(text) or self._last_resolved.get(text) for text in texts]
         return [("party", (account,)) for account in accounts if account]
 
     async def run(
@@ -139,21 +139,21 @@ class Resolver:
         With ``to_sign`` it waits for a current node rather than take a party's name from a stale one.
         """
         self.drop_outdated()
-        base, wanted = self._base, set(texts)
+        base, wanted = self._base_names, set(texts)
         is_fresh = base is None
-        names = base = base or await self._first_load()
+        names = base = base or await self._ensure_loaded()
         try:
             while True:
                 if missing := [text for text in wanted if text not in names.fixed and text not in names.asked]:
-                    names = await self._with_texts(names, missing, to_sign)
+                    names = await self._look_up_names(names, missing, to_sign)
                 try:
                     return await work(names)
-                except _NotLookedUp as lacking:
+                except _NeedsLookup as lacking:
                     wanted.update(lacking.args)
                 except InvalidInput as error:
                     if not is_fresh:  # An asset or a key file may be new.
                         names, is_fresh = await self.load(), True
-                    elif error.code in _NEED_DIRECTORY:
+                    elif error.code in _CODES_NEEDING_DIRECTORY:
                         break
                     else:
                         raise
@@ -168,59 +168,59 @@ class Resolver:
                 names = await self._directory()
             if not marks:
                 return await work(names)
-            accept(marks[-1])
+            accept_stale(marks[-1])
             await work(names)
             await trio.sleep(_STALE_PAUSE_S)
 
-    async def _first_load(self) -> _SomeNames:
-        async with self._loading:  # One read serves all the calls that wait for it.
-            return self._base or await self.load()
+    async def _ensure_loaded(self) -> _PartialNames:
+        async with self._load_lock:  # One read serves all the calls that wait for it.
+            return self._base_names or await self.load()
 
-    async def load(self) -> _SomeNames:
+    async def load(self) -> _PartialNames:
         """Reload the key files and the assets' decimals, and return a resolver for the names that need no lookup."""
         keys, decimals = self.read_key_files(), await all_decimals(self._client)
         founders = self._founders
         fixed = {name: account for name, account in founders.items() if not (_is_node(name) or _is_digits(name))}
-        self._base = _SomeNames(founders, decimals, keys=keys, fixed=fixed)
+        self._base_names = _PartialNames(founders, decimals, keys=keys, fixed=fixed)
         if self.all_names is not None:
             self.all_names = replace(self.all_names, decimals=decimals, keys=keys)
-        return self._base
+        return self._base_names
 
-    async def _with_texts(self, names: _SomeNames, texts: Sequence[str], to_sign: bool) -> _SomeNames:
+    async def _look_up_names(self, names: _PartialNames, texts: Sequence[str], to_sign: bool) -> _PartialNames:
         if any(map(_is_node, texts)):
             raise _NeedsDirectory
-        digits = {text: bytes.fromhex(text.strip()) for text in texts if is_whole(text.strip())}
-        existing = self._existing.intersection(digits.values())
+        digits = {text: bytes.fromhex(text.strip()) for text in texts if is_full_id(text.strip())}
+        existing = self._existing_accounts.intersection(digits.values())
         if unknown := [account for account in digits.values() if account not in existing]:
-            replies = await self._parties(unknown)
+            replies = await self._fetch_parties(unknown)
             existing.update(account for account, reply in replies.items() if isinstance(reply, PartyAnswer))
         spelled = [text for text in texts if digits.get(text) not in existing]
-        found = await (self._registered_now if to_sign else self._registered)(spelled)
+        found = await (self._fetch_current_accounts if to_sign else self._fetch_accounts)(spelled)
         accounts = {**found, **names.accounts}
-        if len(self._last_meant) > _MAX_CACHED:
-            self._last_meant = {}
-        self._last_meant |= digits | found
+        if len(self._last_resolved) > _MAX_CACHED:
+            self._last_resolved = {}
+        self._last_resolved |= digits | found
         if self.all_names and any(self.all_names.accounts.get(name) != accounts[name] for name in found):
             self.all_names = None
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
 
-    async def _registered_now(self, texts: Sequence[str]) -> dict[str, bytes]:
-        """Like ``_registered``, but wait until a current node answers."""
+    async def _fetch_current_accounts(self, texts: Sequence[str]) -> dict[str, bytes]:
+        """Like ``_fetch_accounts``, but wait until a current node answers."""
         while True:
             with allow_stale() as marks:
-                found = await self._registered(texts)
+                found = await self._fetch_accounts(texts)
             if not (marks and found):
                 return found
             await trio.sleep(_STALE_PAUSE_S)
 
-    async def _registered(self, texts: Sequence[str]) -> dict[str, bytes]:
+    async def _fetch_accounts(self, texts: Sequence[str]) -> dict[str, bytes]:
         """Return the accounts of the parties whose names look like these texts, by their exact names."""
         if not texts:
             return {}
         from p2pledger.primitives.market.lookalikes import name_keys
 
-        keys = [key for text in texts for key in name_keys(_PARTY_NAME, text)]
-        queries = [("rows", (_LOOKALIKES, (int.from_bytes(key) - 1).to_bytes(32), 1)) for key in keys]
+        keys = [key for text in texts for key in name_keys(_PARTY_NAME_KIND, text)]
+        queries = [("rows", (_LOOKALIKES_TABLE, (int.from_bytes(key) - 1).to_bytes(32), 1)) for key in keys]
         found = {}
         for key, reply in zip(keys, await self._client.read_shared(RowsAnswer, queries), strict=True):
             if isinstance(reply, RequestFailed):
@@ -231,20 +231,20 @@ class Resolver:
                 found[name] = account
         return found
 
-    async def _parties(self, accounts: Sequence[bytes]) -> dict[bytes, PartyAnswer | RequestFailed]:
+    async def _fetch_parties(self, accounts: Sequence[bytes]) -> dict[bytes, PartyAnswer | RequestFailed]:
         replies = await self._client.read_shared(PartyAnswer, [("party", (account,)) for account in accounts])
-        if len(self._existing) > _MAX_CACHED:
-            self._existing = set()
+        if len(self._existing_accounts) > _MAX_CACHED:
+            self._existing_accounts = set()
         found = dict(zip(accounts, replies, strict=True))
-        self._existing.update(account for account, reply in found.items() if isinstance(reply, PartyAnswer))
+        self._existing_accounts.update(account for account, reply in found.items() if isinstance(reply, PartyAnswer))
         return found
 
     async def names_of(self, accounts: Sequence[bytes]) -> Names:
         """Return a resolver that can display these accounts."""
         founders = self._founders
-        parties = await self._parties([account for account in accounts if account not in founders.values()])
+        parties = await self._fetch_parties([account for account in accounts if account not in founders.values()])
         found = {each.name: key for key, each in parties.items() if isinstance(each, PartyAnswer) and each.name}
-        return Names({**found, **founders}, self._base.decimals if self._base else {})
+        return Names({**found, **founders}, self._base_names.decimals if self._base_names else {})
 
     async def keys(
         self, accounts: Sequence[bytes], names: Names, known: dict[bytes, list[Keypair]] | None = None
@@ -255,15 +255,17 @@ class Resolver:
         """
         known = {} if known is None else known
         if unknown := [account for account in dict.fromkeys(accounts) if account not in known]:
-            for account, reply in (await self._parties(unknown)).items():
+            for account, reply in (await self._fetch_parties(unknown)).items():
                 if isinstance(reply, RequestFailed):
                     raise reply
-                known[account] = held_keys(reply, self.keypairs, names.name_of(account) or reply.name or account.hex())
+                known[account] = local_signing_keys(
+                    reply, self.keypairs, names.name_of(account) or reply.name or account.hex()
+                )
         return list({keypair.public_key: keypair for account in accounts for keypair in known[account]}.values())
 
 
 def _is_digits(text: str) -> bool:
-    return is_prefix(text.strip()) or is_whole(text.strip())
+    return is_prefix(text.strip()) or is_full_id(text.strip())
 
 
 def _is_node(text: str) -> bool:

@@ -6,10 +6,10 @@ from decimal import Decimal
 from functools import partial
 
 from p2pledger.client.api.ledger_base import LedgerBase
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.queries import Questions, Viewed
-from p2pledger.client.api.references import identifier_named
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries, Viewed
+from p2pledger.client.api.references import resolve_identifier
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.notation.values import Names
@@ -74,29 +74,29 @@ class Sale:
     action: str
 
 
-async def sale_named(client: Questions, sale: str | bytes) -> Viewed[SaleLine]:
+async def resolve_sale(client: Queries, sale: str | bytes) -> Viewed[SaleLine]:
     """Return the sale with this identifier or unique prefix."""
-    return await client.sale(await identifier_named(client, "sale", sale))
+    return await client.sale(await resolve_identifier(client, "sale", sale))
 
 
-async def sales_of(client: Questions, party: bytes) -> Viewed[Sales]:
+async def fetch_sales(client: Queries, party: bytes) -> Viewed[Sales]:
     """Return all open sales that concern a party, the earliest deadline first."""
-    return await all_pages(partial(client.sales, party), key=lambda line: line.deadline_ms)
+    return await fetch_all_pages(partial(client.sales, party), key=lambda line: line.deadline_ms)
 
 
-def _name(names: Names, account: bytes) -> str:
+def _account_name(names: Names, account: bytes) -> str:
     return names.name_of(account) or account.hex() if account else ""
 
 
-def restrictions_of(line: Restrictions, names: Names) -> ShareRestrictions:
+def to_restrictions(line: Restrictions, names: Names) -> ShareRestrictions:
     """Convert a share's transfer restrictions in a node's response to party names and decimal amounts."""
     return ShareRestrictions(
         asset_text(line.asset),
         asset_text(line.money),
         line.version,
-        _name(names, line.company),
-        tuple(_name(names, each) for each in line.founders),
-        tuple(_name(names, each) for each in line.representatives),
+        _account_name(names, line.company),
+        tuple(_account_name(names, each) for each in line.founders),
+        tuple(_account_name(names, each) for each in line.representatives),
         line.threshold,
         line.needs_approval,
         line.company_refusal,
@@ -114,15 +114,15 @@ def restrictions_of(line: Restrictions, names: Names) -> ShareRestrictions:
     )
 
 
-def sale_of(line: SaleLine, names: Names) -> Sale:
+def to_sale(line: SaleLine, names: Names) -> Sale:
     """Convert a sale in a node's response to a ``Sale``, with party names and decimal amounts."""
     return Sale(
         line.sale.hex(),
         line.kind,
         line.status,
         line.note,
-        _name(names, line.seller),
-        _name(names, line.buyer),
+        _account_name(names, line.seller),
+        _account_name(names, line.buyer),
         asset_text(line.asset),
         amount_of(line.quantity, line.decimals),
         amount_of(line.sold, line.decimals),
@@ -139,22 +139,22 @@ def sale_of(line: SaleLine, names: Names) -> Sale:
 class RestrictionCalls(LedgerBase):
     """The methods of ``Ledger`` for transfer restrictions."""
 
-    @checked
+    @checks_arguments
     async def restrictions(self, asset: str) -> ShareRestrictions:
         """Return the transfer restrictions of a share. ``market.restrict_transfers`` sets them."""
-        answer = await self._answered(lambda: self.client.restrictions(asset_id(asset)))
-        return restrictions_of(answer.statement, await self.names(fresh=True))
+        answer = await self._read_with_retry(lambda: self.client.restrictions(asset_id(asset)))
+        return to_restrictions(answer.statement, await self.names(fresh=True))
 
-    @checked
+    @checks_arguments
     async def sale(self, sale: str | bytes) -> Sale:
         """Return a sale of restricted shares, or a drag-along. ``market.offer_sale`` and ``propose_drag`` make them."""
-        answer = await self._answered(lambda: sale_named(self.client, sale))
-        return sale_of(answer.statement, await self.names(fresh=True))
+        answer = await self._read_with_retry(lambda: resolve_sale(self.client, sale))
+        return to_sale(answer.statement, await self.names(fresh=True))
 
-    @checked
+    @checks_arguments
     async def sales(self, who: str) -> list[Sale]:
         """Return the open sales and drag-alongs in which a party is the seller or buyer, or may have a right."""
         names = await self.names(fresh=True)
-        party = await self._account(who, names)
-        answer = await self._answered(lambda: sales_of(self.client, party))
-        return [sale_of(line, names) for line in answer.statement.lines]
+        party = await self._resolve_account(who, names)
+        answer = await self._read_with_retry(lambda: fetch_sales(self.client, party))
+        return [to_sale(line, names) for line in answer.statement.lines]

@@ -9,35 +9,35 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger.client.api.index import Earlier, open_index
-from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import NodeRefused, RequestFailed
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.responses.history import (
-    UNKNOWN_RECORDS,
+    UNKNOWN_RECORD_CODES,
     UNKNOWN_TRADING_ORDER,
     RetiredPart,
     Retirement,
     encode_record_proof,
-    turns_needed,
+    validator_proofs_needed,
 )
 from p2pledger.primitives.responses.identifiers import IdentifierLine, Identifiers
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled
 
 _T = TypeVar("_T")
-PATIENCE_S: Final = 15.0
+INDEX_TIMEOUT_S: Final = 15.0
 """How long to wait for an index that is starting, or has not reached the last retirement."""
 _PAUSE_S: Final = 0.1
-_MAX_PARTS: Final = 4_096
-NO_ANSWER: Final = ("no_index", "cannot_connect")
-"""The error codes that ``history_of`` raises if no index is available."""
+_MAX_PROOF_PARTS: Final = 4_096
+INDEX_UNAVAILABLE_CODES: Final = ("no_index", "cannot_connect")
+"""The error codes that ``open_history`` raises if no index is available."""
 
 
-async def retirement_of(client: Questions) -> Retirement:
+async def fetch_retention_status(client: Queries) -> Retirement:
     """Return the retention period, and the last block that retired records."""
     try:
-        return (await Questions.view(client, Retirement, "retirement")).statement
+        return (await Queries.view(client, Retirement, "retirement")).statement
     except RequestFailed as refusal:
         if refusal.code != "unknown_view":
             raise
@@ -45,14 +45,14 @@ async def retirement_of(client: Questions) -> Retirement:
 
 
 @asynccontextmanager
-async def history_of(client: Questions, height: int) -> AsyncIterator[Earlier]:
+async def open_history(client: Queries, height: int) -> AsyncIterator[Earlier]:
     """Open the newest state of an index that has reached a height.
 
     Raises RequestFailed ``no_index``, ``cannot_connect`` or ``index_behind``.
     """
     past: Earlier | None = None
     try:
-        with trio.move_on_after(PATIENCE_S) as waiting:
+        with trio.move_on_after(INDEX_TIMEOUT_S) as waiting:
             try:
                 past = await open_index(client, Earlier)
             except (CannotConnect, NodeRefused) as error:
@@ -61,32 +61,32 @@ async def history_of(client: Questions, height: int) -> AsyncIterator[Earlier]:
                 ) from None
             while (reached := (await past.index_status()).height) < height:  # noqa: ASYNC110 (another process)
                 await trio.sleep(_PAUSE_S)
-            past.of = await past.moment(reached)
+            past.of = await past.resolve_moment(reached)
         if past is None or waiting.cancelled_caught:
             what = f"the answer needs the history up to height {height}, and no index has reached that height"
             raise RequestFailed(what, hint="Ask again when it has caught up", code="index_behind")
         yield past
     finally:
         if past is not None:
-            past.hang_up()
+            past.disconnect()
 
 
-async def retired_view(
-    client: Questions, refusal: RequestFailed, kind: type[_T], name: str, arguments: tuple[Value, ...]
+async def fetch_retired_view(
+    client: Queries, refusal: RequestFailed, kind: type[_T], name: str, arguments: tuple[Value, ...]
 ) -> Viewed[_T]:
     """Ask an index for the view of a record that the client's node does not have.
 
     Raises the node's ``refusal`` if no index can be asked, or if none has the record.
     """
     is_trading_order = refusal.code == UNKNOWN_TRADING_ORDER
-    if height := client.seen_height if is_trading_order else (await retirement_of(client)).height:
+    if height := client.seen_height if is_trading_order else (await fetch_retention_status(client)).height:
         try:
-            async with history_of(client, height) as past:
+            async with open_history(client, height) as past:
                 return await past.view(kind, name, *arguments)
         except RequestFailed as error:
-            if error.code not in (*NO_ANSWER, *UNKNOWN_RECORDS):
+            if error.code not in (*INDEX_UNAVAILABLE_CODES, *UNKNOWN_RECORD_CODES):
                 raise
-            if error.code in UNKNOWN_RECORDS:
+            if error.code in UNKNOWN_RECORD_CODES:
                 if refusal.code != "retired":
                     raise
                 what = "the record is finished and was retired from the state, and the history index does not have it"
@@ -96,69 +96,69 @@ async def retired_view(
     raise refusal
 
 
-async def settled_at(client: Questions, answer: Viewed[Settled], skip: int) -> Viewed[Settled]:
+async def fetch_settled_movements(client: Queries, answer: Viewed[Settled], skip: int) -> Viewed[Settled]:
     """Return a block's settled movements.
 
     The node's ``answer`` is used unless records of that block may have retired; then an index is asked.
     """
-    height, last = answer.statement.height, await retirement_of(client)
+    height, last = answer.statement.height, await fetch_retention_status(client)
     if not 0 < height < last.height:
         return answer
     with suppress(RequestFailed):  # A pruned block counts as old.
         if Block.decode((await client.block(height)).block).header.time_ms > last.until_ms:
             return answer
     try:
-        async with history_of(client, height) as past:
-            past.of = await past.moment(height)
+        async with open_history(client, height) as past:
+            past.of = await past.resolve_moment(height)
             return await past.settled(height, skip=skip)
     except RequestFailed as error:
-        if error.code not in NO_ANSWER:
+        if error.code not in INDEX_UNAVAILABLE_CODES:
             raise
         what = f"the records that settled at height {height} may have been retired from the state"
         raise RequestFailed(what, why=error.what, hint="Ask a node with an index", code="retired") from None
 
 
-async def retired_instructions(client: Questions, text: str, party: bytes, by: bytes) -> list[InstructionLine] | None:
+async def retired_instructions(client: Queries, text: str, party: bytes, by: bytes) -> list[InstructionLine] | None:
     """Return the retired instructions whose reference is ``text``, or whose identifier begins with it.
 
     Returns None if no index can be asked, or if a pruned one finds none.
     """
-    if not (height := (await retirement_of(client)).height):
+    if not (height := (await fetch_retention_status(client)).height):
         return []
     try:
-        async with nullcontext(client) if isinstance(client, Earlier) else history_of(client, height) as past:
+        async with nullcontext(client) if isinstance(client, Earlier) else open_history(client, height) as past:
             lines = list((await past.view(InstructionList, "retired_instructions", text, party, by)).statement.lines)
-            return None if not lines and (await past.moment(0)).height else lines
+            return None if not lines and (await past.resolve_moment(0)).height else lines
     except RequestFailed as error:
-        if error.code not in (*NO_ANSWER, "pruned"):
+        if error.code not in (*INDEX_UNAVAILABLE_CODES, "pruned"):
             raise
         return None
 
 
-async def past_identifiers(client: Questions, kind: str, digits: str) -> list[IdentifierLine] | None:
+async def past_identifiers(client: Queries, kind: str, digits: str) -> list[IdentifierLine] | None:
     """Return the retired records, the transactions or the blocks with these first digits; None if no index answers."""
-    height = client.seen_height if kind == "trading_order" else (await retirement_of(client)).height
+    height = client.seen_height if kind == "trading_order" else (await fetch_retention_status(client)).height
     if not height and kind not in ("transaction", "block"):
         return []
     try:
-        async with nullcontext(client) if isinstance(client, Earlier) else history_of(client, height) as past:
+        async with nullcontext(client) if isinstance(client, Earlier) else open_history(client, height) as past:
             return list((await past.view(Identifiers, "past_identifiers", kind, digits)).statement.lines)
     except RequestFailed as error:
-        if error.code not in (*NO_ANSWER, "pruned", "unknown_view"):
+        if error.code not in (*INDEX_UNAVAILABLE_CODES, "pruned", "unknown_view"):
             raise
         return None
 
 
-async def fetch_record_proof(client: Questions, identifier: bytes) -> bytes:
+async def fetch_record_proof(client: Queries, identifier: bytes) -> bytes:
     """Return the file that proves a retired record of any kind, unchecked.
 
-    Raises RequestFailed ``unknown_record``, ``not_entitled``, ``wrong_engine``, or a code of ``history_of``.
+    Raises RequestFailed ``unknown_record``, ``not_entitled``, ``wrong_engine``, or a code of ``open_history``.
     """
     parts: list[RetiredPart] = []
-    async with history_of(client, (await retirement_of(client)).height) as past:
-        while not parts or (parts[-1].next and len(parts) < _MAX_PARTS):
-            parts.append(await past.retired_part(identifier, len(parts)))
-    turns, needed = list[bytes](), turns_needed(parts)
+    async with open_history(client, (await fetch_retention_status(client)).height) as past:
+        while not parts or (parts[-1].next and len(parts) < _MAX_PROOF_PARTS):
+            parts.append(await past.record_proof_part(identifier, len(parts)))
+    turns, needed = list[bytes](), validator_proofs_needed(parts)
     while len(turns) < needed:
         turns += (await client.turns(len(turns) + 2)).turns
     return encode_record_proof(identifier, client.genesis.encode(), turns, parts)

@@ -16,30 +16,30 @@ from typing import Final, TypeAlias, TypeVar
 
 import trio
 
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.queries import Queries
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.engine.rpc.queries import failure_of, reply_of
-from p2pledger.engine.rpc.staleness import accept, allow_stale, is_allowed
+from p2pledger.engine.rpc.queries import decode_reply, request_error
+from p2pledger.engine.rpc.staleness import accept_stale, allow_stale, is_stale_allowed
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.freshness import Staleness
-from p2pledger.primitives.responses.queries import MAX_SEVERAL, SMALL_VIEWS, Reply, SeveralAnswer, ViewAnswer
+from p2pledger.primitives.responses.queries import MAX_BATCHED_QUERIES, SMALL_VIEWS, Reply, SeveralAnswer, ViewAnswer
 
 _ReplyT = TypeVar("_ReplyT", bound=Reply)
-Asked: TypeAlias = tuple[str, tuple[Value, ...]]
+ReadRequest: TypeAlias = tuple[str, tuple[Value, ...]]
 """The kind and the arguments of a query."""
 _BUSY_PAUSE_S: Final = 0.02
-_AHEAD_S: Final = 1.0
+_READ_AHEAD_TTL_S: Final = 1.0
 """How long a call may use an answer that it has read ahead.
 
 The limit matters because a passphrase prompt can delay the call.
 """
 
 
-class _Answered:
+class _SharedAnswer:
     """The code and the result of an answer, which is decoded once for all the calls that share it."""
 
     __slots__ = ("_reply", "code", "result")
@@ -50,46 +50,46 @@ class _Answered:
 
     def reply(self, kind: type[_ReplyT], name: str) -> _ReplyT | RequestFailed:
         if self.code:
-            return failure_of(name, self.code, self.result)
+            return request_error(name, self.code, self.result)
         if not isinstance(reply := self._reply, kind):
-            reply = self._reply = reply_of(kind, name, self.result)
+            reply = self._reply = decode_reply(kind, name, self.result)
         return reply
 
 
 class ReadAhead:
-    """A ``with`` block that prefetches: its first shared read also sends the queries in ``guesses``.
+    """A ``with`` block that prefetches: its first shared read also sends the queries in ``predicted_queries``.
 
     Each prefetched answer serves one later read.
     """
 
-    __slots__ = ("_token", "answers", "client", "guesses", "until_s")
+    __slots__ = ("_token", "answers", "client", "expires_s", "predicted_queries")
 
     def __init__(self, client: SharedReads) -> None:
         self.client = client
-        self.guesses: list[Asked] = []
-        self.answers: dict[bytes, _Answered] = {}
-        self.until_s = 0.0
+        self.predicted_queries: list[ReadRequest] = []
+        self.answers: dict[bytes, _SharedAnswer] = {}
+        self.expires_s = 0.0
 
-    def __enter__(self) -> list[Asked]:
-        self._token = _ahead.set(self)
-        return self.guesses
+    def __enter__(self) -> list[ReadRequest]:
+        self._token = _active_read_ahead.set(self)
+        return self.predicted_queries
 
     def __exit__(self, *_: object) -> None:
-        _ahead.reset(self._token)
+        _active_read_ahead.reset(self._token)
 
 
-_ahead: ContextVar[ReadAhead | None] = ContextVar("ahead", default=None)
+_active_read_ahead: ContextVar[ReadAhead | None] = ContextVar("ahead", default=None)
 
 
-class SharedReads(Questions):
+class SharedReads(Queries):
     """The part of the client whose reads share requests."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
-        self._reads = Batcher(self, self._read_together, max_items=MAX_SEVERAL, max_in_flight=1)
-        self._session_without_several: Session | None = None
+        self._read_batcher = Batcher(self, self._read_batch, max_items=MAX_BATCHED_QUERIES, max_in_flight=1)
+        self._session_without_batching: Session | None = None
 
-    async def read_shared(self, kind: type[_ReplyT], queries: Sequence[Asked]) -> list[_ReplyT | RequestFailed]:
+    async def read_shared(self, kind: type[_ReplyT], queries: Sequence[ReadRequest]) -> list[_ReplyT | RequestFailed]:
         """Return the reply or the refusal of each query.
 
         No answer is older than the start of this call, or of its ``ReadAhead`` block.
@@ -100,25 +100,25 @@ class SharedReads(Questions):
             raise InvalidInput(
                 "the request cannot be encoded as one message", why=str(error), code="bad_arguments"
             ) from None
-        if (ahead := _ahead.get()) is None or ahead.client is not self:
+        if (ahead := _active_read_ahead.get()) is None or ahead.client is not self:
             ahead = ReadAhead(self)
-        answers = ahead.answers if trio.current_time() < ahead.until_s else {}
+        answers = ahead.answers if trio.current_time() < ahead.expires_s else {}
         known = {key: answers.pop(key) for key in keys if key in answers}
         if wanted := {key: query for key, query in zip(keys, queries, strict=True) if key not in known}:
-            items = [*({encode(guess): guess for guess in ahead.guesses} | wanted).items()]
-            if ahead.guesses:
-                ahead.guesses.clear()
-                ahead.until_s = trio.current_time() + _AHEAD_S
-            shared = await self._reads.run(items, sum([len(key) for key, _ in items]))
+            items = [*({encode(guess): guess for guess in ahead.predicted_queries} | wanted).items()]
+            if ahead.predicted_queries:
+                ahead.predicted_queries.clear()
+                ahead.expires_s = trio.current_time() + _READ_AHEAD_TTL_S
+            shared = await self._read_batcher.run(items, sum([len(key) for key, _ in items]))
             for (key, query), (answered, mark) in zip(items, shared, strict=True):
                 if key not in wanted:
                     if answered is not None and mark is None:
                         ahead.answers[key] = answered
                     continue
-                if answered is None or (mark is not None and not is_allowed()):
-                    answered = await self._read_alone(*query)
+                if answered is None or (mark is not None and not is_stale_allowed()):
+                    answered = await self._read_unbatched(*query)
                 elif mark is not None:
-                    accept(mark)
+                    accept_stale(mark)
                 known[key] = answered
         return [known[key].reply(kind, name) for key, (name, _) in zip(keys, queries, strict=True)]
 
@@ -133,28 +133,30 @@ class SharedReads(Questions):
             return await self._shared_reply(ViewAnswer, "view", name, arguments)
         return await super()._view_answer(name, arguments)
 
-    async def _read_together(self, items: list[tuple[bytes, Asked]]) -> list[tuple[_Answered | None, Staleness | None]]:
-        distinct, found = dict(items), dict[bytes, _Answered]()
+    async def _read_batch(
+        self, items: list[tuple[bytes, ReadRequest]]
+    ) -> list[tuple[_SharedAnswer | None, Staleness | None]]:
+        distinct, found = dict(items), dict[bytes, _SharedAnswer]()
         with allow_stale() as marks, suppress(InvalidInput):
             if len(distinct) == 1:
-                found[items[0][0]] = await self._read_alone(*items[0][1])
-            elif self._session_without_several is not self._session:
-                whole = await self._read_alone("several", tuple(distinct.values()))
+                found[items[0][0]] = await self._read_unbatched(*items[0][1])
+            elif self._session_without_batching is not self._session:
+                whole = await self._read_unbatched("several", tuple(distinct.values()))
                 if whole.code == "unknown_query":
-                    self._session_without_several = self._session
-                answers = () if whole.code else reply_of(SeveralAnswer, "several", whole.result).answers
+                    self._session_without_batching = self._session
+                answers = () if whole.code else decode_reply(SeveralAnswer, "several", whole.result).answers
                 for key, data in zip(distinct, answers, strict=False):
                     fields = Fields(decode(data, limit_bytes=len(data), what="answer"), what="answer", count=2)
-                    found[key] = _Answered(fields.text("code"), fields.array("result", most=len(data)))
+                    found[key] = _SharedAnswer(fields.text("code"), fields.array("result", most=len(data)))
         return [(found.get(key), marks[-1] if marks else None) for key, _ in items]
 
-    async def _read_alone(self, kind: str, arguments: tuple[Value, ...]) -> _Answered:
+    async def _read_unbatched(self, kind: str, arguments: tuple[Value, ...]) -> _SharedAnswer:
         if kind in ("view", "several"):
-            async with self._viewing:
+            async with self._view_lock:
                 answer = await self._read(kind, arguments)
                 while answer.code == "busy":  # The node is still computing the view of a call that was cancelled.
                     await trio.sleep(_BUSY_PAUSE_S)
                     answer = await self._read(kind, arguments)
         else:
             answer = await self._read(kind, arguments)
-        return _Answered(answer.code, answer.result)
+        return _SharedAnswer(answer.code, answer.result)

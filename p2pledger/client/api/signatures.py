@@ -8,35 +8,37 @@ import trio
 
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.ledger_base import LedgerBase, Written, drafted
+from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_draft
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.keys import Recovery
 
 
 class SignatureCalls(LedgerBase):
-    @checked
-    async def draft(self, operation: str, /, **fields: Written) -> Draft:
+    @checks_arguments
+    async def draft(self, operation: str, /, **fields: FieldInput) -> Draft:
         """Like ``do``, but return an unsigned draft with the longest validity that the network allows."""
         return await self.draft_of([(operation, fields)])
 
-    @checked
-    async def draft_of(self, operations: Sequence[tuple[str, Mapping[str, Written]]]) -> Draft:
+    @checks_arguments
+    async def draft_of(self, operations: Sequence[tuple[str, Mapping[str, FieldInput]]]) -> Draft:
         """Like ``all_of``, but return an unsigned draft."""
 
-        async def make() -> Draft:
-            return await drafted(self.client, await self._made(self._plain(operations)), await self.names())
+        async def prepare_draft() -> Draft:
+            return await build_draft(
+                self.client, await self._build_operations(self._normalise_operations(operations)), await self.names()
+            )
 
-        return await self._answered(make)
+        return await self._read_with_retry(prepare_draft)
 
-    @checked
+    @checks_arguments
     async def sign(self, draft: Draft) -> Draft:
         """Sign a draft with the local keys that it requires. Read its text first.
 
         Raises InvalidInput ``wrong_network``, ``expired``, or ``no_key`` if it requires none of them.
         """
-        status = await self._answered(self.client.status)
+        status = await self._read_with_retry(self.client.status)
         draft.check(self.client.genesis.network_id, status.final_height)
         await self.names(fresh=True)  # It also reads the key files.
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
@@ -47,7 +49,7 @@ class SignatureCalls(LedgerBase):
             return await trio.to_thread.run_sync(draft.sign, *signing)
         return draft.sign(*signing)
 
-    @checked
+    @checks_arguments
     async def submit(self, draft: Draft, *, timeout_s: float = 60.0) -> Outcome:
         """Submit a fully signed draft, and return its outcome. Submitting any copy again returns the same outcome.
 
@@ -55,12 +57,12 @@ class SignatureCalls(LedgerBase):
         """
         draft.check(self.client.genesis.network_id)
         signed = draft.signed
-        await self._answered(lambda: confirm_upgrades(self.client, draft.transaction.operations), timeout_s)
+        await self._read_with_retry(lambda: confirm_upgrades(self.client, draft.transaction.operations), timeout_s)
         [outcome] = await self.client.submit_and_wait([signed], timeout_s=timeout_s)
         return outcome
 
-    @checked
+    @checks_arguments
     async def recovery(self, who: str) -> Recovery:
         """Return an account's keys, guardians and latest recovery."""
-        account = await self._account(who, await self.names(fresh=True))
-        return (await self._answered(lambda: self.client.recovery(account))).statement
+        account = await self._resolve_account(who, await self.names(fresh=True))
+        return (await self._read_with_retry(lambda: self.client.recovery(account))).statement

@@ -10,12 +10,13 @@ from typing import Any, Final, Generic, Self, TypeVar
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.outcomes import News, Outcome, outcomes_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.outcomes import Outcome, ProgressUpdate, outcomes_of
 from p2pledger.client.api.shared_reads import SharedReads
-from p2pledger.client.api.transaction_lookup import from_index, outcomes_in
+from p2pledger.client.api.transaction_lookup import outcomes_from_index, outcomes_in_block
 from p2pledger.engine.network.transport import Session
-from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.connection import TimedOut, loss_of
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.connection import TimedOut, session_end_error
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import (
     MAX_MESSAGE_BYTES,
@@ -31,30 +32,24 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
 
-__all__ = [
-    "MAX_SUBMITTED",
-    "Progressions",
-    "Settlements",
-    "Submission",
-    "Submissions",
-]
+__all__ = ["MAX_SUBMITTED", "Settlements", "Submission", "Submissions"]
 
 _T = TypeVar("_T")
 MAX_SUBMITTED: Final = 4_096
 """The maximum number of transactions in one submission."""
-_SOON_S: Final = 1.0
+_FIRST_WAIT_S: Final = 1.0
 """How long to wait for pending outcomes before searching the blocks for ones that were evicted from memory."""
-_SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
+_MAX_SUBMIT_BYTES: Final = MAX_MESSAGE_BYTES - 65_536
 """The maximum bytes of transactions in one submission. The rest of the message is for framing."""
-_WAKE_TOGETHER: Final = 64
-_MAX_TURN: Final = 3
+_WAKE_BATCH_SIZE: Final = 64
+_MAX_WAKE_DELAY_STEPS: Final = 3
 """The most scheduler turns by which a woken call is delayed, so that waiting calls resume in up to four groups.
 
 If all resumed at once, they would all submit together and then all be idle while the block is made.
 """
-_BACKLOG: Final = 4_096
+_MAX_BACKLOG: Final = 4_096
 """The maximum number of unread messages that a stream buffers."""
-_QUEUED_BYTES: Final = 4 * 1_048_576
+_MAX_QUEUED_BYTES: Final = 4 * 1_048_576
 """The queue size above which submissions wait, so that a slow node does not overflow the session."""
 
 
@@ -77,7 +72,7 @@ class _Stream(ABC, Generic[_T]):
 
     def __init__(self, client: Submissions) -> None:
         self._client = client
-        self._send, self._receive = trio.open_memory_channel[tuple[_T, ...] | Settled](_BACKLOG)
+        self._send, self._receive = trio.open_memory_channel[tuple[_T, ...] | Settled](_MAX_BACKLOG)
         self._overflowed = False
 
     def put(self, told: tuple[_T, ...] | Settled) -> None:
@@ -94,7 +89,7 @@ class _Stream(ABC, Generic[_T]):
 
     def close(self) -> None:
         """Stop receiving reports."""
-        self._client.forget(self)
+        self._client.unregister_stream(self)
         self._send.close()
         self._receive.close()
 
@@ -102,19 +97,19 @@ class _Stream(ABC, Generic[_T]):
         return self
 
     @abstractmethod
-    def _items(self, message: Settled) -> tuple[_T, ...]:
+    def _split_message(self, message: Settled) -> tuple[_T, ...]:
         """Split a message into one item for each transaction."""
 
     async def __anext__(self) -> tuple[_T, ...]:
-        told = await self.next_as_told()
-        return self._items(told) if isinstance(told, Settled) else told
+        told = await self.next_raw_message()
+        return self._split_message(told) if isinstance(told, Settled) else told
 
     async def page(self) -> list[tuple[_T, ...]]:
         """Return the next message in a list, as the streams of a ``Ledger`` do. It is empty after ``close``."""
         told = await anext(self, None)
         return [] if told is None else [told]
 
-    async def next_as_told(self) -> tuple[_T, ...] | Settled:
+    async def next_raw_message(self) -> tuple[_T, ...] | Settled:
         """Return the next message undecoded, with its outcomes in columns. It is faster for large volumes."""
         self._client.check_loop()
         try:
@@ -122,10 +117,10 @@ class _Stream(ABC, Generic[_T]):
         except trio.EndOfChannel:
             if self._overflowed:
                 raise P2PLedgerError(
-                    f"the subscriber fell behind: more than {_BACKLOG} settlements were waiting to be read",
+                    f"the subscriber fell behind: more than {_MAX_BACKLOG} settlements were waiting to be read",
                     code="settlements_overflow",
                 ) from None
-            raise self._client.lost() from None
+            raise self._client.connection_lost_error() from None
         except trio.ClosedResourceError:
             raise StopAsyncIteration from None
 
@@ -133,15 +128,15 @@ class _Stream(ABC, Generic[_T]):
 class Settlements(_Stream[Outcome]):
     """Final outcomes: ``async for outcomes in client.settlements()``, one tuple for each message."""
 
-    def _items(self, message: Settled) -> tuple[Outcome, ...]:
+    def _split_message(self, message: Settled) -> tuple[Outcome, ...]:
         return outcomes_of(message)
 
 
-class Progressions(_Stream[News]):
+class ProgressStream(_Stream[ProgressUpdate]):
     """Progress reports: ``async for news in await client.follow()``, one tuple per message."""
 
-    def _items(self, message: Settled) -> tuple[News, ...]:
-        return tuple(News(None, outcome) for outcome in outcomes_of(message))
+    def _split_message(self, message: Settled) -> tuple[ProgressUpdate, ...]:
+        return tuple(ProgressUpdate(None, outcome) for outcome in outcomes_of(message))
 
 
 class Submissions(SharedReads):
@@ -150,18 +145,18 @@ class Submissions(SharedReads):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self._outcomes: OrderedDict[bytes, Outcome] = OrderedDict()
-        self._unread: deque[Settled] = deque()
+        self._unread_messages: deque[Settled] = deque()
         """Reports that are not decoded into outcomes yet, because most clients never ask for them."""
         self._unread_count = 0
-        self.remembered = 65_536
+        self.max_cached_outcomes = 65_536
         """The maximum number of outcomes kept in memory. Older ones must be looked up."""
-        self._forgotten = range(0)
+        self._evicted_heights = range(0)
         """The range of heights whose outcomes have been evicted from memory."""
-        self._deferred: OrderedDict[bytes, None] = OrderedDict()
+        self._deferred_ids: OrderedDict[bytes, None] = OrderedDict()
         """The ids that were refused with ``block_full`` and have not been resubmitted."""
-        self._news = trio.Event()
-        self._listeners: list[Settlements] = []
-        self._followers: list[Progressions] = []
+        self._outcomes_arrived = trio.Event()
+        self._settlement_streams: list[Settlements] = []
+        self._progress_streams: list[ProgressStream] = []
 
     async def submit(self, transactions: Sequence[bytes]) -> Submission:
         """Submit signed transactions in as few messages as possible, and return one code for each.
@@ -169,23 +164,23 @@ class Submissions(SharedReads):
         After ConnectionLost it is unknown which ones the node accepted. Resubmitting them is safe.
         """
         self.check_loop()
-        groups = groups_of(transactions)
-        await self._wake()
+        groups = split_into_messages(transactions)
+        await self._resume_session()
         if self.before_submit is not None:
             await self.before_submit()
         questions = []
         for group in groups:
-            await self._session.wait_queued_below(_QUEUED_BYTES)
-            if self._deferred:
+            await self._session.wait_queued_below(_MAX_QUEUED_BYTES)
+            if self._deferred_ids:
                 self._drop_deferred(group)
-            questions.append(self._ask(Submit, group))
-            self._submitted_in = self._session
+            questions.append(self._send_request(Submit, group))
+            self._submission_session = self._session
         codes: list[int] = []
         retry_after_ms = 0
         for question, group in zip(questions, groups, strict=True):
-            answer = await self._watched(question)
+            answer = await self._wait_with_watchdog(question)
             if not isinstance(answer, Submitted) or len(answer.codes) != len(group):
-                raise self._broken("the node replied to a submission with an unexpected message")
+                raise self._protocol_error("the node replied to a submission with an unexpected message")
             codes += answer.codes
             retry_after_ms = max(retry_after_ms, answer.retry_after_ms)
         return Submission(tuple(codes), retry_after_ms)
@@ -194,63 +189,63 @@ class Submissions(SharedReads):
         """Forget ``block_full`` for resubmitted transactions, since it is not the outcome of this attempt."""
         genesis = self._genesis
         ids = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))[0].ids
-        again = self._deferred.keys() & {ids[at : at + 32] for at in range(0, len(ids), 32)}
+        again = self._deferred_ids.keys() & {ids[at : at + 32] for at in range(0, len(ids), 32)}
         if again:
-            self._take(set(), {})
+            self._collect_outcomes(set(), {})
         for identifier in again:
-            del self._deferred[identifier]
+            del self._deferred_ids[identifier]
             if identifier in self._outcomes and self._outcomes[identifier].code == Reason.BLOCK_FULL:
                 del self._outcomes[identifier]
 
     def settlements(self) -> Settlements:
         """Return a stream of the final outcomes of this client's transactions, from now on."""
         settlements = Settlements(self)
-        if self._is_lost and not self._is_resting:
+        if self._is_lost and not self._is_suspended:
             settlements.end()
         else:
-            self._listeners.append(settlements)
+            self._settlement_streams.append(settlements)
         return settlements
 
-    async def follow(self) -> Progressions:
+    async def follow(self) -> ProgressStream:
         """Return a stream of the progress of this client's transactions from now on, also before they are final."""
         self.check_loop()
-        await self._wake()
-        progressions = Progressions(self)
+        await self._resume_session()
+        progressions = ProgressStream(self)
         if self._is_lost:
             progressions.end()
             return progressions
-        if not self._followers:
-            await self._session.wait_queued_below(_QUEUED_BYTES)
+        if not self._progress_streams:
+            await self._session.wait_queued_below(_MAX_QUEUED_BYTES)
             self._session.send(Follow(True).encode())
-        self._followers.append(progressions)
+        self._progress_streams.append(progressions)
         return progressions
 
-    @checked
+    @checks_arguments
     async def wait_settled(self, ids: Iterable[bytes], timeout_s: float) -> Mapping[bytes, Outcome]:
         """Wait until these transactions are final, and return their outcomes by id. Raises TimedOut.
 
         Outcomes that are no longer in memory are looked up in the node's index or blocks.
         """
         self.check_loop()
-        missing, found = _ids(ids), dict[bytes, Outcome]()
-        left_to_read = len(self._forgotten)
+        missing, found = _validate_ids(ids), dict[bytes, Outcome]()
+        left_to_read = len(self._evicted_heights)
         with trio.move_on_after(timeout_s):
-            if self._forgotten:
-                with trio.move_on_after(min(_SOON_S, timeout_s / 2)):
-                    await self._told(missing, found)
-                known, told = await from_index(self, missing) if missing else (0, {})
+            if self._evicted_heights:
+                with trio.move_on_after(min(_FIRST_WAIT_S, timeout_s / 2)):
+                    await self._wait_for_outcomes(missing, found)
+                known, told = await outcomes_from_index(self, missing) if missing else (0, {})
                 found.update(told)
                 missing.difference_update(told)
-                unread = range(max(self._forgotten.start, known + 1), self._forgotten.stop)
+                unread = range(max(self._evicted_heights.start, known + 1), self._evicted_heights.stop)
                 left_to_read = len(unread)
                 for height in reversed(unread):
                     if not missing:
                         break
-                    found.update(await outcomes_in(self, height, missing))
+                    found.update(await outcomes_in_block(self, height, missing))
                     missing.difference_update(found)
-                    self._take(missing, found)
+                    self._collect_outcomes(missing, found)
                     left_to_read -= 1
-            await self._told(missing, found)
+            await self._wait_for_outcomes(missing, found)
             return found
         why = f"{left_to_read:,} blocks that may contain them have not been searched yet" if left_to_read else ""
         raise TimedOut(
@@ -259,96 +254,98 @@ class Submissions(SharedReads):
             hint="Give it more time" if why else "They may still become final: look them up",
         )
 
-    async def _told(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
+    async def _wait_for_outcomes(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
         """Move outcomes from ``missing`` to ``found`` as the node reports them, until none is missing."""
-        session = self._submitted_in or self._session  # A read may have moved the client since.
+        session = self._submission_session or self._session  # A read may have moved the client since.
         while True:
-            self._take(missing, found)
+            self._collect_outcomes(missing, found)
             if not missing:
                 return
             if self._is_lost or session is not self._session:
-                raise loss_of(session)
-            turn = min(self._news.statistics().tasks_waiting // _WAKE_TOGETHER, _MAX_TURN)
-            await self._news.wait()
+                raise session_end_error(session)
+            turn = min(self._outcomes_arrived.statistics().tasks_waiting // _WAKE_BATCH_SIZE, _MAX_WAKE_DELAY_STEPS)
+            await self._outcomes_arrived.wait()
             for _ in range(turn):
                 await trio.lowlevel.checkpoint()
 
-    def _take(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
-        """Like ``_told``, but only for the outcomes that have already arrived."""
-        while self._unread:
-            for outcome in outcomes_of(self._unread.popleft()):
+    def _collect_outcomes(self, missing: set[bytes], found: dict[bytes, Outcome]) -> None:
+        """Like ``_wait_for_outcomes``, but only for the outcomes that have already arrived."""
+        while self._unread_messages:
+            for outcome in outcomes_of(self._unread_messages.popleft()):
                 self._outcomes[outcome.id] = outcome
         self._unread_count = 0
         for key in [key for key in missing if key in self._outcomes]:
             found[key] = self._outcomes[key]
             missing.remove(key)
-        while len(self._outcomes) > self.remembered:
-            self._forget(self._outcomes.popitem(last=False)[1].height)
+        while len(self._outcomes) > self.max_cached_outcomes:
+            self._mark_evicted(self._outcomes.popitem(last=False)[1].height)
 
-    async def go_back(self, height: int) -> None:
-        await super().go_back(height)
-        self._take(set(), {})
+    async def roll_back(self, height: int) -> None:
+        await super().roll_back(height)
+        self._collect_outcomes(set(), {})
         for identifier in [key for key, outcome in self._outcomes.items() if outcome.height > height]:
             del self._outcomes[identifier]
-        known = self._forgotten
-        self._forgotten = range(known.start, min(known.stop, height + 1))
+        known = self._evicted_heights
+        self._evicted_heights = range(known.start, min(known.stop, height + 1))
 
-    def forget(self, stream: _Stream[Any]) -> None:
+    def unregister_stream(self, stream: _Stream[Any]) -> None:
         """Unregister a stream, so that it receives no further reports."""
-        if stream in self._listeners:
-            self._listeners.remove(stream)
-        if stream in self._followers:
-            self._followers.remove(stream)
-            if not self._followers and not self._is_lost:
+        if stream in self._settlement_streams:
+            self._settlement_streams.remove(stream)
+        if stream in self._progress_streams:
+            self._progress_streams.remove(stream)
+            if not self._progress_streams and not self._is_lost:
                 self._session.send(Follow(False).encode())
 
-    def _end(self) -> None:
-        super()._end()
-        streams: list[_Stream[Any]] = [*self._listeners, *self._followers]
+    def _end_session(self) -> None:
+        super()._end_session()
+        streams: list[_Stream[Any]] = [*self._settlement_streams, *self._progress_streams]
         for stream in streams:
             stream.end()
-        self._listeners, self._followers = [], []
-        self._news.set()
-        self._news = trio.Event()
+        self._settlement_streams, self._progress_streams = [], []
+        self._outcomes_arrived.set()
+        self._outcomes_arrived = trio.Event()
 
-    def _hear(self, message: Message) -> bool:
+    def _handle_notification(self, message: Message) -> bool:
         match message:
             case Settled():
-                self._tell_final(message)
+                self._publish_outcomes(message)
             case Progress():
-                news = tuple(News(message.status, outcome) for outcome in outcomes_of(message))
-                for progressions in self._followers:
+                news = tuple(ProgressUpdate(message.status, outcome) for outcome in outcomes_of(message))
+                for progressions in self._progress_streams:
                     progressions.put(news)
             case _:
                 return False
         return True
 
-    def _tell_final(self, message: Settled) -> None:
+    def _publish_outcomes(self, message: Settled) -> None:
         self.seen_height = max(self.seen_height, message.height)
         if Reason.BLOCK_FULL in message.codes[1::4]:
-            self._deferred.update((each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL)
-            while len(self._deferred) > self.remembered:
-                self._deferred.popitem(last=False)
-        self._unread.append(message)
+            self._deferred_ids.update(
+                (each.id, None) for each in outcomes_of(message) if each.code == Reason.BLOCK_FULL
+            )
+            while len(self._deferred_ids) > self.max_cached_outcomes:
+                self._deferred_ids.popitem(last=False)
+        self._unread_messages.append(message)
         self._unread_count += len(message.ids) // 32
-        while self._unread_count - len(self._unread[0].ids) // 32 >= self.remembered:
-            oldest = self._unread.popleft()
+        while self._unread_count - len(self._unread_messages[0].ids) // 32 >= self.max_cached_outcomes:
+            oldest = self._unread_messages.popleft()
             self._unread_count -= len(oldest.ids) // 32
-            self._forget(oldest.height)
-        self._news.set()
-        self._news = trio.Event()
-        for settlements in self._listeners:
+            self._mark_evicted(oldest.height)
+        self._outcomes_arrived.set()
+        self._outcomes_arrived = trio.Event()
+        for settlements in self._settlement_streams:
             settlements.put(message)
-        for progressions in self._followers:
+        for progressions in self._progress_streams:
             progressions.put(message)
 
-    def _forget(self, height: int) -> None:
+    def _mark_evicted(self, height: int) -> None:
         """Record that outcomes of this height have been evicted from memory."""
-        known = self._forgotten or range(height, height + 1)
-        self._forgotten = range(min(known.start, height), max(known.stop, height + 1))
+        known = self._evicted_heights or range(height, height + 1)
+        self._evicted_heights = range(min(known.start, height), max(known.stop, height + 1))
 
 
-def _ids(ids: Iterable[bytes]) -> set[bytes]:
+def _validate_ids(ids: Iterable[bytes]) -> set[bytes]:
     """Return transaction ids as a set. Raises InvalidInput for any that is not 32 bytes."""
     wanted = set(ids)
     for one in wanted:
@@ -358,11 +355,11 @@ def _ids(ids: Iterable[bytes]) -> set[bytes]:
     return wanted
 
 
-def groups_of(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
+def split_into_messages(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
     """Split transactions into groups that each fit one message. Raises InvalidInput for one that is too large."""
     given = tuple(transactions)
     is_one_group = len(given) <= MAX_SUBMITTED and set(map(type, given)) == {bytes}
-    if is_one_group and sum(map(len, given)) + 5 * len(given) <= _SUBMIT_BYTES:
+    if is_one_group and sum(map(len, given)) + 5 * len(given) <= _MAX_SUBMIT_BYTES:
         return [given]
     groups: list[tuple[bytes, ...]] = []
     group: list[bytes] = []
@@ -371,11 +368,11 @@ def groups_of(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
         if type(transaction) is not bytes:
             hint = "Give a list of results of Transaction.sign"
             raise InvalidInput(f"{repr(transaction)[:60]} is not a signed transaction", hint=hint, code="bad_field")
-        if len(transaction) > _SUBMIT_BYTES:
+        if len(transaction) > _MAX_SUBMIT_BYTES:
             raise InvalidInput(
                 f"a transaction of {len(transaction)} bytes is too large for a message", code="too_large"
             )
-        if group and (len(group) == MAX_SUBMITTED or size_bytes + len(transaction) > _SUBMIT_BYTES):
+        if group and (len(group) == MAX_SUBMITTED or size_bytes + len(transaction) > _MAX_SUBMIT_BYTES):
             groups.append(tuple(group))
             group, size_bytes = [], 0
         group.append(transaction)
@@ -383,3 +380,6 @@ def groups_of(transactions: Sequence[bytes]) -> list[tuple[bytes, ...]]:
     if group:
         groups.append(tuple(group))
     return groups
+
+
+add_released_names(__name__)

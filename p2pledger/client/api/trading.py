@@ -10,18 +10,24 @@ from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar, Unpack, cast
 
 import trio
 
-from p2pledger.client.api.book_names import book_name, book_named, books_of, trading_order_named, trading_orders_of
-from p2pledger.client.api.ledger_base import LedgerBase, Written
+from p2pledger.client.api.book_names import (
+    book_name,
+    fetch_books,
+    fetch_trading_orders,
+    resolve_book,
+    resolve_trading_order,
+)
+from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.queries import Questions
-from p2pledger.engine.rpc.arguments import checked
-from p2pledger.engine.rpc.failover import SILENCE_S
+from p2pledger.client.api.queries import Queries
+from p2pledger.engine.rpc.arguments import checks_arguments
+from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth, BookLine, TradingOrderLine
-from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.display import to_json_value
 
 if TYPE_CHECKING:
     from p2pledger.client.api.bulk import BulkCalls
@@ -81,7 +87,7 @@ class Level:
 
 
 @dataclass(frozen=True, slots=True)
-class Indicative:
+class IndicativeAuction:
     """The result that an auction would have if it ran now. The fields are those of ``IndicativeLine``."""
 
     price: Decimal | None
@@ -98,7 +104,7 @@ class Depth:
     book: Book
     bids: tuple[Level, ...]
     asks: tuple[Level, ...]
-    indicative: Indicative | None
+    indicative: IndicativeAuction | None
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,9 +173,9 @@ class OrderFields(TypedDict, total=False):
     replaces: str | bytes | int | None
 
 
-def _converted(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T:
+def _from_response_lines(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T:
     """Build a ``kind`` from the equally named fields of response lines, converting party names and amounts."""
-    values = {name: value for line in lines for name, value in plain_of(line).items()}
+    values = {name: value for line in lines for name, value in to_json_value(line).items()}
     for each in fields(kind):  # type: ignore[arg-type]
         if each.name in ("venue", "account"):
             given[each.name] = names.name_of(bytes.fromhex(values[each.name])) or values[each.name]
@@ -180,18 +186,18 @@ def _converted(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T
     return kind(**given)
 
 
-def book_of(line: BookLine, names: Names) -> Book:
-    return _converted(Book, names, line, line.ticker, id=line.book.hex(), name=book_name(names, line))
+def to_book(line: BookLine, names: Names) -> Book:
+    return _from_response_lines(Book, names, line, line.ticker, id=line.book.hex(), name=book_name(names, line))
 
 
-def depth_of(found: BookDepth, names: Names) -> Depth:
-    bids, asks = (tuple(_converted(Level, names, each) for each in side) for side in (found.bids, found.asks))
-    indicative = None if found.indicative is None else _converted(Indicative, names, found.indicative)
-    return Depth(book_of(found.line, names), bids, asks, indicative)
+def to_depth(found: BookDepth, names: Names) -> Depth:
+    bids, asks = (tuple(_from_response_lines(Level, names, each) for each in side) for side in (found.bids, found.asks))
+    indicative = None if found.indicative is None else _from_response_lines(IndicativeAuction, names, found.indicative)
+    return Depth(to_book(found.line, names), bids, asks, indicative)
 
 
-def order_of(line: TradingOrderLine, names: Names) -> TradingOrder:
-    return _converted(TradingOrder, names, line, id=line.order.hex(), book=book_name(names, line))
+def to_trading_order(line: TradingOrderLine, names: Names) -> TradingOrder:
+    return _from_response_lines(TradingOrder, names, line, id=line.order.hex(), book=book_name(names, line))
 
 
 def order_terms(price: object, market: bool, time_in_force: str, **others: object) -> dict[str, Any]:
@@ -201,7 +207,7 @@ def order_terms(price: object, market: bool, time_in_force: str, **others: objec
     if market and time_in_force.lower() not in ("", "ioc", "fok"):
         raise InvalidInput("a market order never rests in the book", hint="Use time in force ioc or fok", code="usage")
     terms = {"price": "0", "time_in_force": "ioc"} if market else {}
-    return terms | _given(price, time_in_force=time_in_force, **others)
+    return terms | _provided_fields(price, time_in_force=time_in_force, **others)
 
 
 def replacement_terms(
@@ -211,20 +217,22 @@ def replacement_terms(
 
     Raises InvalidInput if nothing would change.
     """
-    changes = _given(price, quantity=quantity, time_in_force=time_in_force, expires_ms=expires, reference=reference)
+    changes = _provided_fields(
+        price, quantity=quantity, time_in_force=time_in_force, expires_ms=expires, reference=reference
+    )
     if not order or not changes:
         hint = "Name the order, and a new quantity, price, time in force, expiry or reference"
         raise InvalidInput("a replacement needs an order and at least one change", hint=hint, code="usage")
-    return changes | _given(None, replaces=order, by=by)
+    return changes | _provided_fields(None, replaces=order, by=by)
 
 
-def _given(price: object, **others: object) -> dict[str, Any]:
+def _provided_fields(price: object, **others: object) -> dict[str, Any]:
     if price not in (None, "") and not any(digit.isdecimal() and int(digit) for digit in str(price)):
         raise InvalidInput(f"{price!r} is not a price above zero", where="price", code="bad_field")
     return {name: value for name, value in {"price": price, **others}.items() if value not in (None, "")}
 
 
-async def order_after(client: Questions, identifier: bytes, timeout_s: float = 20.0) -> TradingOrderLine | None:
+async def try_fetch_order(client: Queries, identifier: bytes, timeout_s: float = 20.0) -> TradingOrderLine | None:
     """Read an order after its transaction. Return None on any failure, so that the final outcome is still reported."""
     with trio.move_on_after(timeout_s), suppress(P2PLedgerError):
         return (await client.trading_order(identifier)).statement
@@ -234,53 +242,53 @@ async def order_after(client: Questions, identifier: bytes, timeout_s: float = 2
 class TradingCalls(LedgerBase):
     """The methods of ``Ledger`` for order books."""
 
-    @checked
+    @checks_arguments
     async def books(self, *, venue: str = "", security: str = "", symbol: str = "") -> list[Book]:
         """Return the order books that pass the filters. ``market.set_book`` lists a security in a new one."""
-        names = await self._names_with(venue, fresh=True)
-        answer = await self._answered(lambda: books_of(self.client, names, venue, security, symbol))
-        return [book_of(line, names) for line in answer.statement.lines]
+        names = await self._names_with_account(venue, fresh=True)
+        answer = await self._read_with_retry(lambda: fetch_books(self.client, names, venue, security, symbol))
+        return [to_book(line, names) for line in answer.statement.lines]
 
-    @checked
+    @checks_arguments
     async def book(self, book: str) -> Book:
         """Return an order book by ``SYMBOL@VENUE``, or by a symbol that only one venue has."""
 
-        async def ask(names: Names) -> Book:
-            return book_of(await book_named(self.client, names, book), names)
+        async def fetch_book(names: Names) -> Book:
+            return to_book(await resolve_book(self.client, names, book), names)
 
-        return await self._answered(lambda: self._with_names(ask))
+        return await self._read_with_retry(lambda: self._run_with_names(fetch_book))
 
-    @checked
+    @checks_arguments
     async def depth(self, book: str, *, levels: int = 10) -> Depth:
         """Return up to 1,000 price levels of each side of a book, and in a call its indicative price."""
 
-        async def ask(names: Names) -> Depth:
-            identifier = (await book_named(self.client, names, book)).book
-            return depth_of((await self.client.book(identifier, levels=levels)).statement, names)
+        async def fetch_depth(names: Names) -> Depth:
+            identifier = (await resolve_book(self.client, names, book)).book
+            return to_depth((await self.client.book(identifier, levels=levels)).statement, names)
 
         if levels > MAX_LEVELS:
             raise InvalidInput(f"a book's depth can be read for at most {MAX_LEVELS:,} levels", code="usage")
-        return await self._answered(lambda: self._with_names(ask))
+        return await self._read_with_retry(lambda: self._run_with_names(fetch_depth))
 
-    @checked
+    @checks_arguments
     async def trading_orders(self, who: str = "", *, book: str = "") -> list[TradingOrder]:
         """Return a party's open trading orders, or those in one book. Without ``who``, a venue gets all in its book."""
-        names = await self._names_with(who, fresh=True)
-        answer = await self._answered(lambda: trading_orders_of(self.client, names, who, book))
-        return [order_of(line, names) for line in answer.statement.lines]
+        names = await self._names_with_account(who, fresh=True)
+        answer = await self._read_with_retry(lambda: fetch_trading_orders(self.client, names, who, book))
+        return [to_trading_order(line, names) for line in answer.statement.lines]
 
-    @checked
+    @checks_arguments
     async def trading_order(self, order: str | bytes, *, by: str = "") -> TradingOrder:
         """Return a trading order by its ``id`` or a prefix, or an open one of ``by`` by its own reference."""
 
-        async def ask(names: Names) -> TradingOrder:
-            account = await self._account(by, names) if by else b""
-            identifier = await trading_order_named(self.client, names, order, account)
-            return order_of((await self.client.trading_order(identifier)).statement, names)
+        async def fetch_order(names: Names) -> TradingOrder:
+            account = await self._resolve_account(by, names) if by else b""
+            identifier = await resolve_trading_order(self.client, names, order, account)
+            return to_trading_order((await self.client.trading_order(identifier)).statement, names)
 
-        return await self._answered(lambda: self._with_names(ask))
+        return await self._read_with_retry(lambda: self._run_with_names(fetch_order))
 
-    @checked
+    @checks_arguments
     async def buy(
         self,
         /,
@@ -301,11 +309,11 @@ class TradingCalls(LedgerBase):
         ``reference`` and ``expires_ms``.
         """
         terms = order_terms(price, market, time_in_force, **fields)
-        return await self._ordered(
+        return await self._enter_order(
             {**terms, "by": who, "book": book, "side": "buy", "quantity": quantity}, once, timeout_s
         )
 
-    @checked
+    @checks_arguments
     async def sell(
         self,
         /,
@@ -322,11 +330,11 @@ class TradingCalls(LedgerBase):
     ) -> OrderOutcome:
         """Enter an ask, with the arguments of ``buy``."""
         terms = order_terms(price, market, time_in_force, **fields)
-        return await self._ordered(
+        return await self._enter_order(
             {**terms, "by": who, "book": book, "side": "sell", "quantity": quantity}, once, timeout_s
         )
 
-    @checked
+    @checks_arguments
     async def replace_trading_order(
         self,
         order: str | bytes,
@@ -342,23 +350,25 @@ class TradingCalls(LedgerBase):
     ) -> OrderOutcome:
         """Replace a trading order, keeping the terms that are not given. ``quantity`` includes what has filled."""
         terms = replacement_terms(order, by, quantity, price, time_in_force, expires_ms, reference)
-        return await self._ordered(terms, once, timeout_s)
+        return await self._enter_order(terms, once, timeout_s)
 
-    @checked
+    @checks_arguments
     async def cancel_trading_order(
         self, order: str | bytes, *, by: str = "", once: str = "", timeout_s: float = 60.0
     ) -> OrderOutcome:
         """Cancel the rest of a trading order, named as in ``trading_order``. ``by`` may be the book's venue."""
 
-        async def ask(names: Names) -> bytes:
-            return await trading_order_named(self.client, names, order, await self._account(by, names) if by else b"")
+        async def resolve_order(names: Names) -> bytes:
+            return await resolve_trading_order(
+                self.client, names, order, await self._resolve_account(by, names) if by else b""
+            )
 
-        identifier = await self._answered(lambda: self._resolver.run(ask), timeout_s)
-        fields: dict[str, Written] = {"order": identifier.hex(), **({"by": by} if by else {})}
+        identifier = await self._read_with_retry(lambda: self._resolver.run(resolve_order), timeout_s)
+        fields: dict[str, FieldInput] = {"order": identifier.hex(), **({"by": by} if by else {})}
         outcome = await self.all_of([("cancel_trading_order", fields)], once=once, timeout_s=timeout_s)
         return await self._with_order(outcome, identifier)
 
-    @checked
+    @checks_arguments
     async def cancel_trading_orders(
         self, who: str = "", *, book: str = "", side: str = "", by: str = "", timeout_s: float = 60.0
     ) -> dict[str, Outcome]:
@@ -370,10 +380,12 @@ class TradingCalls(LedgerBase):
         if side.lower() not in ("", "buy", "sell"):
             raise InvalidInput(f"{side!r} is not a side", where="side", hint="Write buy or sell", code="bad_field")
         outcomes: dict[str, Outcome] = {}
-        names = await self._names_with(who, fresh=True)
-        signer = await self._account(by, names) if by else b""
+        names = await self._names_with_account(who, fresh=True)
+        signer = await self._resolve_account(by, names) if by else b""
         for _ in range(_MAX_PASSES):
-            listed = (await self._answered(lambda: trading_orders_of(self.client, names, who, book))).statement.lines
+            listed = (
+                await self._read_with_retry(lambda: fetch_trading_orders(self.client, names, who, book))
+            ).statement.lines
             lines = [each for each in listed if side.lower() in ("", each.side) and each.order.hex() not in outcomes]
             fields = [{"order": x.order.hex(), "by": (signer or (x.account if who else x.venue)).hex()} for x in lines]
             items = [("cancel_trading_order", each) for each in fields]
@@ -388,15 +400,15 @@ class TradingCalls(LedgerBase):
                 break
         return outcomes | replaced
 
-    async def _ordered(self, fields: Mapping[str, Written], once: str, timeout_s: float) -> OrderOutcome:
+    async def _enter_order(self, fields: Mapping[str, FieldInput], once: str, timeout_s: float) -> OrderOutcome:
         outcome = await self.all_of([("enter_trading_order", fields)], once=once, timeout_s=timeout_s)
         return await self._with_order(outcome, bytes.fromhex(outcome.made))
 
     async def _with_order(self, outcome: Outcome, identifier: bytes) -> OrderOutcome:
-        line = await order_after(self.client, identifier) if outcome.ok else None
+        line = await try_fetch_order(self.client, identifier) if outcome.ok else None
         names = self._resolver.all_names or Names()
-        with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
+        with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
             if line is not None and not names.accounts:
                 names = await self._resolver.names_of([line.account, line.venue])
-        order = None if line is None else order_of(line, names)
+        order = None if line is None else to_trading_order(line, names)
         return replace(OrderOutcome(*astuple(outcome)), order=order)

@@ -10,8 +10,9 @@ from typing import Final, TypeAlias
 import trio
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.queries import Queries
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost, NodeRefused, RequestFailed
 from p2pledger.engine.rpc.staleness import allow_stale
@@ -20,17 +21,17 @@ from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
-__all__ = ["from_blocks", "from_index", "judged", "outcomes_in"]
+__all__: list[str] = []
 
-_UNREMEMBERED: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
+_REASONS_WITHOUT_RECEIPT: Final = (Reason.EXPIRED, Reason.TOO_FAR_AHEAD, Reason.DUPLICATE, Reason.BLOCK_FULL)
 """Receipt codes that do not show whether the transaction was executed in another block."""
 _MAX_LOOKUPS: Final = 4_096
-_INDEX_WITHIN_S: Final = 5.0
+_INDEX_TIMEOUT_S: Final = 5.0
 _Receipt: TypeAlias = tuple[bytes, int, int, int]
 """Identifier, code, operation and ``valid_until`` of a transaction."""
 
 
-async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
+async def classify_refusal(client: Queries, outcome: Outcome, signed: bytes) -> Outcome:
     """Return the outcome, with ``open_until`` set if the transaction was refused but may still settle.
 
     If another submission of the same transaction was executed earlier or later, return that outcome instead.
@@ -38,45 +39,45 @@ async def judged(client: Questions, outcome: Outcome, signed: bytes) -> Outcome:
     if outcome.ok or not outcome.height:
         return outcome
     if outcome.code == Reason.EXPIRED:
-        earlier = await from_blocks(client, outcome.id, signed)
+        earlier = await outcome_from_blocks(client, outcome.id, signed)
         return earlier if earlier.height else outcome
     valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
     answer = await client.lookup([(valid_until, outcome.id)])
     if any(line is not None and line.height > outcome.height for line in answer.lines):
-        return await from_blocks(client, outcome.id, signed)
+        return await outcome_from_blocks(client, outcome.id, signed)
     if answer.lines != (None,):
         return outcome
     if answer.height < valid_until:
         return replace(outcome, open_until=valid_until)
-    latest = await from_blocks(client, outcome.id, signed)  # The state may have forgotten a later copy already.
+    latest = await outcome_from_blocks(client, outcome.id, signed)  # The state may have forgotten a later copy already.
     return latest if latest.height > outcome.height else outcome
 
 
-async def from_blocks(client: Questions, identifier: bytes, signed: bytes) -> Outcome:
+async def outcome_from_blocks(client: Queries, identifier: bytes, signed: bytes) -> Outcome:
     """Search the blocks in which a transaction was valid for its outcome."""
     valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
-    known, told = await from_index(client, (identifier,))
+    known, told = await outcomes_from_index(client, (identifier,))
     found = told.get(identifier, Outcome(identifier, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION))
     newest = min(valid_until, await client.final_height())
     for height in range(newest, max(known, valid_until - client.genesis.parameters.replay_window - 1), -1):
         if found.ok:
             break
-        found = (await outcomes_in(client, height, (identifier,))).get(identifier, found)
+        found = (await outcomes_in_block(client, height, (identifier,))).get(identifier, found)
     return found
 
 
-async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int, dict[bytes, Outcome]]:
+async def outcomes_from_index(client: Queries, wanted: Collection[bytes]) -> tuple[int, dict[bytes, Outcome]]:
     """Return the height of the node's index, and the outcomes that it has, by id.
 
     The height is 0 if there is no index, or it does not answer promptly.
     """
-    from p2pledger.client.api.index import index_of
+    from p2pledger.client.api.index import connect_index
 
     ids, found, height = tuple(wanted), dict[bytes, Outcome](), 0
-    with trio.move_on_after(_INDEX_WITHIN_S), allow_stale():  # The caller reads the blocks above that height.
+    with trio.move_on_after(_INDEX_TIMEOUT_S), allow_stale():  # The caller reads the blocks above that height.
         try:
             await client.index_port()
-            index = await index_of(client)
+            index = await connect_index(client)
         except (RequestFailed, CannotConnect, NodeRefused):
             return 0, {}
         try:
@@ -85,17 +86,17 @@ async def from_index(client: Questions, wanted: Collection[bytes]) -> tuple[int,
                 answer = await index.outcomes_so_far(part)
                 height = min(height or answer.height, answer.height)
                 for identifier, line in zip(part, answer.lines, strict=True):
-                    if line is not None and line.code not in _UNREMEMBERED:
+                    if line is not None and line.code not in _REASONS_WITHOUT_RECEIPT:
                         found[identifier] = Outcome(identifier, *astuple(line))
         except (RequestFailed, ConnectionLost):  # The blocks still tell.
             return 0, found
         finally:
-            index.hang_up()
+            index.disconnect()
         return height, found
     return 0, found
 
 
-async def outcomes_in(client: Questions, height: int, wanted: Collection[bytes]) -> dict[bytes, Outcome]:
+async def outcomes_in_block(client: Queries, height: int, wanted: Collection[bytes]) -> dict[bytes, Outcome]:
     """Return the outcomes of the wanted transactions in the block of a height, by id."""
     answer = await client.block(height)
     block = Block.decode(answer.block)
@@ -105,18 +106,22 @@ async def outcomes_in(client: Questions, height: int, wanted: Collection[bytes])
         return found
     # In a closed network batches and all their receipts are not for everybody. Who can name a transaction is told its.
     is_whole = bool(answer.codes)
-    told = _in_batches(client, block, answer.codes, wanted) if is_whole else _by_name(client, height, tuple(wanted))
+    told = (
+        _receipts_from_batches(client, block, answer.codes, wanted)
+        if is_whole
+        else _receipts_by_id(client, height, tuple(wanted))
+    )
     async with aclosing(told) as receipts:
         async for identifier, code, operation, valid_until in receipts:
-            if code not in _UNREMEMBERED:
+            if code not in _REASONS_WITHOUT_RECEIPT:
                 found[identifier] = Outcome(identifier, height, block.header.time_ms, code, operation)
                 if code:
                     refused.append((valid_until, identifier))
-    return {**found, **await _with_rules(client, found, refused)}
+    return {**found, **await _add_rule_names(client, found, refused)}
 
 
-async def _in_batches(
-    client: Questions, block: Block, codes: bytes, wanted: Collection[bytes]
+async def _receipts_from_batches(
+    client: Queries, block: Block, codes: bytes, wanted: Collection[bytes]
 ) -> AsyncGenerator[_Receipt, None]:
     """Return the receipts of the wanted transactions by searching a block's batches."""
     at = 0
@@ -135,8 +140,8 @@ async def _in_batches(
         at += columns.count
 
 
-async def _by_name(client: Questions, height: int, wanted: Sequence[bytes]) -> AsyncGenerator[_Receipt, None]:
-    """Like ``_in_batches``, but let the node find the transactions by their identifiers."""
+async def _receipts_by_id(client: Queries, height: int, wanted: Sequence[bytes]) -> AsyncGenerator[_Receipt, None]:
+    """Like ``_receipts_from_batches``, but let the node find the transactions by their identifiers."""
     for start in range(0, len(wanted), _MAX_LOOKUPS):
         first = 0
         while True:
@@ -152,8 +157,8 @@ async def _by_name(client: Questions, height: int, wanted: Sequence[bytes]) -> A
                 break
 
 
-async def _with_rules(
-    client: Questions, found: Mapping[bytes, Outcome], refused: Sequence[tuple[int, bytes]]
+async def _add_rule_names(
+    client: Queries, found: Mapping[bytes, Outcome], refused: Sequence[tuple[int, bytes]]
 ) -> dict[bytes, Outcome]:
     """Add the refusing rules' names to outcomes.
 
@@ -166,3 +171,6 @@ async def _with_rules(
             if line is not None and line.height == found[identifier].height:
                 named[identifier] = replace(found[identifier], rule=line.rule)
     return named
+
+
+add_released_names(__name__)

@@ -15,23 +15,23 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
-from p2pledger.client.api.client import Client, Place, RequestFailed
+from p2pledger.client.api.client import Client, Endpoint, RequestFailed
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.responses.releases import RELEASE, NodeRelease
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
 
 if TYPE_CHECKING:
     from p2pledger.primitives.chain.transactions import Operation
     from p2pledger.primitives.chain.validators import Validators
 
-_PATIENCE_S: Final = 5.0
-_MAX_NAMED: Final = 10
-_MAY_UPGRADE: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
+_QUERY_TIMEOUT_S: Final = 5.0
+_MAX_SHOWN_NODES: Final = 10
+_UPGRADE_OPERATIONS: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
 """The operations that can support a rules upgrade. They are listed by name, to avoid importing their modules."""
 _log: Final = logging.getLogger("p2pledger")
-_is_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
+_is_risk_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
 
 
 @contextmanager
@@ -41,17 +41,17 @@ def accept_risk() -> Iterator[None]:
     Elsewhere such a call raises InvalidInput ``risk_not_accepted``, since the ledger would halt. The block covers the
     task or thread that enters it and the tasks started in it, with all three clients.
     """
-    token = _is_accepted.set(True)
+    token = _is_risk_accepted.set(True)
     try:
         yield
     finally:
-        _is_accepted.reset(token)
+        _is_risk_accepted.reset(token)
 
 
 async def confirm_upgrades(client: Client, operations: Sequence[Operation]) -> None:
     """Raise InvalidInput ``risk_not_accepted`` for the risks of these operations, or log those that are accepted."""
     risks = await upgrade_risks(client, operations, _log.warning)
-    if risks and not _is_accepted.get():
+    if risks and not _is_risk_accepted.get():
         hint = "Nothing was sent. Remove the cause, or make the call within p2pledger.accept_risk()"
         raise InvalidInput("; ".join(risks), hint=hint, code="risk_not_accepted")
     for risk in risks:
@@ -63,12 +63,12 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
 
     ``warn`` is called if only a minority of validators cannot run them.
     """
-    if client.genesis.engine != "simplex" or _MAY_UPGRADE.isdisjoint(type(each).__name__ for each in operations):
+    if client.genesis.engine != "simplex" or _UPGRADE_OPERATIONS.isdisjoint(type(each).__name__ for each in operations):
         return []
     if not (version := await _supported_version(client, operations)):
         return []
     validators = await _newest_validators(client)
-    releases = await _releases(client, {seat.key for seat in validators.members})
+    releases = await _fetch_releases(client, {seat.key for seat in validators.members})
     unfit = [seat for seat in validators.members if seat.key not in releases or releases[seat.key].rules < version]
     reasons = [
         f"{seat.name} runs release {told.version} with rules up to {told.rules}"
@@ -76,11 +76,11 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
         else f"{seat.name} could not be asked"
         for seat in sorted(unfit, key=lambda seat: seat.name)
     ]
-    more = f" and {len(reasons) - _MAX_NAMED} more" if reasons[_MAX_NAMED:] else ""
-    named = visible(", ".join(reasons[:_MAX_NAMED])) + more
+    more = f" and {len(reasons) - _MAX_SHOWN_NODES} more" if reasons[_MAX_SHOWN_NODES:] else ""
+    named = escape_invisible(", ".join(reasons[:_MAX_SHOWN_NODES])) + more
     # An older node cannot report its peers. Clients that vote through it for rules which it runs must keep working.
     own = releases[client.node.node_key]
-    is_trusted = own == NodeRelease.older(client.node.wire_version) and own.rules >= version
+    is_trusted = own == NodeRelease.from_wire_version(client.node.wire_version) and own.rules >= version
     weight = validators.total_weight - sum(seat.weight for seat in unfit if seat.key in releases or not is_trusted)
     if weight < validators.quorum:
         weights = f"the quorum is {validators.quorum} of {validators.total_weight}, and {weight} can run them"
@@ -141,7 +141,7 @@ async def _newest_validators(client: Client) -> Validators:
     return ValidatorsRow.decode(lines[-1][1]).validators(int.from_bytes(lines[-1][0], "big"))
 
 
-async def _releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeRelease]:
+async def _fetch_releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeRelease]:
     """Return the releases of these nodes by key.
 
     The client's node is asked first, and then the missing nodes directly, unless the client is bound to one node.
@@ -152,25 +152,25 @@ async def _releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeRelease
         for peer in parse_json(str(text)).get("connected", ()):
             known[bytes.fromhex(peer["key"])] = NodeRelease(peer["release"], peer["rules"])
 
-    async def ask(place: Place) -> None:
+    async def query_endpoint(endpoint: Endpoint) -> None:
         with suppress(P2PLedgerError):
-            other = await client.beside(Failover, place)
+            other = await client.open_secondary(Failover, endpoint)
             try:
                 known[other.node.node_key] = await _release_of(other)
             finally:
-                other.hang_up()
+                other.disconnect()
 
     if missing := keys - known.keys():
-        with trio.move_on_after(_PATIENCE_S):
-            if client.learn_places is not None:
-                await client.learn_places(client)
+        with trio.move_on_after(_QUERY_TIMEOUT_S):
+            if client.discover_endpoints is not None:
+                await client.discover_endpoints(client)
             async with trio.open_nursery() as nursery:
-                for place in client.places():
+                for place in client.endpoints():
                     if place.node_key in missing:
-                        nursery.start_soon(ask, place)
+                        nursery.start_soon(query_endpoint, place)
     return known
 
 
 async def _release_of(node: Failover) -> NodeRelease:
-    answer = await node.ask_node(RELEASE)
-    return NodeRelease.older(node.node.wire_version) if answer.code else NodeRelease.decode(answer.result)
+    answer = await node.query_connected_node(RELEASE_QUERY)
+    return NodeRelease.from_wire_version(node.node.wire_version) if answer.code else NodeRelease.decode(answer.result)

@@ -6,16 +6,16 @@ from typing import TYPE_CHECKING, Any, Final
 
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.schema.fields import Account, AssetName, Reference
 
 if TYPE_CHECKING:
-    from p2pledger.client.api.queries import Questions
+    from p2pledger.client.api.queries import Queries
 
-_ACCOUNTS: Final = ("by", "holder", "omnibus")
+_ACCOUNT_FIELDS: Final = ("by", "holder", "omnibus")
 
 
-async def with_voter(client: Questions, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
+async def infer_voter_fields(client: Queries, names: Names, operation: str, fields: dict[str, Any]) -> dict[str, Any]:
     """Return the fields of a ballot or a proxy with the holder, omnibus account and class, where only one is possible.
 
     Without a ``holder``, only the signer's own votes are considered, and never those that it has as a proxy.
@@ -23,13 +23,13 @@ async def with_voter(client: Questions, names: Names, operation: str, fields: di
     if operation not in ("cast_ballot", "appoint_proxy") or not (fields.get("vote") and fields.get("by")):
         return fields
     try:
-        line = (await client.vote(field_value(Reference("vote"), fields["vote"], names))).statement
+        line = (await client.vote(parse_scalar(Reference("vote"), fields["vote"], names))).statement
     except RequestFailed:
         if fields.get("asset") or operation == "appoint_proxy":  # The ledger will name the fault.
             return fields
         raise
-    given = {name: field_value(Account(name), fields[name], names) for name in _ACCOUNTS if fields.get(name)}
-    asset = field_value(AssetName("asset"), fields["asset"], names) if fields.get("asset") else b""
+    given = {name: parse_scalar(Account(name), fields[name], names) for name in _ACCOUNT_FIELDS if fields.get(name)}
+    asset = parse_scalar(AssetName("asset"), fields["asset"], names) if fields.get("asset") else b""
     found: set[tuple[bytes, bytes, bytes]] = set()
     for party in dict.fromkeys((given["by"], given.get("holder", given["by"]))):
         try:

@@ -14,7 +14,7 @@ from p2pledger.primitives.keys import Keypair
 
 
 @dataclass(frozen=True, slots=True)
-class Deal:
+class TradeTerms:
     """The terms of a delivery versus payment, in smallest units."""
 
     seller: bytes
@@ -47,16 +47,16 @@ class Wallet(Protocol):
 
     async def transfer(self, receiver: bytes, asset: bytes, amount: int, *, once: str, timeout_s: float) -> Outcome: ...
 
-    async def trade(self, deal: Deal, *, once: str, timeout_s: float) -> Outcome: ...
+    async def trade(self, deal: TradeTerms, *, once: str, timeout_s: float) -> Outcome: ...
 
     async def withdraw(self, asset: bytes, *, timeout_s: float) -> list[Outcome]: ...
 
 
-OpenWallet: TypeAlias = Callable[[Client, bytes, Sequence[Keypair]], Wallet]
+WalletFactory: TypeAlias = Callable[[Client, bytes, Sequence[Keypair]], Wallet]
 """A function that returns the wallet of an account, given the local keys."""
 
 
-async def trade_sides(wallets: Sequence[Wallet], deal: Deal, once: str, timeout_s: float) -> Outcome:
+async def settle_local_sides(wallets: Sequence[Wallet], deal: TradeTerms, once: str, timeout_s: float) -> Outcome:
     """Settle each side of a deal for which the keys are local.
 
     Raises InvalidInput ``no_key`` if neither side has keys.
@@ -64,7 +64,7 @@ async def trade_sides(wallets: Sequence[Wallet], deal: Deal, once: str, timeout_
     outcomes: list[Outcome] = []
     errors: list[P2PLedgerError] = []
 
-    async def side(wallet: Wallet, both: trio.CancelScope) -> None:
+    async def settle_side(wallet: Wallet, both: trio.CancelScope) -> None:
         try:
             outcomes.append(await wallet.trade(deal, once=once, timeout_s=timeout_s))
         except P2PLedgerError as error:
@@ -75,7 +75,7 @@ async def trade_sides(wallets: Sequence[Wallet], deal: Deal, once: str, timeout_
 
     async with trio.open_nursery() as nursery:
         for wallet in wallets:
-            nursery.start_soon(side, wallet, nursery.cancel_scope)
+            nursery.start_soon(settle_side, wallet, nursery.cancel_scope)
     if outcomes:
         return outcomes[0]
     raise errors[0] if errors else InvalidInput("neither party's keys are available here", code="no_key")

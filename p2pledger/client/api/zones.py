@@ -13,19 +13,20 @@ from difflib import get_close_matches
 from typing import Any, Final
 from zoneinfo import ZoneInfo, available_timezones
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.calendars import MOST_OFFSET_CHANGES, OffsetChange
+from p2pledger.primitives.market.calendars import MAX_OFFSET_CHANGES, OffsetChange
 from p2pledger.primitives.text.dates import NO_OFFSET, day_text, offset_text, time_text
 
-__all__ = ["ZONED", "ZoneOffsets", "offsets_of", "with_offsets"]
+__all__ = ["ZoneOffsets", "offsets_of", "with_offsets"]
 
-ZONED: Final = "set_calendar"
+OPERATION_WITH_ZONE: Final = "set_calendar"
 """The operation that may name a zone instead of offsets from UTC."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _DAY: Final = timedelta(days=1)
 _SECOND: Final = timedelta(seconds=1)
-_MOST_DAYS: Final = MOST_OFFSET_CHANGES // 2 * 366
+_MAX_DAYS: Final = MAX_OFFSET_CHANGES // 2 * 366
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +43,7 @@ class ZoneOffsets:
         if not self.changes:
             return f"{told}, all year round"
         last = day_text(self.changes[-1].time_ms // 86_400_000)
-        if len(self.changes) < MOST_OFFSET_CHANGES:
+        if len(self.changes) < MAX_OFFSET_CHANGES:
             return f"{told}, and changes for the last time on {last}"
         return f"{told}, with {len(self.changes)} changes of the clock until {last}: set the calendar anew before that"
 
@@ -52,17 +53,17 @@ def offsets_of(name: str, since_ms: int) -> ZoneOffsets:
 
     Raises InvalidInput ``unknown_zone`` if this machine does not know it.
     """
-    zone = zone_named(name)
+    zone = load_zone(name)
     # In UTC: the difference of two moments of one zone would be that of the clocks on the wall.
     moment = _EPOCH + timedelta(milliseconds=since_ms)
     first = present = _offset(zone, moment)
     changes: list[OffsetChange] = []
-    for _ in range(_MOST_DAYS):
-        if len(changes) == MOST_OFFSET_CHANGES or moment.year == 9999:
+    for _ in range(_MAX_DAYS):
+        if len(changes) == MAX_OFFSET_CHANGES or moment.year == 9999:
             break
         following = moment + _DAY
         if _offset(zone, following) != present:
-            change = _change_between(zone, moment, following, present)
+            change = _find_offset_change(zone, moment, following, present)
             present = _offset(zone, change)
             changes.append(OffsetChange(int((change - _EPOCH).total_seconds()) * 1_000, present))
             following = change
@@ -76,7 +77,7 @@ def _offset(zone: ZoneInfo, moment: datetime) -> int:
     return NO_OFFSET + round(offset.total_seconds() / 60)
 
 
-def _change_between(zone: ZoneInfo, before: datetime, after: datetime, present: int) -> datetime:
+def _find_offset_change(zone: ZoneInfo, before: datetime, after: datetime, present: int) -> datetime:
     """Return the first second after ``before`` at which the zone's offset has changed."""
     before, after = before.replace(microsecond=0), after.replace(microsecond=0)
     while after - before > _SECOND:
@@ -88,7 +89,7 @@ def _change_between(zone: ZoneInfo, before: datetime, after: datetime, present: 
     return after
 
 
-def zone_named(name: str) -> ZoneInfo:
+def load_zone(name: str) -> ZoneInfo:
     """Return a zone such as Europe/Berlin. Raises InvalidInput ``unknown_zone``."""
     asked = name.strip()
     try:
@@ -122,13 +123,13 @@ def with_offsets(operation: str, fields: Mapping[str, Any], since_ms: int) -> tu
     Without a zone the fields are unchanged and the note is empty. Raises InvalidInput if there is no offset either.
     """
     given = dict(fields)
-    if operation.replace("-", "_") != ZONED:
+    if operation.replace("-", "_") != OPERATION_WITH_ZONE:
         return given, ""
     if "zone" not in given:
         if "utc_offset" not in given:
             raise InvalidInput(
                 "neither a zone nor an offset from UTC is given",
-                where=ZONED,
+                where=OPERATION_WITH_ZONE,
                 hint="A zone is a place such as Europe/Berlin, an offset +08:00",
                 code="missing_field",
             )
@@ -136,7 +137,10 @@ def with_offsets(operation: str, fields: Mapping[str, Any], since_ms: int) -> tu
     for name in ("utc_offset", "offset_changes"):
         if name in given:
             raise InvalidInput(
-                f"zone and {name} cannot both be given", where=ZONED, hint="Leave one out", code="bad_field"
+                f"zone and {name} cannot both be given",
+                where=OPERATION_WITH_ZONE,
+                hint="Leave one out",
+                code="bad_field",
             )
     found = offsets_of(str(given.pop("zone")), since_ms)
     given["utc_offset"] = offset_text(found.utc_offset)
@@ -145,3 +149,6 @@ def with_offsets(operation: str, fields: Mapping[str, Any], since_ms: int) -> tu
             f"{time_text(change.time_ms)} {offset_text(change.utc_offset)}" for change in found.changes
         ]
     return given, str(found)
+
+
+add_released_names(__name__)

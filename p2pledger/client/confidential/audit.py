@@ -13,8 +13,8 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.queries import Questions
-from p2pledger.client.api.retired import NO_ANSWER, history_of
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, open_history
 from p2pledger.client.confidential.notes import commitment_of
 from p2pledger.client.confidential.past_blocks import PastBlocks
 from p2pledger.engine.ledger.tables import Asset, Holding, Table, holding_key
@@ -27,8 +27,8 @@ from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.responses.confidential import NoteLine, Notes, PoolLine, Pools
 
-_ATTEMPTS: Final = 3
-_NOTES_AT_ONCE: Final = 61
+_MAX_ATTEMPTS: Final = 3
+_NOTES_PER_REQUEST: Final = 61
 """The number of notes proved by one query.
 
 A query holds 64 rows, of which the pool, its asset and its holding take three.
@@ -73,14 +73,18 @@ async def audit_pool(client: Client, asset: bytes) -> PoolAudit:
     Raises RequestFailed ``unknown_pool``, or P2PLedgerError ``pool_busy``.
     """
     past = PastBlocks(client) if client.genesis.engine == "simplex" else None
-    for _ in range(_ATTEMPTS):
-        height, pool, commitments = await _whole_listing(client, asset)
-        fault = _imbalance(pool, commitments) if pool.asset == asset else "the node lists the pool of another asset"
+    for _ in range(_MAX_ATTEMPTS):
+        height, pool, commitments = await _list_all_notes(client, asset)
+        fault = (
+            _describe_imbalance(pool, commitments)
+            if pool.asset == asset
+            else "the node lists the pool of another asset"
+        )
         listed = PoolAudit(asset, pool.decimals, height, pool.units, len(commitments), fault, is_proved=False)
         if fault or past is None:
             break
         try:
-            if certified := await _certified(past, listed, pool, commitments):
+            if certified := await _verify_listing(past, listed, pool, commitments):
                 return certified
         except RequestFailed as error:
             if error.code != "not_entitled":
@@ -92,7 +96,7 @@ async def audit_pool(client: Client, asset: bytes) -> PoolAudit:
 _Listing = tuple[int, PoolLine, dict[bytes, bytes]]
 
 
-async def _listed(asked: Questions, asset: bytes) -> _Listing | None:
+async def _try_list_notes(asked: Queries, asset: bytes) -> _Listing | None:
     """Return a height, the pool, and its commitments by note. None if the pool changed between two pages."""
     first = await asked.view(Notes, "notes", asset, b"")
     page, pool, commitments = first.statement, first.statement.pool, dict[bytes, bytes]()
@@ -106,20 +110,20 @@ async def _listed(asked: Questions, asset: bytes) -> _Listing | None:
         page = (await asked.view(Notes, "notes", asset, page.next)).statement
 
 
-async def _whole_listing(client: Client, asset: bytes) -> _Listing:
+async def _list_all_notes(client: Client, asset: bytes) -> _Listing:
     """List a pool's notes in one consistent state.
 
     A node serves only its newest state, so a large and busy pool needs an index.
     """
-    for _ in range(_ATTEMPTS):
-        if listing := await _listed(client, asset):
+    for _ in range(_MAX_ATTEMPTS):
+        if listing := await _try_list_notes(client, asset):
             return listing
     try:
-        async with history_of(client, client.seen_height) as index:
-            if listing := await _listed(index, asset):
+        async with open_history(client, client.seen_height) as index:
+            if listing := await _try_list_notes(index, asset):
                 return listing
     except RequestFailed as error:
-        if error.code not in NO_ANSWER:
+        if error.code not in INDEX_UNAVAILABLE_CODES:
             raise
     hint = "Try again, or ask a node with an index"
     raise P2PLedgerError("the pool changed while its notes were listed", hint=hint, code="pool_busy")
@@ -136,7 +140,7 @@ def _totals(pool: Pool | PoolLine) -> tuple[int, int, bytes, bytes]:
     return pool.units, pool.notes, pool.offset, pool.seized
 
 
-def _imbalance(pool: PoolLine, commitments: dict[bytes, bytes]) -> str:
+def _describe_imbalance(pool: PoolLine, commitments: dict[bytes, bytes]) -> str:
     if len(commitments) != pool.notes:
         return f"the pool counts {pool.notes} notes, but {len(commitments)} are listed"
     try:
@@ -148,7 +152,7 @@ def _imbalance(pool: PoolLine, commitments: dict[bytes, bytes]) -> str:
     return "the commitments of the notes do not sum to the pool's units"
 
 
-async def _certified(
+async def _verify_listing(
     past: PastBlocks, listed: PoolAudit, pool: PoolLine, commitments: dict[bytes, bytes]
 ) -> PoolAudit | None:
     """Compare a list of notes with the certified rows. Return None if the pool has changed since it was listed."""
@@ -156,9 +160,9 @@ async def _certified(
     held = pool.money if pool.redemption and len(pool.money) == len(asset) else asset
     totals = (Table.NOTES, Pool.key(asset)), (Table.ASSETS, asset)
     places = *totals, (Table.HOLDINGS, holding_key(held, pool_account(asset)))
-    for start in range(0, max(len(notes), 1), _NOTES_AT_ONCE):
-        part = notes[start : start + _NOTES_AT_ONCE]
-        state, found = await past.rows([*places, *((Table.NOTES, NoteRow.key(asset, note)) for note in part)])
+    for start in range(0, max(len(notes), 1), _NOTES_PER_REQUEST):
+        part = notes[start : start + _NOTES_PER_REQUEST]
+        state, found = await past.prove_rows([*places, *((Table.NOTES, NoteRow.key(asset, note)) for note in part)])
         row, terms, holding, *rows = found
         at = Header.of(decode(state.header, limit_bytes=len(state.header), what="header")).height - 1
         if row is None or terms is None:

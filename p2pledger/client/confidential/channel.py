@@ -10,7 +10,15 @@ import trio
 
 from p2pledger.client.confidential.messages import MAX_RESPONSE_BYTES, Request, decode_response, encode_request
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import CLIENT, CannotConnect, Identity, LocalEnd, Session, connect, open_session
+from p2pledger.engine.network.transport import (
+    CLIENT,
+    CannotConnect,
+    Identity,
+    LocalIdentity,
+    Session,
+    connect,
+    open_session,
+)
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import P2PLedgerError, SignerFailed
@@ -33,7 +41,7 @@ class Channel:
     def __init__(self, session: Session, payloads: trio.MemoryReceiveChannel[bytes]) -> None:
         self._session, self._payloads = session, payloads
 
-    async def ask(self, request: Request, kind: type[_Reply]) -> _Reply:
+    async def send_request(self, request: Request, kind: type[_Reply]) -> _Reply:
         """Send a request to the keeper, and return the response. Raises KeeperRefused, ConnectionLost or PeerFault."""
         self._session.send(encode_request(request))
         async for payload in self._payloads:
@@ -42,7 +50,9 @@ class Channel:
 
 
 @asynccontextmanager
-async def received(session: Session, *, cancels: bool = False) -> AsyncIterator[trio.MemoryReceiveChannel[bytes]]:
+async def receive_payloads(
+    session: Session, *, cancels: bool = False
+) -> AsyncIterator[trio.MemoryReceiveChannel[bytes]]:
     """Run a session, and yield a channel of its incoming payloads.
 
     With ``cancels``, the end of the session cancels the ``with`` block.
@@ -87,7 +97,7 @@ async def open_channel(
     def admit(identity: Identity) -> tuple[str, str] | None:
         return None if identity.node_key in dict(keeper.keys) else ("not_the_keeper", "this key is not the keeper's")
 
-    local = LocalEnd(genesis.hash, keypair, CLIENT, account.hex())
+    local = LocalIdentity(genesis.hash, keypair, CLIENT, account.hex())
     try:
         raw = await connect((host.strip("[]"), int(port)))
         session = await open_session(
@@ -104,5 +114,5 @@ async def open_channel(
     except (P2PLedgerError, UnicodeError) as error:
         why = (error.why or error.what) if isinstance(error, P2PLedgerError) else "the host name is invalid"
         raise KeeperDown("the keeper's service does not answer", where=address, why=why, hint=hint) from None
-    async with received(session) as payloads:
+    async with receive_payloads(session) as payloads:
         yield Channel(session, payloads)

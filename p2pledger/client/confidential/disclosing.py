@@ -20,7 +20,7 @@ from p2pledger.client.api.client import Client
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.notes import (
     MAX_APPROVALS,
-    Contents,
+    NoteContents,
     SignedTicket,
     decrypt_amount,
     prove_amount,
@@ -45,7 +45,7 @@ from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.market.confidential import NewNote, NoteLeg
 from p2pledger.primitives.responses.confidential import PoolLine
 
-_ROWS_AT_ONCE: Final = 64
+_ROWS_PER_REQUEST: Final = 64
 
 
 async def write_opening(
@@ -59,11 +59,11 @@ async def write_opening(
     """
     past = PastBlocks(client)
     height, settled = await past.transaction(transaction)
-    writer = _Writer(client, past, height, list(keypairs))
-    writer.settlements.append(await past.settlement(height, settled))
+    writer = _OpeningWriter(client, past, height, list(keypairs))
+    writer.settlements.append(await past.prove_settlement(height, settled))
     legs, made = legs_in(settled), iter(notes_of(settled))
     for asset, leg, _ in legs if writer.keypairs else ():
-        await writer.open_leg(asset, leg, list(islice(made, 2)), with_change)
+        await writer.disclose_leg(asset, leg, list(islice(made, 2)), with_change)
     if writer.keypairs and not writer.disclosures:
         hint = "If the keys were replaced after the transaction, give the old ones too"
         raise InvalidInput(
@@ -73,7 +73,7 @@ async def write_opening(
     await writer.add_tickets()
     data = OpeningFile(
         client.genesis.encode(),
-        tuple(past.turns),
+        tuple(past.validator_proofs),
         tuple(dict.fromkeys(writer.settlements)),
         tuple(writer.states),
         tuple(dict.fromkeys(writer.origins)),
@@ -83,11 +83,11 @@ async def write_opening(
     return data
 
 
-class _Writer:
+class _OpeningWriter:
     """Collects the parts of one opening file."""
 
     def __init__(self, client: Client, past: PastBlocks, height: int, keypairs: list[Keypair]) -> None:
-        self._client, self._past, self._height = client, past, height
+        self._client, self._past_blocks, self._height = client, past, height
         self._network_id = client.genesis.network_id
         self._seeds = [wallet_seed(keypair, self._network_id) for keypair in keypairs]
         self._tickets: dict[bytes, SignedTicket] = {}
@@ -97,19 +97,19 @@ class _Writer:
         self.origins: list[bytes] = []
         self.disclosures: dict[bytes, Disclosure] = {}
 
-    async def open_leg(self, asset: bytes, leg: NoteLeg, identifiers: Sequence[bytes], with_change: bool) -> None:
+    async def disclose_leg(self, asset: bytes, leg: NoteLeg, identifiers: Sequence[bytes], with_change: bool) -> None:
         version = (await self._client.view(PoolLine, "pool", asset)).statement.keys.version
         payers = set()
         for spent in leg.inputs:
-            if origin := await self._past.origin(asset, spent.note, self._height):
+            if origin := await self._past_blocks.find_note_origin(asset, spent.note, self._height):
                 note, its_leg = notes_of(origin[1])[spent.note]
-                if contents := self._read(note, (), self._viewer(asset, version, its_leg)):
+                if contents := self._decrypt_note(note, (), self._find_viewing_key(asset, version, its_leg)):
                     payers.add(contents.ticket.account)
                     self.origins.append(origin[1].encode())
                     self._disclose(Disclosure(spent.note), contents)
 
-        viewer, inputs = self._viewer(asset, version, leg), [spent.note for spent in leg.inputs]
-        read = [self._read(note, inputs, viewer) for note in leg.outputs]
+        viewer, inputs = self._find_viewing_key(asset, version, leg), [spent.note for spent in leg.inputs]
+        read = [self._decrypt_note(note, inputs, viewer) for note in leg.outputs]
         # A payer knows its payment even where the blocks of its inputs are out of reach.
         is_paid = [any(read_as_payer(note, seed, inputs) for seed in self._seeds) for note in leg.outputs]
         is_change = [
@@ -126,23 +126,23 @@ class _Writer:
             elif contents is not None:
                 self._disclose(Disclosure(identifier, b"", contents.amount, contents.blinder), contents)
 
-    def _viewer(self, asset: bytes, version: int, leg: NoteLeg) -> ViewingKey | None:
+    def _find_viewing_key(self, asset: bytes, version: int, leg: NoteLeg) -> ViewingKey | None:
         found = (ViewingKey.find(seed, asset, version, leg.regulator_key, leg.keeper_key) for seed in self._seeds)
         return next(filter(None, found), None)
 
-    def _read(self, note: NewNote, inputs: Sequence[bytes], viewer: ViewingKey | None) -> Contents | None:
+    def _decrypt_note(self, note: NewNote, inputs: Sequence[bytes], viewer: ViewingKey | None) -> NoteContents | None:
         own = (read_as_owner(note, seed) or read_as_payer(note, seed, inputs) for seed in self._seeds)
         return next(filter(None, own), None) or (read_as_viewer(note, viewer) if viewer else None)
 
-    def _disclose(self, disclosure: Disclosure, contents: Contents | None) -> None:
+    def _disclose(self, disclosure: Disclosure, contents: NoteContents | None) -> None:
         self.disclosures[disclosure.note] = disclosure
         if contents is not None:
             self._tickets[disclosure.note] = contents.ticket
 
     async def prove_rows(self, places: Iterable[tuple[int, bytes]]) -> dict[tuple[int, bytes], bytes | None]:
         wanted, rows = list(dict.fromkeys(places)), list[bytes | None]()
-        for start in range(0, len(wanted), _ROWS_AT_ONCE):
-            state, found = await self._past.rows(wanted[start : start + _ROWS_AT_ONCE])
+        for start in range(0, len(wanted), _ROWS_PER_REQUEST):
+            state, found = await self._past_blocks.prove_rows(wanted[start : start + _ROWS_PER_REQUEST])
             self.states.append(state)
             rows += found
         return dict(zip(wanted, rows, strict=True))
@@ -153,10 +153,10 @@ class _Writer:
         rows = await self.prove_rows((table, each) for each in accounts for table in (Table.ACCOUNTS, Table.OWNERS))
         await self.prove_rows((Table.PARTIES, owner_in(each, rows[Table.OWNERS, each])) for each in accounts)
         for note, ticket in self._tickets.items():
-            signed = await self._with_policy(ticket, rows[Table.ACCOUNTS, ticket.account])
+            signed = await self._prove_ticket_policy(ticket, rows[Table.ACCOUNTS, ticket.account])
             self.disclosures[note] = replace(self.disclosures[note], ticket=signed.encode())
 
-    async def _with_policy(self, ticket: SignedTicket, row: bytes | None) -> SignedTicket:
+    async def _prove_ticket_policy(self, ticket: SignedTicket, row: bytes | None) -> SignedTicket:
         """Return a ticket with its valid signatures, and add the proof of its policy if the file lacks one."""
         message, signers = ticket.message(self._network_id), ticket.signers(self._network_id)
         ticket = replace(
@@ -166,12 +166,12 @@ class _Writer:
         first = [member.policy for member in self._client.genesis.members if member.account == ticket.account]
         if not signers or any(policy.satisfied_by(signers) for policy in (*current, *first)):
             return ticket
-        if found := await self._past.policy(ticket.account, signers, self._height):
-            self.settlements.append(await self._past.settlement(*found))
+        if found := await self._past_blocks.find_policy_change(ticket.account, signers, self._height):
+            self.settlements.append(await self._past_blocks.prove_settlement(*found))
             return ticket
         # No transaction shows keys that came by a vote or a recovery. The account itself can sign again.
         for policy in current:
             own = [keypair for keypair in self.keypairs if keypair.public_key in dict(policy.keys)][:MAX_APPROVALS]
             if policy.satisfied_by(keypair.public_key for keypair in own):
-                return replace(ticket, approvals=()).signed(self._network_id, own)
+                return replace(ticket, approvals=()).with_signatures(self._network_id, own)
         return ticket

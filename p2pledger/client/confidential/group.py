@@ -2,7 +2,7 @@
 
 The core's arithmetic takes variable time, so it never sees a secret scalar. PyNaCl has no ristretto255, but each
 element has one representative in the prime-order subgroup of Ed25519, and libsodium multiplies those in constant time.
-``lift`` and ``encode`` convert public points between the two encodings.
+``decode_point`` and ``encode`` convert public points between the two encodings.
 
 Scalars are 32 bytes, little-endian and reduced. They stay bytes, because Python's integers take variable time too.
 """
@@ -21,10 +21,10 @@ from p2pledger import core
 Point = NewType("Point", bytes)
 """The Ed25519 encoding of a point of the prime-order subgroup."""
 
-plus: Final = bindings.crypto_core_ed25519_scalar_add
-minus: Final = bindings.crypto_core_ed25519_scalar_sub
-times: Final = bindings.crypto_core_ed25519_scalar_mul
-invert: Final = bindings.crypto_core_ed25519_scalar_invert
+scalar_add: Final = bindings.crypto_core_ed25519_scalar_add
+scalar_subtract: Final = bindings.crypto_core_ed25519_scalar_sub
+scalar_multiply: Final = bindings.crypto_core_ed25519_scalar_mul
+scalar_invert: Final = bindings.crypto_core_ed25519_scalar_invert
 
 
 def scalar(value: int) -> bytes:
@@ -32,9 +32,9 @@ def scalar(value: int) -> bytes:
     return (value % core.GROUP_ORDER).to_bytes(32, "little")
 
 
-def total(scalars: Iterable[bytes]) -> bytes:
+def scalar_sum(scalars: Iterable[bytes]) -> bytes:
     """Return the sum of scalars."""
-    return reduce(plus, scalars, bytes(32))
+    return reduce(scalar_add, scalars, bytes(32))
 
 
 def derive(secret: bytes, purpose: bytes, data: bytes = b"", size: int = 32) -> bytes:
@@ -48,7 +48,7 @@ def derive_scalar(secret: bytes, purpose: bytes, data: bytes = b"") -> bytes:
 
 
 @lru_cache(maxsize=64)
-def lift(element: bytes) -> Point:
+def decode_point(element: bytes) -> Point:
     """Return the point of a ristretto255 encoding. Raises ValueError if the encoding is invalid."""
     return Point(core.ristretto_to_edwards(element))
 
@@ -80,7 +80,7 @@ def multiply(factor: bytes, point: Point) -> Point:
 
 def commit(value: bytes, blinder: bytes) -> Point:
     """Return the Pedersen commitment ``value G + blinder H``."""
-    g, h = lift(generators()[0]), lift(generators()[1])
+    g, h = decode_point(generators()[0]), decode_point(generators()[1])
     # An amount may be zero, which libsodium refuses: commit to one more, and take G away.
-    shifted = Point(bindings.crypto_scalarmult_ed25519_base_noclamp(plus(value, scalar(1))))
+    shifted = Point(bindings.crypto_scalarmult_ed25519_base_noclamp(scalar_add(value, scalar(1))))
     return subtract(add(multiply(blinder, h), shifted), g)

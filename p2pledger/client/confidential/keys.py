@@ -54,7 +54,7 @@ class ViewingKey:
         """Derive the key that a party registers for an asset's pool at one version of the pool's keys."""
         context = version.to_bytes(8, "big") + asset
         secret, box_secret = group.derive_scalar(seed, b"viewing key", context), group.derive(seed, b"box key", context)
-        public = group.encode(group.multiply(group.invert(secret), group.lift(group.generators()[1])))
+        public = group.encode(group.multiply(group.scalar_invert(secret), group.decode_point(group.generators()[1])))
         return cls(public, crypto_scalarmult_base(box_secret), secret, box_secret)
 
     @classmethod
@@ -80,7 +80,7 @@ class ViewingKey:
 
         The search is baby-step giant-step, whose time depends on the value but not on the key.
         """
-        mask = group.encode(group.multiply(self.secret, group.lift(ciphertext[32:])))
+        mask = group.encode(group.multiply(self.secret, group.decode_point(ciphertext[32:])))
         return core.ristretto_log(core.ristretto_sum(ciphertext[:32], mask))
 
     def prove_zero(self, ciphertext: bytes) -> bytes:

@@ -15,7 +15,7 @@ from __future__ import annotations
 from collections.abc import Mapping, Sequence
 
 from p2pledger.client.confidential import group
-from p2pledger.client.confidential.notes import Contents, seal
+from p2pledger.client.confidential.notes import NoteContents, seal
 from p2pledger.client.confidential.proofs import prove_range, prove_validity
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.confidential import MAX_INPUTS, NoteLeg, SpentNote
@@ -23,8 +23,8 @@ from p2pledger.primitives.responses.confidential import PoolKeys
 
 
 def prove_leg(
-    inputs: Mapping[bytes, Contents],
-    outputs: Sequence[Contents],
+    inputs: Mapping[bytes, NoteContents],
+    outputs: Sequence[NoteContents],
     keys: PoolKeys,
     *,
     entering: int = 0,
@@ -60,15 +60,15 @@ def prove_leg(
         [half for contents in outputs for half in contents.halves],
         b"".join(note.low[:32] + note.high[:32] for note in notes),
     )
-    return NoteLeg(*readers, spent_notes(inputs), notes, range_proof, validity_proofs, offset_of(inputs, outputs))
+    return NoteLeg(*readers, spent_notes(inputs), notes, range_proof, validity_proofs, blinding_offset(inputs, outputs))
 
 
-def spent_notes(inputs: Mapping[bytes, Contents]) -> tuple[SpentNote, ...]:
+def spent_notes(inputs: Mapping[bytes, NoteContents]) -> tuple[SpentNote, ...]:
     """Return the public descriptions of a leg's input notes, sorted by identifier."""
     return tuple(SpentNote(note, inputs[note].ticket.key, inputs[note].commitment) for note in sorted(inputs))
 
 
-def offset_of(inputs: Mapping[bytes, Contents], outputs: Sequence[Contents]) -> bytes:
+def blinding_offset(inputs: Mapping[bytes, NoteContents], outputs: Sequence[NoteContents]) -> bytes:
     """Return the blinders of the outputs minus those of the inputs."""
-    made, spent = (group.total(note.blinder for note in notes) for notes in (outputs, inputs.values()))
-    return group.minus(made, spent)
+    made, spent = (group.scalar_sum(note.blinder for note in notes) for notes in (outputs, inputs.values()))
+    return group.scalar_subtract(made, spent)

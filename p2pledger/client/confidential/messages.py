@@ -40,10 +40,10 @@ MAX_RESPONSE_BYTES: Final = 262_144
 MAX_TICKETS: Final = 32
 """The most tickets that a keeper holds for one account."""
 MAX_LISTED_NOTES: Final = 128
-MAX_FORMER: Final = 32
+MAX_EARLIER_MARKERS: Final = 32
 REFERENCE_BYTES: Final = 16
 """The length of the first part of a payment's marker, which is derived from the payment's reference."""
-VALID_MS: Final = 60_000
+VALIDITY_MS: Final = 60_000
 """How long a signed leg stays valid."""
 
 _Reply = TypeVar("_Reply", bound=Reply)
@@ -93,7 +93,7 @@ class Begin(Reply):
 
     asset: AssetName
     marker: Digest
-    former: Annotated[tuple[Digest, ...], within(0, MAX_FORMER)]
+    former: Annotated[tuple[Digest, ...], within(0, MAX_EARLIER_MARKERS)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -205,7 +205,7 @@ class _Refusal(Reply):
 
 
 Request: TypeAlias = Begin | Lodge | TicketFor | Settle | Meet | Offer | Cosign | Sign
-_REQUESTS: Final[dict[str, type[Request]]] = {
+_REQUEST_TYPES: Final[dict[str, type[Request]]] = {
     kind.__name__: kind for kind in (Begin, Lodge, TicketFor, Settle, Meet, Offer, Cosign, Sign)
 }
 
@@ -230,7 +230,7 @@ def encode_request(request: Request) -> bytes:
 def decode_request(payload: bytes) -> Request:
     """Decode a wallet's request. Raises PeerFault."""
     fields = Fields(decode(payload, limit_bytes=MAX_REQUEST_BYTES, what="request"), what="request", count=2)
-    if (kind := _REQUESTS.get(fields.text("name", most=32))) is None:
+    if (kind := _REQUEST_TYPES.get(fields.text("name", most=32))) is None:
         raise PeerFault("the keeper does not know this request", code="unknown_request")
     return _read(kind, fields.value())
 

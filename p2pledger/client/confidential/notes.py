@@ -27,7 +27,7 @@ from nacl.exceptions import CryptoError
 from p2pledger import core
 from p2pledger.client.confidential import group
 from p2pledger.client.confidential.keys import ViewingKey
-from p2pledger.client.confidential.proofs import HALF_BITS, Half, encrypt
+from p2pledger.client.confidential.proofs import HALF_BITS, HalfAmountWitness, encrypt
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.hashing import TICKET_SIGN_TAG
@@ -40,10 +40,10 @@ MAX_APPROVALS: Final = 4
 """The maximum number of ticket signatures that fit in a note's encrypted box."""
 
 _SEALED_BYTES: Final = 80
-_BODY_AT: Final = 3 * _SEALED_BYTES
+_BODY_OFFSET: Final = 3 * _SEALED_BYTES
 _APPROVAL_BYTES: Final = 96
 _NONCE: Final = bytes(24)  # Each body has a key of its own: see ``_body_key``.
-_SHIFT: Final = group.scalar(1 << HALF_BITS)
+_HIGH_HALF_FACTOR: Final = group.scalar(1 << HALF_BITS)
 _MAX_ENCODED_BYTES: Final = 1_024
 
 
@@ -70,7 +70,7 @@ class SignedTicket:
         """Return the message that the account's keys sign."""
         return TICKET_SIGN_TAG + network_id + self.digest + self.reader
 
-    def signed(self, network_id: bytes, keypairs: Iterable[Keypair]) -> SignedTicket:
+    def with_signatures(self, network_id: bytes, keypairs: Iterable[Keypair]) -> SignedTicket:
         """Return the ticket with these keys' signatures added. Raises InvalidInput ``too_many_signers``."""
         message = self.message(network_id)
         approvals = dict(self.approvals) | {keypair.public_key: keypair.sign(message) for keypair in keypairs}
@@ -109,18 +109,18 @@ def new_ticket(seed: bytes, account: bytes, salt: bytes = b"") -> SignedTicket:
     if len(salt) != 32:
         raise ValueError(f"the salt of a ticket must have 32 bytes, not {len(salt)}")
     reader = bindings.crypto_scalarmult_base(_reader_secret(seed))
-    return SignedTicket(account, _one_time(seed, account, salt).public_key, salt, reader)
+    return SignedTicket(account, _derive_one_time_key(seed, account, salt).public_key, salt, reader)
 
 
 def note_keypair(seed: bytes, ticket: SignedTicket) -> Keypair:
     """Return the one-time key of a wallet's ticket. Raises InvalidInput ``bad_ticket`` for another wallet's."""
-    keypair = _one_time(seed, ticket.account, ticket.salt)
+    keypair = _derive_one_time_key(seed, ticket.account, ticket.salt)
     if keypair.public_key != ticket.key:
         raise InvalidInput("the ticket belongs to another wallet", code="bad_ticket")
     return keypair
 
 
-def _one_time(seed: bytes, account: bytes, salt: bytes) -> Keypair:
+def _derive_one_time_key(seed: bytes, account: bytes, salt: bytes) -> Keypair:
     # The account counts too: else a payer could name the payee's key beside its own account, and withdraw the note.
     return Keypair.from_seed(group.derive(seed, b"note key", account + salt))
 
@@ -134,7 +134,7 @@ def _reader_secret(seed: bytes) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class Contents:
+class NoteContents:
     """Everything that is secret about a note. Knowing it reveals the note, but gives no power to spend it."""
 
     ticket: SignedTicket
@@ -142,14 +142,14 @@ class Contents:
     secret: bytes = field(repr=False)
 
     @classmethod
-    def new(cls, ticket: SignedTicket, amount: int) -> Contents:
+    def new(cls, ticket: SignedTicket, amount: int) -> NoteContents:
         """Return the contents of a new note. Raises InvalidInput ``bad_amount`` outside 0 to 2^64 - 1."""
         if not 0 <= amount < 1 << 2 * HALF_BITS:
             raise InvalidInput(f"a note must hold 0 to 2^64 - 1 units, not {amount}", code="bad_amount")
         return cls(ticket, amount, secrets.token_bytes(32))
 
     @classmethod
-    def paid(cls, ticket: SignedTicket, amount: int, seed: bytes, inputs: Iterable[bytes]) -> Contents:
+    def for_payment(cls, ticket: SignedTicket, amount: int, seed: bytes, inputs: Iterable[bytes]) -> NoteContents:
         """Like ``new``, for a note that the wallet of ``seed`` pays to another from the notes with these identifiers.
 
         The payer can derive the secret again, and so prove the payment later without having stored anything.
@@ -158,20 +158,20 @@ class Contents:
         return replace(contents, secret=_payers_secret(seed, ticket.digest, spent)) if spent else contents
 
     @property
-    def halves(self) -> tuple[Half, Half]:
+    def halves(self) -> tuple[HalfAmountWitness, HalfAmountWitness]:
         """The low and the high half of the amount, with their blinders."""
         high, low = divmod(self.amount, 1 << HALF_BITS)
         context = self.amount.to_bytes(8, "big") + _approval_bytes(self.ticket)
         return (
-            Half(low, group.derive_scalar(self.secret, b"low blinder", context)),
-            Half(high, group.derive_scalar(self.secret, b"high blinder", context)),
+            HalfAmountWitness(low, group.derive_scalar(self.secret, b"low blinder", context)),
+            HalfAmountWitness(high, group.derive_scalar(self.secret, b"high blinder", context)),
         )
 
     @property
     def blinder(self) -> bytes:
         """The blinder of the note's commitment."""
         low, high = self.halves
-        return group.plus(low.blinder, group.times(_SHIFT, high.blinder))
+        return group.scalar_add(low.blinder, group.scalar_multiply(_HIGH_HALF_FACTOR, high.blinder))
 
     @property
     def commitment(self) -> bytes:
@@ -181,14 +181,14 @@ class Contents:
         return encode((1, self.ticket.encode(), self.amount, self.secret))
 
     @classmethod
-    def decode(cls, data: bytes) -> Contents:
+    def decode(cls, data: bytes) -> NoteContents:
         """Decode a note's contents. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
         fields = Fields(decode(data, limit_bytes=_MAX_ENCODED_BYTES, what="note"), what="note", count=4, version=1)
         ticket = SignedTicket.decode(fields.binary("ticket"))
         return cls(ticket, fields.integer("amount", most=2**64 - 1), fields.binary("secret", 32))
 
 
-def seal(contents: Contents, keys: PoolKeys) -> NewNote:
+def seal(contents: NoteContents, keys: PoolKeys) -> NewNote:
     """Return the note with these contents. Raises InvalidInput ``bad_key`` if a reader's key is no public key."""
     ticket, secret = contents.ticket, contents.secret
     body = ticket.account + ticket.salt + ticket.reader + contents.amount.to_bytes(8, "big")
@@ -196,7 +196,7 @@ def seal(contents: Contents, keys: PoolKeys) -> NewNote:
     try:
         low, high = (encrypt(half, (keys.regulator_key, keys.keeper_key)) for half in contents.halves)
         readers = (ticket.reader, keys.regulator_box_key, keys.keeper_box_key)
-        box = b"".join(_sealed(secret, place, reader) for place, reader in enumerate(readers))
+        box = b"".join(_seal_secret(secret, place, reader) for place, reader in enumerate(readers))
     except (CryptoError, ValueError):
         raise InvalidInput("a key of the note's owner, keeper or regulator is not valid", code="bad_key") from None
     box += bindings.crypto_secretbox(body, _NONCE, _body_key(secret, ticket.digest, low, box))
@@ -216,14 +216,14 @@ def _body_key(secret: bytes, ticket: bytes, low: bytes, box: bytes) -> bytes:
     return group.derive(secret, b"body", ticket + low[:32] + box[:32])
 
 
-def _sealed(secret: bytes, place: int, reader: bytes) -> bytes:
+def _seal_secret(secret: bytes, place: int, reader: bytes) -> bytes:
     """Encrypt a secret as ``crypto_box_seal`` does, but with an ephemeral key that is derived instead of random."""
     ephemeral = group.derive(secret, b"ephemeral", bytes([place]) + reader)
     public = bindings.crypto_scalarmult_base(ephemeral)
     return public + bindings.crypto_box(secret, blake2b(public + reader, digest_size=24).digest(), reader, ephemeral)
 
 
-def check_note(note: NewNote, contents: Contents, keys: PoolKeys) -> None:
+def check_note(note: NewNote, contents: NoteContents, keys: PoolKeys) -> None:
     """Raise InvalidInput ``bad_note`` unless the key, ticket, ciphertexts and all three boxes match the contents.
 
     Receiver and keeper call this before they sign.
@@ -238,26 +238,29 @@ def check_note(note: NewNote, contents: Contents, keys: PoolKeys) -> None:
             raise InvalidInput(f"the note's {name} does not match its contents", code="bad_note")
 
 
-def read_as_owner(note: NewNote, seed: bytes) -> Contents | None:
+def read_as_owner(note: NewNote, seed: bytes) -> NoteContents | None:
     """Return the contents of a note that a wallet can spend, or None. The other readers' boxes do not matter."""
     secret = _reader_secret(seed)
-    contents = _read(note, 0, bindings.crypto_scalarmult_base(secret), secret)
-    if contents is None or _one_time(seed, contents.ticket.account, contents.ticket.salt).public_key != note.key:
+    contents = _decrypt_note(note, 0, bindings.crypto_scalarmult_base(secret), secret)
+    if (
+        contents is None
+        or _derive_one_time_key(seed, contents.ticket.account, contents.ticket.salt).public_key != note.key
+    ):
         return None
     return contents
 
 
-def read_as_payer(note: NewNote, seed: bytes, inputs: Iterable[bytes]) -> Contents | None:
-    """Return the contents of a note that a wallet made by ``Contents.paid``, or None."""
+def read_as_payer(note: NewNote, seed: bytes, inputs: Iterable[bytes]) -> NoteContents | None:
+    """Return the contents of a note that a wallet made by ``NoteContents.for_payment``, or None."""
     return _read_body(note, _payers_secret(seed, note.ticket, inputs))
 
 
-def read_as_viewer(note: NewNote, key: ViewingKey) -> Contents | None:
+def read_as_viewer(note: NewNote, key: ViewingKey) -> NoteContents | None:
     """Decrypt a note as its regulator or keeper. Return None if the box is inconsistent, or sealed to other keys."""
-    return _read(note, 1, key.box_key, key.box_secret) or _read(note, 2, key.box_key, key.box_secret)
+    return _decrypt_note(note, 1, key.box_key, key.box_secret) or _decrypt_note(note, 2, key.box_key, key.box_secret)
 
 
-def _read(note: NewNote, place: int, public: bytes, private: bytes) -> Contents | None:
+def _decrypt_note(note: NewNote, place: int, public: bytes, private: bytes) -> NoteContents | None:
     try:
         sealed = note.box[place * _SEALED_BYTES : (place + 1) * _SEALED_BYTES]
         return _read_body(note, bindings.crypto_box_seal_open(sealed, public, private))
@@ -265,11 +268,11 @@ def _read(note: NewNote, place: int, public: bytes, private: bytes) -> Contents 
         return None
 
 
-def _read_body(note: NewNote, secret: bytes) -> Contents | None:
+def _read_body(note: NewNote, secret: bytes) -> NoteContents | None:
     """Open the body of a box, and compare it with the note's ticket hash and commitment."""
     try:
         key = _body_key(secret, note.ticket, note.low, note.box)
-        body = bindings.crypto_secretbox_open(note.box[_BODY_AT:], _NONCE, key)
+        body = bindings.crypto_secretbox_open(note.box[_BODY_OFFSET:], _NONCE, key)
     except CryptoError:
         return None
     account, salt, reader, amount, count, rest = (
@@ -282,7 +285,9 @@ def _read_body(note: NewNote, secret: bytes) -> Contents | None:
     )
     starts = range(0, min(count, MAX_APPROVALS) * _APPROVAL_BYTES, _APPROVAL_BYTES)
     approvals = tuple((rest[at : at + 32], rest[at + 32 : at + _APPROVAL_BYTES]) for at in starts)
-    contents = Contents(SignedTicket(account, note.key, salt, reader, approvals), int.from_bytes(amount, "big"), secret)
+    contents = NoteContents(
+        SignedTicket(account, note.key, salt, reader, approvals), int.from_bytes(amount, "big"), secret
+    )
     if contents.ticket.digest != note.ticket or 0 in core.ristretto_valid(note.low[:32] + note.high[:32]):
         return None
     return contents if contents.commitment == commitment_of(note) else None
@@ -290,14 +295,16 @@ def _read_body(note: NewNote, secret: bytes) -> Contents | None:
 
 def commitment_of(note: NewNote) -> bytes:
     """Return the commitment to a note's whole amount."""
-    return _joined(note, 0)
+    return _combine_halves(note, 0)
 
 
-def _joined(note: NewNote, at: int) -> bytes:
-    return core.ristretto_multiply(group.scalar(1) + _SHIFT, note.low[at : at + 32] + note.high[at : at + 32])
+def _combine_halves(note: NewNote, at: int) -> bytes:
+    return core.ristretto_multiply(
+        group.scalar(1) + _HIGH_HALF_FACTOR, note.low[at : at + 32] + note.high[at : at + 32]
+    )
 
 
-def _handle_at(key: bytes, keys: PoolKeys | NoteLeg) -> int:
+def _handle_offset(key: bytes, keys: PoolKeys | NoteLeg) -> int:
     if key not in (keys.regulator_key, keys.keeper_key):
         raise InvalidInput("the note is not encrypted under this viewing key", code="wrong_key")
     return 32 if key == keys.regulator_key else 64
@@ -308,7 +315,7 @@ def decrypt_amount(note: NewNote, key: ViewingKey, keys: PoolKeys | NoteLeg) -> 
 
     Raises InvalidInput ``wrong_key``, or ``bad_note`` for a note that the ledger would refuse.
     """
-    at = _handle_at(key.public, keys)
+    at = _handle_offset(key.public, keys)
     low, high = (key.decrypt(half[:32] + half[at : at + 32]) for half in (note.low, note.high))
     if low is None or high is None:
         raise InvalidInput("the note does not decrypt to a valid amount", code="bad_note")
@@ -318,7 +325,7 @@ def decrypt_amount(note: NewNote, key: ViewingKey, keys: PoolKeys | NoteLeg) -> 
 def zero_statement(note: NewNote, amount: int, key: bytes, keys: PoolKeys | NoteLeg) -> bytes:
     """Return the statement that a note minus an amount encrypts zero: key, commitment and handle."""
     rest = core.ristretto_sum(commitment_of(note), core.ristretto_multiply(b"", b"", group.scalar(amount)))
-    return key + rest + _joined(note, _handle_at(key, keys))
+    return key + rest + _combine_halves(note, _handle_offset(key, keys))
 
 
 def prove_amount(note: NewNote, amount: int, key: ViewingKey, keys: PoolKeys | NoteLeg) -> bytes:

@@ -20,7 +20,14 @@ from typing import Final
 from p2pledger import core
 from p2pledger.client.confidential.notes import SignedTicket, commitment_of, zero_statement
 from p2pledger.engine.ledger import proofs
-from p2pledger.engine.ledger.finality import MAX_FINALITY_BYTES, Finality, FinalityProof, Trusted, Turn, check_finality
+from p2pledger.engine.ledger.finality import (
+    MAX_FINALITY_BYTES,
+    Finality,
+    FinalityProof,
+    TrustedGenesis,
+    ValidatorSetProof,
+    check_finality,
+)
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Account, Asset, Party, Table
 from p2pledger.market.conditions.parties import Owner
@@ -32,11 +39,11 @@ from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.confidential import LegOperation, NewNote, NoteLeg, net_units, note_id
 from p2pledger.primitives.market.governance import PortAccount
-from p2pledger.primitives.names import account_opened, asset_text
+from p2pledger.primitives.names import asset_text, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 
-_KIND: Final = "opening"
+_FILE_KIND: Final = "opening"
 _MAX_PARTS: Final = 256
 _MAX_ITEMS: Final = 100_000
 
@@ -120,7 +127,7 @@ class OpeningFile:
     """The file with its parts still encoded. ``check_opening`` verifies it."""
 
     genesis: bytes
-    turns: tuple[Turn, ...]
+    turns: tuple[ValidatorSetProof, ...]
     settlements: tuple[Settlement, ...]
     """The settlement proofs: first of the opened transaction, then of transactions that set former signing policies."""
     states: tuple[StateRows, ...]
@@ -136,25 +143,27 @@ class OpeningFile:
         states = [(state.header, state.certificate, state.proofs) for state in self.states]
         disclosures = [(each.note, each.ticket, each.amount, each.evidence) for each in self.disclosures]
         turns = [turn.values() for turn in self.turns]
-        return encode((1, _KIND, self.genesis, turns, settlements, states, self.origins, disclosures))
+        return encode((1, _FILE_KIND, self.genesis, turns, settlements, states, self.origins, disclosures))
 
     @classmethod
     def decode(cls, data: bytes) -> OpeningFile:
         """Decode an opening file. Raises PeerFault ``malformed``, ``too_large`` or ``unknown_version``."""
-        fields = Fields(decode(data, limit_bytes=MAX_FINALITY_BYTES, what=_KIND), what=_KIND, count=8, version=1)
-        if fields.text("kind", most=16) != _KIND:
+        fields = Fields(
+            decode(data, limit_bytes=MAX_FINALITY_BYTES, what=_FILE_KIND), what=_FILE_KIND, count=8, version=1
+        )
+        if fields.text("kind", most=16) != _FILE_KIND:
             raise PeerFault("the file is not an opening (a disclosure of a confidential transaction)", code="malformed")
         return cls(
             fields.binary("genesis"),
-            tuple(map(Turn.of, fields.array("turns", most=_MAX_ITEMS))),
-            tuple(map(_settlement, fields.array("settlements", most=_MAX_PARTS))),
-            tuple(map(_state_rows, fields.array("states", most=_MAX_PARTS))),
+            tuple(map(ValidatorSetProof.of, fields.array("turns", most=_MAX_ITEMS))),
+            tuple(map(_decode_settlement, fields.array("settlements", most=_MAX_PARTS))),
+            tuple(map(_decode_state_rows, fields.array("states", most=_MAX_PARTS))),
             fields.binaries("origins", most=_MAX_PARTS),
-            tuple(map(_disclosure, fields.array("disclosures", most=_MAX_ITEMS))),
+            tuple(map(_decode_disclosure, fields.array("disclosures", most=_MAX_ITEMS))),
         )
 
 
-def _settlement(values: Value) -> Settlement:
+def _decode_settlement(values: Value) -> Settlement:
     fields = Fields(values, what="settlement", count=7)
     return Settlement(
         fields.binary("body"),
@@ -167,12 +176,12 @@ def _settlement(values: Value) -> Settlement:
     )
 
 
-def _state_rows(values: Value) -> StateRows:
+def _decode_state_rows(values: Value) -> StateRows:
     fields = Fields(values, what="state", count=3)
     return StateRows(fields.binary("header"), fields.binary("certificate"), fields.binaries("proofs", most=64))
 
 
-def _disclosure(values: Value) -> Disclosure:
+def _decode_disclosure(values: Value) -> Disclosure:
     fields = Fields(values, what="disclosure", count=4)
     note, ticket = fields.binary("note", 32), fields.binary("ticket")
     return Disclosure(note, ticket, fields.integer("amount", most=2**64 - 1), fields.binary("evidence", most=128))
@@ -196,36 +205,36 @@ def policies_set_by(transaction: Transaction) -> Iterator[tuple[bytes, Policy]]:
     """Yield each account with the policy that a transaction gives it as it settles."""
     for operation in transaction.operations:
         if isinstance(operation, Open):
-            yield account_opened(operation.opener, operation.salt, operation.policy.values()), operation.policy
+            yield opened_account_id(operation.opener, operation.salt, operation.policy.values()), operation.policy
         elif isinstance(operation, SetPolicy | PortAccount):
             yield operation.account, operation.policy
 
 
-def check_opening(data: bytes, genesis_hash: Trusted = None) -> Opening:
+def check_opening(data: bytes, genesis_hash: TrustedGenesis = None) -> Opening:
     """Return what a file proves. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raises PeerFault with a code of ``check_finality``, or ``not_settled``, ``wrong_subject``, ``invalid_proof``,
     ``bad_ticket`` or ``bad_amount``.
     """
     file = OpeningFile.decode(data)
-    settled = [_settled(file, settlement, genesis_hash) for settlement in file.settlements]
+    settled = [_verify_settlement(file, settlement, genesis_hash) for settlement in file.settlements]
     if not settled or not (legs := legs_in(settled[0][0])):
         raise PeerFault("the file holds no confidential transaction", code="wrong_subject")
     transaction, header, finality = settled[0]
     if any(verdict is not Reason.OK for verdict in verify_legs([(leg, net) for _, leg, net in legs])):
         raise PeerFault("the proofs of a leg are not valid", code="invalid_proof")
 
-    facts = _Facts(file, genesis_hash, [each for each, _, _ in settled])
+    facts = _ProvenState(file, genesis_hash, [each for each, _, _ in settled])
     made = notes_of(transaction)
-    known = {note: found for body in file.origins for note, found in notes_of(_transaction(body)).items()}
+    known = {note: found for body in file.origins for note, found in notes_of(_decode_transaction(body)).items()}
     notes = {spent.note: known[spent.note] for _, leg, _ in legs for spent in leg.inputs if spent.note in known} | made
     opened: dict[bytes, OpenedNote] = {}
     for disclosure in file.disclosures:
         if disclosure.note not in notes or disclosure.note in opened:
             raise PeerFault("a disclosed note is repeated, or is not part of the transaction", code="wrong_subject")
-        opened[disclosure.note] = _opened(disclosure, *notes[disclosure.note], facts)
+        opened[disclosure.note] = _verify_disclosure(disclosure, *notes[disclosure.note], facts)
 
-    def shown(identifiers: Sequence[bytes]) -> tuple[OpenedNote, ...]:
+    def opened_notes(identifiers: Sequence[bytes]) -> tuple[OpenedNote, ...]:
         return tuple(opened.get(note, OpenedNote(note)) for note in identifiers)
 
     outputs = list(made)
@@ -234,25 +243,29 @@ def check_opening(data: bytes, genesis_hash: Trusted = None) -> Opening:
             asset,
             facts.decimals_of(asset),
             net,
-            shown([spent.note for spent in leg.inputs]),
-            shown(outputs[2 * number : 2 * number + 2]),
+            opened_notes([spent.note for spent in leg.inputs]),
+            opened_notes(outputs[2 * number : 2 * number + 2]),
         )
         for number, (asset, leg, net) in enumerate(legs)
     )
     return Opening(transaction.id, header.height, header.time_ms, lines, finality)
 
 
-def _transaction(body: bytes) -> Transaction:
+def _decode_transaction(body: bytes) -> Transaction:
     return Transaction.read(decode(body, limit_bytes=len(body), what="transaction"))
 
 
-def _final(file: OpeningFile, headers: tuple[bytes, ...], certificate: bytes, trusted: Trusted) -> Finality:
+def _verify_finality(
+    file: OpeningFile, headers: tuple[bytes, ...], certificate: bytes, trusted: TrustedGenesis
+) -> Finality:
     return check_finality(FinalityProof(file.genesis, file.turns, headers, certificate).encode(), trusted)
 
 
-def _settled(file: OpeningFile, part: Settlement, trusted: Trusted) -> tuple[Transaction, Header, Finality]:
-    finality = _final(file, part.headers, part.certificate, trusted)
-    transaction = _transaction(part.body)
+def _verify_settlement(
+    file: OpeningFile, part: Settlement, trusted: TrustedGenesis
+) -> tuple[Transaction, Header, Finality]:
+    finality = _verify_finality(file, part.headers, part.certificate, trusted)
+    transaction = _decode_transaction(part.body)
     header = Header.of(decode(part.header, limit_bytes=len(part.header), what="header"))
     if header.id != finality.header.parent:
         raise PeerFault(
@@ -264,10 +277,10 @@ def _settled(file: OpeningFile, part: Settlement, trusted: Trusted) -> tuple[Tra
     return transaction, header, finality
 
 
-class _Facts:
+class _ProvenState:
     """The decimals, names and policies that a file proves."""
 
-    def __init__(self, file: OpeningFile, trusted: Trusted, settled: Sequence[Transaction]) -> None:
+    def __init__(self, file: OpeningFile, trusted: TrustedGenesis, settled: Sequence[Transaction]) -> None:
         genesis = Genesis.decode(file.genesis)
         self.network_id = genesis.network_id
         self._decimals: dict[bytes, int] = {}
@@ -276,15 +289,15 @@ class _Facts:
         self._policies = [(member.account, member.policy) for member in genesis.members]
         self._policies += [each for transaction in settled for each in policies_set_by(transaction)]
         for state in file.states:
-            root = _final(file, (state.header,), state.certificate, trusted).header.parent_state_root
+            root = _verify_finality(file, (state.header,), state.certificate, trusted).header.parent_state_root
             for table, key, row in (proofs.verify(root, proof) for proof in state.proofs):
                 try:
                     if row is not None:
-                        self._learn(table, key, row)
+                        self._add_row(table, key, row)
                 except (AssertionError, TypeError, ValueError):  # The row of an unknown network may be anything.
                     raise PeerFault(f"a row of {Table(table).name} cannot be read", code="malformed") from None
 
-    def _learn(self, table: int, key: bytes, row: bytes) -> None:
+    def _add_row(self, table: int, key: bytes, row: bytes) -> None:
         if table == Table.ASSETS:
             self._decimals[key] = range(19).index(Asset.decode(row).decimals)
         elif table == Table.ACCOUNTS:
@@ -308,7 +321,7 @@ class _Facts:
         return any(policy.satisfied_by(signers) for holder, policy in self._policies if holder == account)
 
 
-def _opened(disclosure: Disclosure, note: NewNote, leg: NoteLeg, facts: _Facts) -> OpenedNote:
+def _verify_disclosure(disclosure: Disclosure, note: NewNote, leg: NoteLeg, facts: _ProvenState) -> OpenedNote:
     name, amount = disclosure.note.hex()[:8], disclosure.amount if disclosure.evidence else None
     if (disclosure.evidence or disclosure.amount) and not _proves_amount(disclosure, note, leg):
         raise PeerFault(f"note {name} is not proved to hold {disclosure.amount} units", code="bad_amount")

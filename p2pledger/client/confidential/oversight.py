@@ -36,7 +36,7 @@ class RegisterEntry:
         return b"" if self.ticket is None else self.ticket.account
 
 
-async def next_key(client: Client, asset: bytes, reader: bytes, keypairs: Sequence[Keypair]) -> PoolKey:
+async def next_pool_key(client: Client, asset: bytes, reader: bytes, keypairs: Sequence[Keypair]) -> PoolKey:
     """Return a keeper's or regulator's key for the next version of a pool's keys. Raises InvalidInput ``no_key``."""
     _, pools = await all_pools(client)
     keypair = signing_keys(Policy.decode((await client.party(reader)).policy), keypairs, reader)[0]
@@ -73,7 +73,7 @@ async def read_register(
     return entries
 
 
-def seizures(
+def build_seizure_orders(
     asset: bytes,
     entries: Sequence[RegisterEntry],
     units: int,

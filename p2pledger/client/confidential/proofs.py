@@ -26,34 +26,36 @@ from p2pledger.client.confidential.group import (
     Point,
     add,
     commit,
+    decode_point,
     derive,
     derive_scalar,
     encode,
     generators,
-    invert,
-    lift,
     multiply,
-    plus,
     scalar,
-    times,
-    total,
+    scalar_add,
+    scalar_invert,
+    scalar_multiply,
+    scalar_sum,
 )
 
 HALF_BITS: Final = 32
-_BITS: Final = 4 * HALF_BITS
+_RANGE_PROOF_BITS: Final = 4 * HALF_BITS
 
 
 @dataclass(frozen=True, slots=True)
-class Half:
+class HalfAmountWitness:
     """The witness of one ciphertext: a value below 2^32 and its blinder."""
 
     value: int = field(repr=False)
     blinder: bytes = field(repr=False)
 
 
-def encrypt(half: Half, keys: Sequence[bytes]) -> bytes:
+def encrypt(half: HalfAmountWitness, keys: Sequence[bytes]) -> bytes:
     """Return the commitment, followed by one handle for each key."""
-    return encode(commit(scalar(half.value), half.blinder), *(multiply(half.blinder, lift(key)) for key in keys))
+    return encode(
+        commit(scalar(half.value), half.blinder), *(multiply(half.blinder, decode_point(key)) for key in keys)
+    )
 
 
 def prove_key(secret: bytes, key: bytes) -> bytes:
@@ -62,8 +64,8 @@ def prove_key(secret: bytes, key: bytes) -> bytes:
     transcript.append(b"pubkey", key)
     transcript.append(b"dom-sep", b"pubkey-proof")
     nonce = derive_scalar(secret, b"key proof", key)
-    announced = _announce(transcript, Y=multiply(nonce, _h()))
-    return announced + plus(times(scalar(transcript.challenge(b"c")), invert(secret)), nonce)
+    announced = _append_points(transcript, Y=multiply(nonce, _blinding_generator()))
+    return announced + scalar_add(scalar_multiply(scalar(transcript.challenge(b"c")), scalar_invert(secret)), nonce)
 
 
 def prove_zero(secret: bytes, key: bytes, ciphertext: bytes) -> bytes:
@@ -73,11 +75,13 @@ def prove_zero(secret: bytes, key: bytes, ciphertext: bytes) -> bytes:
     transcript.append(b"ciphertext", ciphertext)
     transcript.append(b"dom-sep", b"zero-ciphertext-proof")
     nonce = derive_scalar(secret, b"zero proof", key + ciphertext)
-    announced = _announce(transcript, Y_P=multiply(nonce, lift(key)), Y_D=multiply(nonce, lift(ciphertext[32:])))
-    return announced + plus(times(scalar(transcript.challenge(b"c")), secret), nonce)
+    announced = _append_points(
+        transcript, Y_P=multiply(nonce, decode_point(key)), Y_D=multiply(nonce, decode_point(ciphertext[32:]))
+    )
+    return announced + scalar_add(scalar_multiply(scalar(transcript.challenge(b"c")), secret), nonce)
 
 
-def prove_validity(halves: Sequence[Half], ciphertexts: Sequence[bytes], keys: Sequence[bytes]) -> bytes:
+def prove_validity(halves: Sequence[HalfAmountWitness], ciphertexts: Sequence[bytes], keys: Sequence[bytes]) -> bytes:
     """Prove that the holders of both keys can decrypt a low and a high half (160 bytes)."""
     low, high = halves
     handles = len(keys).to_bytes(8, "little")
@@ -94,16 +98,19 @@ def prove_validity(halves: Sequence[Half], ciphertexts: Sequence[bytes], keys: S
 
     seed = _nonce_seed(b"validity proof", halves, b"".join((*keys, *ciphertexts)))
     y_r, y_x = derive_scalar(seed, b"blinder"), derive_scalar(seed, b"value")
-    announced = _announce(
-        transcript, Y_0=commit(y_x, y_r), Y_1=multiply(y_r, lift(keys[0])), Y_2=multiply(y_r, lift(keys[1]))
+    announced = _append_points(
+        transcript,
+        Y_0=commit(y_x, y_r),
+        Y_1=multiply(y_r, decode_point(keys[0])),
+        Y_2=multiply(y_r, decode_point(keys[1])),
     )
     c = scalar(transcript.challenge(b"c"))
-    blinder = plus(low.blinder, times(t, high.blinder))
-    value = plus(scalar(low.value), times(t, scalar(high.value)))
-    return announced + plus(times(c, blinder), y_r) + plus(times(c, value), y_x)
+    blinder = scalar_add(low.blinder, scalar_multiply(t, high.blinder))
+    value = scalar_add(scalar(low.value), scalar_multiply(t, scalar(high.value)))
+    return announced + scalar_add(scalar_multiply(c, blinder), y_r) + scalar_add(scalar_multiply(c, value), y_x)
 
 
-def prove_range(halves: Sequence[Half], commitments: bytes) -> bytes:
+def prove_range(halves: Sequence[HalfAmountWitness], commitments: bytes) -> bytes:
     """Prove that four commitments hold values below 2^32 (736 bytes). Names are those of the paper.
 
     Its linear-size protocol publishes the masked vectors l and r, so the core may handle them in variable time.
@@ -113,37 +120,39 @@ def prove_range(halves: Sequence[Half], commitments: bytes) -> bytes:
     transcript.append(b"commitments", statement[:-8])
     transcript.append(b"bit-lengths", statement[-8:])
     transcript.append(b"dom-sep", b"range-proof")
-    transcript.append(b"n", _BITS.to_bytes(8, "little"))
+    transcript.append(b"n", _RANGE_PROOF_BITS.to_bytes(8, "little"))
 
     seed = _nonce_seed(b"range proof", halves, statement)
     alpha, rho, tau_1, tau_2 = (derive_scalar(seed, name) for name in (b"alpha", b"rho", b"tau 1", b"tau 2"))
-    s_l, s_r = ([derive_scalar(seed, name, bytes([i])) for i in range(_BITS)] for name in (b"s_L", b"s_R"))
+    s_l, s_r = ([derive_scalar(seed, name, bytes([i])) for i in range(_RANGE_PROOF_BITS)] for name in (b"s_L", b"s_R"))
     bits = [half.value >> k & 1 for half in halves for k in range(HALF_BITS)]
-    by_bit, bases = _bases()
-    a = reduce(add, (pair[bit] for pair, bit in zip(by_bit, bits, strict=True)), multiply(alpha, _h()))
-    s = reduce(add, map(multiply, s_l + s_r, bases), multiply(rho, _h()))
-    proof = _announce(transcript, A=a, S=s)
+    by_bit, bases = _range_proof_bases()
+    a = reduce(add, (pair[bit] for pair, bit in zip(by_bit, bits, strict=True)), multiply(alpha, _blinding_generator()))
+    s = reduce(add, map(multiply, s_l + s_r, bases), multiply(rho, _blinding_generator()))
+    proof = _append_points(transcript, A=a, S=s)
     y, z = transcript.challenge(b"y"), transcript.challenge(b"z")
 
     order = core.GROUP_ORDER
-    y_powers = [pow(y, i, order) for i in range(_BITS)]
+    y_powers = [pow(y, i, order) for i in range(_RANGE_PROOF_BITS)]
     z_powers = [pow(z, 2 + j, order) for j in range(len(halves))]
     weights = [power << k for power in z_powers for k in range(HALF_BITS)]
     # l(X) = l_0 + s_L X and r(X) = r_0 + r_1 X. Both values of a bit are worked out, and the bit only selects.
     l_0 = [(scalar(-z), scalar(1 - z))[bit] for bit in bits]
     r_0 = [(scalar(p * (z - 1) + w), scalar(p * z + w))[bit] for bit, p, w in zip(bits, y_powers, weights, strict=True)]
-    r_1 = list(map(times, s_r, map(scalar, y_powers)))
-    t_1, t_2 = total(map(times, l_0 + s_l, r_1 + r_0)), total(map(times, s_l, r_1))
-    proof += _announce(transcript, T_1=commit(t_1, tau_1), T_2=commit(t_2, tau_2))
+    r_1 = list(map(scalar_multiply, s_r, map(scalar, y_powers)))
+    t_1, t_2 = scalar_sum(map(scalar_multiply, l_0 + s_l, r_1 + r_0)), scalar_sum(map(scalar_multiply, s_l, r_1))
+    proof += _append_points(transcript, T_1=commit(t_1, tau_1), T_2=commit(t_2, tau_2))
     x = scalar(transcript.challenge(b"x"))
 
-    left = [plus(constant, times(x, slope)) for constant, slope in zip(l_0, s_l, strict=True)]
-    right = [plus(constant, times(x, slope)) for constant, slope in zip(r_0, r_1, strict=True)]
-    blinders = total(times(scalar(power), half.blinder) for power, half in zip(z_powers, halves, strict=True))
+    left = [scalar_add(constant, scalar_multiply(x, slope)) for constant, slope in zip(l_0, s_l, strict=True)]
+    right = [scalar_add(constant, scalar_multiply(x, slope)) for constant, slope in zip(r_0, r_1, strict=True)]
+    blinders = scalar_sum(
+        scalar_multiply(scalar(power), half.blinder) for power, half in zip(z_powers, halves, strict=True)
+    )
     for label, value in (
-        (b"t_x", total(map(times, left, right))),
-        (b"t_x_blinding", plus(blinders, times(x, plus(tau_1, times(x, tau_2))))),
-        (b"e_blinding", plus(alpha, times(x, rho))),
+        (b"t_x", scalar_sum(map(scalar_multiply, left, right))),
+        (b"t_x_blinding", scalar_add(blinders, scalar_multiply(x, scalar_add(tau_1, scalar_multiply(x, tau_2))))),
+        (b"e_blinding", scalar_add(alpha, scalar_multiply(x, rho))),
     ):
         transcript.append(label, value)
         proof += value
@@ -158,7 +167,7 @@ def _transcript(instruction: bytes) -> core.Transcript:
     return transcript
 
 
-def _announce(transcript: core.Transcript, **points: Point) -> bytes:
+def _append_points(transcript: core.Transcript, **points: Point) -> bytes:
     """Append points to the Fiat-Shamir transcript under their argument names, and return their joined encodings."""
     encodings = {label: encode(point) for label, point in points.items()}
     for label, encoding in encodings.items():
@@ -166,18 +175,18 @@ def _announce(transcript: core.Transcript, **points: Point) -> bytes:
     return b"".join(encodings.values())
 
 
-def _nonce_seed(purpose: bytes, halves: Sequence[Half], statement: bytes) -> bytes:
+def _nonce_seed(purpose: bytes, halves: Sequence[HalfAmountWitness], statement: bytes) -> bytes:
     witness = b"".join(scalar(half.value) + half.blinder for half in halves)
     return derive(halves[0].blinder, purpose, witness + statement)
 
 
-def _h() -> Point:
-    return lift(generators()[1])
+def _blinding_generator() -> Point:
+    return decode_point(generators()[1])
 
 
 @cache
-def _bases() -> tuple[list[tuple[Point, Point]], list[Point]]:
+def _range_proof_bases() -> tuple[list[tuple[Point, Point]], list[Point]]:
     """Return each bit's term of A, which is -H_i for 0 and G_i for 1, and the bases of S: all G_i, then all H_i."""
-    bases = [lift(generator) for generator in generators()[2:]]
-    negated = [lift(core.ristretto_sum(b"", h_i)) for h_i in generators()[2 + _BITS :]]
-    return list(zip(negated, bases[:_BITS], strict=True)), bases
+    bases = [decode_point(generator) for generator in generators()[2:]]
+    negated = [decode_point(core.ristretto_sum(b"", h_i)) for h_i in generators()[2 + _RANGE_PROOF_BITS :]]
+    return list(zip(negated, bases[:_RANGE_PROOF_BITS], strict=True)), bases

@@ -7,10 +7,10 @@ from collections.abc import AsyncGenerator, Iterable
 from p2pledger.client.api.client import Client, PartyAnswer, RequestFailed, Viewed
 from p2pledger.client.confidential.keys import wallet_seed
 from p2pledger.engine.ledger.tables import Account, Table
-from p2pledger.engine.rpc.queries import failure_of, reply_of
+from p2pledger.engine.rpc.queries import decode_reply, request_error
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, asset_text
+from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.confidential import Notes, PoolLine, Pools
 
@@ -44,7 +44,7 @@ async def note_pages(client: Client, asset: bytes) -> AsyncGenerator[Viewed[Note
             return
 
 
-async def whole_table(client: Client, table: int) -> dict[bytes, bytes]:
+async def fetch_whole_table(client: Client, table: int) -> dict[bytes, bytes]:
     rows: dict[bytes, bytes] = {}
     after = b""
     while True:
@@ -67,7 +67,7 @@ def local_seeds(policy: Policy, keypairs: Iterable[Keypair], network_id: bytes) 
 def is_node_of(client: Client, account: bytes) -> bool:
     """Return whether the client's node is this member's validator, according to the genesis."""
     seats = client.genesis.validators
-    return any(seat.key == client.node.node_key and account_named(seat.name) == account for seat in seats)
+    return any(seat.key == client.node.node_key and genesis_account_id(seat.name) == account for seat in seats)
 
 
 class Policies:
@@ -85,17 +85,18 @@ class Policies:
         """Return an account's policy. Raises InvalidInput ``unknown_account`` or ``not_entitled``."""
         if self._rows is None:
             try:
-                self._rows = await whole_table(self._client, Table.ACCOUNTS)
+                self._rows = await fetch_whole_table(self._client, Table.ACCOUNTS)
             except RequestFailed as error:
                 if error.code != "not_entitled":
                     raise
                 if not self._is_secret:
                     return Policy.decode((await self._client.party(account)).policy)
                 if any(is_node_of(self._client, member) for member in self._trusted):
-                    answer = await self._client.ask_node("party", account)  # ``party`` may move to any other node.
+                    # ``party`` may move to any other node.
+                    answer = await self._client.query_connected_node("party", account)
                     if answer.code:
-                        raise failure_of("party", answer.code, answer.result) from None
-                    return Policy.decode(reply_of(PartyAnswer, "party", answer.result).policy)
+                        raise request_error("party", answer.code, answer.result) from None
+                    return Policy.decode(decode_reply(PartyAnswer, "party", answer.result).policy)
                 name = self._client.node.name
                 what = f"node {name} would learn the parties, because on a closed network it sees each account lookup"
                 raise InvalidInput(what, hint="Connect to the keeper's node, or your own", code=error.code) from None

@@ -10,7 +10,7 @@ Within one call the wallet does not rely on the keeper for that: only the ledger
 
 **Trading.** The security's keeper passes tickets, legs and signatures between the parties. A party signs only a
 transaction of its own leg and a leg that pays it the agreed amount. Leaving the session withdraws the trade, and the
-legs expire on the ledger after ``VALID_MS``.
+legs expire on the ledger after ``VALIDITY_MS``.
 """
 
 from __future__ import annotations
@@ -25,13 +25,13 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, TimedOut
-from p2pledger.client.api.wallets import Deal, NoteBalance
+from p2pledger.client.api.wallets import NoteBalance, TradeTerms
 from p2pledger.client.confidential import group, messages
 from p2pledger.client.confidential.channel import Channel, KeeperDown, open_channel
 from p2pledger.client.confidential.legs import prove_leg
-from p2pledger.client.confidential.messages import REFERENCE_BYTES, VALID_MS, Consent, KeeperRefused, Position
+from p2pledger.client.confidential.messages import REFERENCE_BYTES, VALIDITY_MS, Consent, KeeperRefused, Position
 from p2pledger.client.confidential.notes import (
-    Contents,
+    NoteContents,
     SignedTicket,
     check_note,
     new_ticket,
@@ -39,7 +39,7 @@ from p2pledger.client.confidential.notes import (
     read_as_owner,
 )
 from p2pledger.client.confidential.reading import Policies, all_pools, local_seeds, note_pages, pool_of
-from p2pledger.engine.rpc.failover import answered
+from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
@@ -60,12 +60,12 @@ from p2pledger.primitives.text.amounts import amount_text
 
 _T = TypeVar("_T")
 _PAUSE_S: Final = 0.25
-_OVERTAKEN: Final = frozenset({"unknown_note", "stale_pool_key", "expired", "leg_expired"})
+_CONFLICT_CODES: Final = frozenset({"unknown_note", "stale_pool_key", "expired", "leg_expired"})
 """The refusal codes after which a new attempt can succeed.
 
 Their causes are another payment, a new pool key or the clock.
 """
-_PASSING: Final = _OVERTAKEN | {"busy", "attempt_pending", "ticket_used", "counterparty_left", "repeat"}
+_TRANSIENT_CODES: Final = _CONFLICT_CODES | {"busy", "attempt_pending", "ticket_used", "counterparty_left", "repeat"}
 
 
 def signing_keys(policy: Policy, keypairs: Iterable[Keypair], account: bytes) -> list[Keypair]:
@@ -94,7 +94,7 @@ def select_notes(amounts: dict[bytes, int], amount: int, required: Sequence[byte
     return (chosen + [note for note in rest if not amounts[note]])[:MAX_INPUTS]
 
 
-def _marker(seed: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> bytes:
+def _payment_marker(seed: bytes, asset: bytes, once: str, terms: tuple[Value, ...]) -> bytes:
     reference = group.derive(seed, b"reference", asset + once.encode(errors="surrogatepass"), REFERENCE_BYTES)
     return reference + group.derive(seed, b"terms", reference + encode(terms), 32 - REFERENCE_BYTES)
 
@@ -105,11 +105,11 @@ def change_ticket(seed: bytes, payer: bytes, receiver: bytes, asset: bytes, amou
     An empty ``receiver`` means a payment into the pool.
     """
     terms: tuple[Value, ...] = ("transfer", receiver, amount) if receiver else ("enter", amount)
-    return new_ticket(seed, payer, _marker(seed, asset, once, terms)).digest
+    return new_ticket(seed, payer, _payment_marker(seed, asset, once, terms)).digest
 
 
 @dataclass(slots=True)
-class _Attempt:
+class _PaymentAttempt:
     """One attempt at a payment: a session with the asset's keeper, and the keeper's responses."""
 
     pools: dict[bytes, PoolLine]
@@ -121,11 +121,11 @@ class _Attempt:
     position: Position
     signed: list[set[bytes]]
     """The inputs of the attempts that this call has signed, and that may still settle."""
-    inputs: dict[bytes, Contents] = field(default_factory=dict)
+    inputs: dict[bytes, NoteContents] = field(default_factory=dict)
 
     @property
     def expires_ms(self) -> int:
-        return self.position.time_ms + VALID_MS
+        return self.position.time_ms + VALIDITY_MS
 
 
 class Wallet:
@@ -147,10 +147,10 @@ class Wallet:
     async def balances(self) -> list[NoteBalance]:
         """Return the account's units in each pool in which it has any, from the ledger alone."""
         _, pools = await all_pools(self._client)
-        await self._keys(Policies(self._client, is_secret=False))
+        await self._signing_keys(Policies(self._client, is_secret=False))
         lines = []
         for asset, pool in pools.items():
-            notes = await self._scan(asset)
+            notes = await self._scan_notes(asset)
             frozen = sum(contents.amount for contents, is_frozen in notes.values() if is_frozen)
             if total := sum(contents.amount for contents, _ in notes.values()):
                 lines.append(NoteBalance(asset, pool.decimals, total - frozen, frozen, len(notes)))
@@ -163,44 +163,44 @@ class Wallet:
         """
 
         async def attempt() -> None:
-            async with self._attempt(asset, secrets.token_hex(16), (), []):
+            async with self._begin_attempt(asset, secrets.token_hex(16), (), []):
                 pass
 
-        await self._repeated(attempt, timeout_s, "")
+        await self._retry_transient(attempt, timeout_s, "")
 
     async def enter(self, asset: bytes, amount: int, *, once: str = "", timeout_s: float = 60.0) -> Outcome:
         """Turn free units into a note. The account and the amount are public."""
 
-        async def make(attempt: _Attempt) -> Operation:
-            leg = await self._leg(attempt, self._ticket(attempt.keys), amount, entering=amount)
+        async def build_operation(attempt: _PaymentAttempt) -> Operation:
+            leg = await self._prove_leg(attempt, self._new_signed_ticket(attempt.keys), amount, entering=amount)
             return EnterPool(self._account, asset, amount, leg, attempt.expires_ms)
 
-        return await self._pay(asset, amount, ("enter",), make, once, timeout_s)
+        return await self._pay(asset, amount, ("enter",), build_operation, once, timeout_s)
 
     async def leave(self, asset: bytes, amount: int, *, once: str = "", timeout_s: float = 60.0) -> Outcome:
         """Turn notes into free units. The account and the amount are public."""
 
-        async def make(attempt: _Attempt) -> Operation:
-            await self._select(attempt, amount)
-            leg = await self._leg(attempt, self._ticket(attempt.keys), 0, leaving=amount)
+        async def build_operation(attempt: _PaymentAttempt) -> Operation:
+            await self._select_inputs(attempt, amount)
+            leg = await self._prove_leg(attempt, self._new_signed_ticket(attempt.keys), 0, leaving=amount)
             return LeavePool(self._account, asset, amount, leg, attempt.expires_ms)
 
-        return await self._pay(asset, amount, ("leave",), make, once, timeout_s)
+        return await self._pay(asset, amount, ("leave",), build_operation, once, timeout_s)
 
     async def transfer(
         self, receiver: bytes, asset: bytes, amount: int, *, once: str = "", timeout_s: float = 60.0
     ) -> Outcome:
         """Pay an account that has lodged tickets with the asset's keeper."""
 
-        async def make(attempt: _Attempt) -> Operation:
-            await self._select(attempt, amount)
-            offered = await attempt.channel.ask(messages.TicketFor(receiver), messages.Ticket)
-            ticket = await self._checked_ticket(attempt, offered.ticket, receiver)
+        async def build_operation(attempt: _PaymentAttempt) -> Operation:
+            await self._select_inputs(attempt, amount)
+            offered = await attempt.channel.send_request(messages.TicketFor(receiver), messages.Ticket)
+            ticket = await self._verify_ticket(attempt, offered.ticket, receiver)
             return await self._transfer(attempt, ticket, amount)
 
-        return await self._pay(asset, amount, ("transfer", receiver), make, once, timeout_s)
+        return await self._pay(asset, amount, ("transfer", receiver), build_operation, once, timeout_s)
 
-    async def trade(self, deal: Deal, *, once: str = "", timeout_s: float = 60.0) -> Outcome:
+    async def trade(self, deal: TradeTerms, *, once: str = "", timeout_s: float = 60.0) -> Outcome:
         """Settle this account's side of a delivery versus payment, when the counterparty calls with the same deal."""
         if deal.seller == deal.buyer or deal.security == deal.money:
             raise InvalidInput("a confidential trade needs two parties and two assets", code="usage")
@@ -209,10 +209,16 @@ class Wallet:
         terms = ("trade", deal.seller, deal.buyer, deal.security, deal.quantity, deal.money, deal.price)
 
         async def attempt() -> Outcome:
-            async with self._attempt(deal.security if sells else deal.money, once, terms, signed) as own:
-                return own.position.settled.outcome if own.position.settled else await self._side(own, deal, terms)
+            async with self._begin_attempt(deal.security if sells else deal.money, once, terms, signed) as own:
+                return (
+                    own.position.settled.outcome
+                    if own.position.settled
+                    else await self._settle_trade_side(own, deal, terms)
+                )
 
-        return await self._repeated(attempt, timeout_s, once, "the counterparty has not come with the same terms")
+        return await self._retry_transient(
+            attempt, timeout_s, once, "the counterparty has not come with the same terms"
+        )
 
     async def withdraw(self, asset: bytes, *, timeout_s: float = 60.0) -> list[Outcome]:
         """Open all unfrozen notes in public, and pay them to the account. It needs no keeper, and may be repeated.
@@ -220,16 +226,16 @@ class Wallet:
         A keeper that answers also reveals the notes of keys that the account has lost.
         """
 
-        async def read() -> tuple[list[Keypair], dict[bytes, tuple[Contents, bool]]]:
+        async def read() -> tuple[list[Keypair], dict[bytes, tuple[NoteContents, bool]]]:
             _, pools = await all_pools(self._client)
-            keys = await self._keys(Policies(self._client, is_secret=False))
-            return keys, await self._scan(pool_of(pools, asset).asset)
+            keys = await self._signing_keys(Policies(self._client, is_secret=False))
+            return keys, await self._scan_notes(pool_of(pools, asset).asset)
 
-        keys, notes = await answered([self._client], read, timeout_s)
+        keys, notes = await read_with_retry([self._client], read, timeout_s)
         with trio.move_on_after(5), suppress(P2PLedgerError):
-            async with self._attempt(asset, secrets.token_hex(16), (), []) as attempt:
+            async with self._begin_attempt(asset, secrets.token_hex(16), (), []) as attempt:
                 for listed in attempt.position.notes:  # The keeper's word must not hide a note.
-                    notes.setdefault(listed.id, (Contents.decode(listed.contents), listed.is_frozen))
+                    notes.setdefault(listed.id, (NoteContents.decode(listed.contents), listed.is_frozen))
         outcomes = []
         for note, (contents, is_frozen) in notes.items():
             if contents.amount and not is_frozen:
@@ -240,15 +246,15 @@ class Wallet:
 
     # Keys and notes ---------------------------------------------------------------------------------------------------
 
-    async def _keys(self, policies: Policies) -> list[Keypair]:
+    async def _signing_keys(self, policies: Policies) -> list[Keypair]:
         policy = await policies.of(self._signer)
         keys = signing_keys(policy, self._keypairs, self._signer)
         new = [keypair for keypair in self._keypairs if keypair.public_key not in self._seeds]
         self._seeds |= local_seeds(policy, new, self._network_id)
         return keys
 
-    def _ticket(self, keys: Sequence[Keypair], salt: bytes = b"") -> SignedTicket:
-        return new_ticket(self._seeds[keys[0].public_key], self._account, salt).signed(self._network_id, keys)
+    def _new_signed_ticket(self, keys: Sequence[Keypair], salt: bytes = b"") -> SignedTicket:
+        return new_ticket(self._seeds[keys[0].public_key], self._account, salt).with_signatures(self._network_id, keys)
 
     def _note_key(self, ticket: SignedTicket) -> Keypair | None:
         for seed in self._seeds.values():
@@ -256,9 +262,9 @@ class Wallet:
                 return note_keypair(seed, ticket)
         return None
 
-    async def _scan(self, asset: bytes) -> dict[bytes, tuple[Contents, bool]]:
+    async def _scan_notes(self, asset: bytes) -> dict[bytes, tuple[NoteContents, bool]]:
         """Return the account's notes in one state, each with whether it is frozen."""
-        tried: dict[bytes, Contents | None] = {}
+        tried: dict[bytes, NoteContents | None] = {}
         previous = None
         while True:
             notes, states = {}, set()
@@ -278,14 +284,16 @@ class Wallet:
 
     # One payment ------------------------------------------------------------------------------------------------------
 
-    async def _repeated(self, attempt: Callable[[], Awaitable[_T]], timeout_s: float, once: str, why: str = "") -> _T:
+    async def _retry_transient(
+        self, attempt: Callable[[], Awaitable[_T]], timeout_s: float, once: str, why: str = ""
+    ) -> _T:
         """Repeat an attempt as long as its failures are transient."""
         is_first = True
         with trio.move_on_after(timeout_s):
             while True:
                 try:
                     result = await attempt()
-                    if not (isinstance(result, Outcome) and result.reason and result.reason.title in _OVERTAKEN):
+                    if not (isinstance(result, Outcome) and result.reason and result.reason.title in _CONFLICT_CODES):
                         return result
                 except KeeperDown as error:
                     if is_first:
@@ -295,7 +303,7 @@ class Wallet:
                     why = error.what
                     await self._client.try_reconnect()
                 except KeeperRefused as error:
-                    if error.code not in _PASSING:
+                    if error.code not in _TRANSIENT_CODES:
                         raise
                     why = why if error.code == "repeat" else error.what
                 is_first = False
@@ -304,25 +312,27 @@ class Wallet:
         raise TimedOut(f"no outcome within {timeout_s:g} s", why=why, hint=hint)
 
     @asynccontextmanager
-    async def _attempt(
+    async def _begin_attempt(
         self, asset: bytes, once: str, terms: tuple[Value, ...], signed: list[set[bytes]]
-    ) -> AsyncIterator[_Attempt]:
+    ) -> AsyncIterator[_PaymentAttempt]:
         _, pools = await all_pools(self._client)
         keepers = [each.keeper for each in pools.values() if each.asset in (asset, *terms)]
         pool, policies = pool_of(pools, asset), Policies(self._client, self._signer, *keepers)
-        keys = await self._keys(policies)
-        markers = {key: _marker(seed, asset, once, terms) for key, seed in self._seeds.items()}
+        keys = await self._signing_keys(policies)
+        markers = {key: _payment_marker(seed, asset, once, terms) for key, seed in self._seeds.items()}
         marker = markers.pop(keys[0].public_key)
-        former = tuple(markers.values())[: messages.MAX_FORMER]
-        async with self._session(pool, await policies.of(pool.keeper), keys) as channel:
-            position = await channel.ask(messages.Begin(asset, marker, former), Position)
+        former = tuple(markers.values())[: messages.MAX_EARLIER_MARKERS]
+        async with self._open_keeper_session(pool, await policies.of(pool.keeper), keys) as channel:
+            position = await channel.send_request(messages.Begin(asset, marker, former), Position)
             if position.tickets_wanted:
-                tickets = tuple(self._ticket(keys).encode() for _ in range(position.tickets_wanted))
-                await channel.ask(messages.Lodge(tickets), messages.Nothing)
-            yield _Attempt(pools, pool, policies, keys, channel, marker, position, signed)
+                tickets = tuple(self._new_signed_ticket(keys).encode() for _ in range(position.tickets_wanted))
+                await channel.send_request(messages.Lodge(tickets), messages.Nothing)
+            yield _PaymentAttempt(pools, pool, policies, keys, channel, marker, position, signed)
 
     @asynccontextmanager
-    async def _session(self, pool: PoolLine, keeper: Policy, keys: Sequence[Keypair]) -> AsyncIterator[Channel]:
+    async def _open_keeper_session(
+        self, pool: PoolLine, keeper: Policy, keys: Sequence[Keypair]
+    ) -> AsyncIterator[Channel]:
         async with open_channel(self._client.genesis, pool.address, keeper, self._account, keys[0]) as channel:
             yield channel
 
@@ -331,7 +341,7 @@ class Wallet:
         asset: bytes,
         amount: int,
         terms: tuple[Value, ...],
-        make: Callable[[_Attempt], Awaitable[Operation]],
+        make: Callable[[_PaymentAttempt], Awaitable[Operation]],
         once: str,
         timeout_s: float,
     ) -> Outcome:
@@ -339,21 +349,21 @@ class Wallet:
         once, signed = once or secrets.token_hex(16), list[set[bytes]]()
 
         async def attempt() -> Outcome:
-            async with self._attempt(asset, once, (*terms, amount), signed) as own:
+            async with self._begin_attempt(asset, once, (*terms, amount), signed) as own:
                 return (
                     own.position.settled.outcome if own.position.settled else await self._settle(own, await make(own))
                 )
 
-        return await self._repeated(attempt, timeout_s, once)
+        return await self._retry_transient(attempt, timeout_s, once)
 
-    async def _select(self, attempt: _Attempt, amount: int) -> None:
+    async def _select_inputs(self, attempt: _PaymentAttempt, amount: int) -> None:
         """Choose the inputs. If four notes do not suffice, merge them and have the attempt repeated."""
         position, pool = attempt.position, attempt.pool
-        listed = {note.id: Contents.decode(note.contents) for note in position.notes if not note.is_frozen}
+        listed = {note.id: NoteContents.decode(note.contents) for note in position.notes if not note.is_frozen}
         notes = {note: contents for note, contents in listed.items() if self._note_key(contents.ticket)}
         amounts = {note: contents.amount for note, contents in notes.items()}
         if any(not inputs <= notes.keys() for inputs in attempt.signed):
-            unspent = await self._scan(pool.asset)
+            unspent = await self._scan_notes(pool.asset)
             if all(contents.ticket.salt != attempt.marker for contents, _ in unspent.values()):
                 attempt.signed[:] = [inputs for inputs in attempt.signed if inputs <= unspent.keys()]
             if any(not inputs <= notes.keys() for inputs in attempt.signed):
@@ -378,29 +388,33 @@ class Wallet:
             raise InvalidInput(f"{what}, which is too little", why=why, hint=hint, code="insufficient_notes")
         attempt.inputs, attempt.marker = {note: notes[note] for note in chosen}, secrets.token_bytes(32)
         attempt.signed = []  # A merge pays nobody.
-        merge = await self._transfer(attempt, self._ticket(attempt.keys), sum(amounts[note] for note in chosen))
+        merge = await self._transfer(
+            attempt, self._new_signed_ticket(attempt.keys), sum(amounts[note] for note in chosen)
+        )
         outcome = await self._settle(attempt, merge)
         if outcome.reason is not Reason.UNKNOWN_NOTE:
             outcome.check()
         raise KeeperRefused("the wallet's notes had to be merged first, so the request must be repeated", code="repeat")
 
-    async def _leg(
-        self, attempt: _Attempt, ticket: SignedTicket, amount: int, *, entering: int = 0, leaving: int = 0
+    async def _prove_leg(
+        self, attempt: _PaymentAttempt, ticket: SignedTicket, amount: int, *, entering: int = 0, leaving: int = 0
     ) -> NoteLeg:
         change = sum(contents.amount for contents in attempt.inputs.values()) + entering - leaving - amount
-        paid = Contents.new(ticket, amount)
+        paid = NoteContents.new(ticket, amount)
         if ticket.account != self._account:  # The payer can open this one later.
-            paid = Contents.paid(ticket, amount, self._seeds[attempt.keys[0].public_key], list(attempt.inputs))
-        outputs = [paid, Contents.new(self._ticket(attempt.keys, attempt.marker), change)]
+            paid = NoteContents.for_payment(
+                ticket, amount, self._seeds[attempt.keys[0].public_key], list(attempt.inputs)
+            )
+        outputs = [paid, NoteContents.new(self._new_signed_ticket(attempt.keys, attempt.marker), change)]
         secrets.SystemRandom().shuffle(outputs)
         prove = partial(prove_leg, attempt.inputs, outputs, attempt.pool.keys, entering=entering, leaving=leaving)
         return await trio.to_thread.run_sync(prove)
 
-    async def _transfer(self, attempt: _Attempt, ticket: SignedTicket, amount: int) -> TransferNotes:
-        leg = await self._leg(attempt, ticket, amount)
+    async def _transfer(self, attempt: _PaymentAttempt, ticket: SignedTicket, amount: int) -> TransferNotes:
+        leg = await self._prove_leg(attempt, ticket, amount)
         return TransferNotes(attempt.pool.asset, leg, attempt.expires_ms)
 
-    async def _checked_ticket(self, attempt: _Attempt, data: bytes, receiver: bytes) -> SignedTicket:
+    async def _verify_ticket(self, attempt: _PaymentAttempt, data: bytes, receiver: bytes) -> SignedTicket:
         """Decode a ticket and verify that the receiver signed it, so that a keeper cannot substitute its own."""
         ticket = SignedTicket.decode(data)
         if ticket.account != receiver:
@@ -408,16 +422,16 @@ class Wallet:
         ticket.check(self._network_id, await attempt.policies.of(receiver))
         return ticket
 
-    def _signatures(self, attempt: _Attempt, transaction: Transaction) -> tuple[tuple[bytes, bytes], ...]:
+    def _signatures(self, attempt: _PaymentAttempt, transaction: Transaction) -> tuple[tuple[bytes, bytes], ...]:
         attempt.signed.append(set(attempt.inputs))
         keys = filter(None, (self._note_key(contents.ticket) for contents in attempt.inputs.values()))
         return tuple({key.public_key: key.sign(transaction.message) for key in keys}.items())
 
-    def _consent(self, attempt: _Attempt, transaction: Transaction) -> Consent:
+    def _sign_consent(self, attempt: _PaymentAttempt, transaction: Transaction) -> Consent:
         message = messages.consent_message(transaction, self._account)
         return Consent(attempt.marker, tuple((key.public_key, key.sign(message)) for key in attempt.keys))
 
-    async def _settle(self, attempt: _Attempt, operation: Operation) -> Outcome:
+    async def _settle(self, attempt: _PaymentAttempt, operation: Operation) -> Outcome:
         position, salt = attempt.position, secrets.token_bytes(16)
         transaction = Transaction(
             self._network_id, position.valid_until, salt, attempt.pool.keeper, (operation,), position.fee
@@ -427,44 +441,50 @@ class Wallet:
             signatures += tuple(
                 (key.public_key, key.sign_transaction(transaction.message, body)) for key in attempt.keys
             )
-        request = messages.Settle(body, signatures, self._consent(attempt, transaction))
-        return (await attempt.channel.ask(request, messages.Result)).outcome
+        request = messages.Settle(body, signatures, self._sign_consent(attempt, transaction))
+        return (await attempt.channel.send_request(request, messages.Result)).outcome
 
-    async def _side(self, own: _Attempt, deal: Deal, terms: tuple[Value, ...]) -> Outcome:
+    async def _settle_trade_side(self, own: _PaymentAttempt, deal: TradeTerms, terms: tuple[Value, ...]) -> Outcome:
         sells = self._account == deal.seller
         security, money = pool_of(own.pools, deal.security), pool_of(own.pools, deal.money)
         given, wanted, wanted_pool = (
             (deal.quantity, deal.price, money) if sells else (deal.price, deal.quantity, security)
         )
-        await self._select(own, given)
-        ticket, digest = self._ticket(own.keys), group.derive(b"", b"deal", encode(terms))
+        await self._select_inputs(own, given)
+        ticket, digest = self._new_signed_ticket(own.keys), group.derive(b"", b"deal", encode(terms))
         async with AsyncExitStack() as stack:
             host = own.channel
             if own.pool.keeper != security.keeper:
                 keeper = await own.policies.of(security.keeper)
-                host = await stack.enter_async_context(self._session(security, keeper, own.keys))
+                host = await stack.enter_async_context(self._open_keeper_session(security, keeper, own.keys))
             meet = messages.Meet(deal.seller, deal.buyer, deal.security, digest, ticket.encode())
-            while not (other := (await host.ask(meet, messages.Ticket)).ticket):
+            while not (other := (await host.send_request(meet, messages.Ticket)).ticket):
                 # An earlier attempt may have settled meanwhile, or another payment spent the notes.
-                own.position = await own.channel.ask(messages.Begin(own.pool.asset, own.marker, ()), Position)
+                own.position = await own.channel.send_request(messages.Begin(own.pool.asset, own.marker, ()), Position)
                 if own.position.settled:
                     return own.position.settled.outcome
-                await self._select(own, given)
-            receiver = await self._checked_ticket(own, other, deal.buyer if sells else deal.seller)
+                await self._select_inputs(own, given)
+            receiver = await self._verify_ticket(own, other, deal.buyer if sells else deal.seller)
             operation = await self._transfer(own, receiver, given)
-            body = (await host.ask(messages.Offer(encode(operation.values())), messages.Body)).body
+            body = (await host.send_request(messages.Offer(encode(operation.values())), messages.Body)).body
             transaction = messages.read_body(body)
             self._check_trade(own, transaction, operation, ticket, wanted_pool, wanted)
-            signatures, consent = self._signatures(own, transaction), self._consent(own, transaction)
+            signatures, consent = self._signatures(own, transaction), self._sign_consent(own, transaction)
             if host is own.channel:
                 request = messages.Sign(signatures, consent)
             else:
-                cosigned = await own.channel.ask(messages.Cosign(body, consent), messages.Signatures)
+                cosigned = await own.channel.send_request(messages.Cosign(body, consent), messages.Signatures)
                 request = messages.Sign(signatures + cosigned.signatures, None)
-            return (await host.ask(request, messages.Result)).outcome
+            return (await host.send_request(request, messages.Result)).outcome
 
     def _check_trade(
-        self, own: _Attempt, transaction: Transaction, leg: Operation, ticket: SignedTicket, pool: PoolLine, amount: int
+        self,
+        own: _PaymentAttempt,
+        transaction: Transaction,
+        leg: Operation,
+        ticket: SignedTicket,
+        pool: PoolLine,
+        amount: int,
     ) -> None:
         """Raise PeerFault ``bad_trade`` unless the transaction consists of this wallet's leg and a leg that pays it.
 

@@ -23,7 +23,7 @@ from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.engine.ledger.finality import Finality
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.rpc.fetch import fetch_finality, fetch_turns, in_time
+from p2pledger.engine.rpc.fetch import await_with_timeout, fetch_finality, fetch_validator_proofs
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.market.proofs.holding_proof import ProvedHolding, holding_under, proved_owner, proved_row, rows_to_prove
@@ -32,15 +32,15 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.market.lookalikes import name_keys
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.queries import ProofsAnswer
 
 __all__ = ["LightClient"]
 
-_FORMAT: Final = 1
-_MOST_FILE_BYTES: Final = 16 * 1_048_576
-_ATTEMPTS: Final = 40
+_FORMAT_VERSION: Final = 1
+_MAX_FILE_BYTES: Final = 16 * 1_048_576
+_MAX_ATTEMPTS: Final = 40
 _PAUSE_S: Final = 0.05
 
 
@@ -56,17 +56,17 @@ class LightClient:
         self.validators = ValidatorChain(genesis)
         self.newest: Header = genesis.block.header
         self._path = None if path is None else Path(path)
-        self._asking = trio.Lock()
+        self._request_lock = trio.Lock()
         if self._path is not None:
             self._load(self._path)
 
     async def sync(self, client: Client) -> Header:
         """Return the newest header that the node can prove final."""
-        async with self._asking:
-            final = await in_time(client.final_height())
-            for height in range(final, max(0, final - _ATTEMPTS), -1):
-                if (await in_time(client.block(height))).finalisation:
-                    self._see((await fetch_finality(client, self.validators, height)).header)
+        async with self._request_lock:
+            final = await await_with_timeout(client.final_height())
+            for height in range(final, max(0, final - _MAX_ATTEMPTS), -1):
+                if (await await_with_timeout(client.block(height))).finalisation:
+                    self._update_newest_header((await fetch_finality(client, self.validators, height)).header)
                     break
             else:
                 if final:
@@ -82,14 +82,14 @@ class LightClient:
         """
         if height < 1:
             raise InvalidInput(f"height {height} has no certificate: the first block has height 1", code="usage")
-        async with self._asking:
+        async with self._request_lock:
             found = await fetch_finality(client, self.validators, height)
-            self._see(found.header)
+            self._update_newest_header(found.header)
             return found
 
     async def row(self, client: Client, table: int, key: bytes) -> tuple[int, bytes | None]:
         """Return the height of the newest certified state and a row of it. The row is None if it is proved absent."""
-        finality, [proof] = await self._proofs(client, [(table, key)])
+        finality, [proof] = await self._fetch_verified_rows(client, [(table, key)])
         return finality.header.height - 1, proved_row(finality.header.parent_state_root, proof, (table, key))
 
     async def account(self, client: Client, name: str) -> bytes:
@@ -102,17 +102,17 @@ class LightClient:
         if account := founders.find_account(name):
             return account
         places = [(Table.LOOKALIKES, key) for key in name_keys(NameKind.PARTY, name)]
-        finality, proofs = await self._proofs(client, places)
+        finality, proofs = await self._fetch_verified_rows(client, places)
         root = finality.header.parent_state_root
         found = (proved_row(root, proof, place) for proof, place in zip(proofs, places, strict=True))
         rows = [Lookalike.decode(data) for data in found if data is not None]
-        return Names({row.text: row.owner for row in rows}).find_account(name) or account_named(name)
+        return Names({row.text: row.owner for row in rows}).find_account(name) or genesis_account_id(name)
 
     async def holding(self, client: Client, account: bytes, asset: bytes) -> ProvedHolding:
         """Return an account's holding in the newest certified state. Raises InvalidInput ``unknown_holding``."""
-        finality, proofs = await self._proofs(client, rows_to_prove(account, account, asset))
+        finality, proofs = await self._fetch_verified_rows(client, rows_to_prove(account, account, asset))
         if (owner := proved_owner(finality.header.parent_state_root, account, proofs)) != account:
-            finality, proofs = await self._proofs(client, rows_to_prove(account, owner, asset))
+            finality, proofs = await self._fetch_verified_rows(client, rows_to_prove(account, owner, asset))
         try:
             return holding_under(finality, account, asset, proofs)
         except PeerFault as fault:
@@ -120,13 +120,15 @@ class LightClient:
                 raise
             raise InvalidInput(fault.what, code=fault.code) from None  # The node has proved just that.
 
-    async def _proofs(self, client: Client, rows: Sequence[tuple[int, bytes]]) -> tuple[Finality, tuple[bytes, ...]]:
-        async with self._asking:
-            answer = await in_time(proofs_when_ready(client, rows))
+    async def _fetch_verified_rows(
+        self, client: Client, rows: Sequence[tuple[int, bytes]]
+    ) -> tuple[Finality, tuple[bytes, ...]]:
+        async with self._request_lock:
+            answer = await await_with_timeout(proofs_when_ready(client, rows))
             header = Block.decode(answer.block).header
-            await fetch_turns(client, self.validators, header.epoch)
-            finality = self.validators.check([header.encode()], answer.finalisation)
-            self._see(header)
+            await fetch_validator_proofs(client, self.validators, header.epoch)
+            finality = self.validators.check_finality([header.encode()], answer.finalisation)
+            self._update_newest_header(header)
             self._require_current(header.height)
             return finality, answer.proofs
 
@@ -135,7 +137,7 @@ class LightClient:
             what = f"the node answers for height {height}, but height {self.newest.height} is known to be final"
             raise P2PLedgerError(what, hint="Ask again, or ask another node", code="node_behind")
 
-    def _see(self, header: Header) -> None:
+    def _update_newest_header(self, header: Header) -> None:
         if header.height == self.newest.height and header.id != self.newest.id:
             raise PeerFault(
                 f"two different blocks are certified at height {header.height}",
@@ -150,7 +152,7 @@ class LightClient:
     def _save(self, path: Path) -> None:
         chain = self.validators
         changes = [(each.epoch, ValidatorsRow(each.members).encode()) for each in chain.changes[1:]]
-        body = encode((_FORMAT, chain.genesis.hash, chain.epoch, changes, self.newest.values()))
+        body = encode((_FORMAT_VERSION, chain.genesis.hash, chain.epoch, changes, self.newest.values()))
         try:
             write_durably(path, body + sha256(body).digest()[:8])
         except OSError as error:
@@ -161,11 +163,11 @@ class LightClient:
         genesis = self.validators.genesis
         try:
             with path.open("rb") as file:
-                data = file.read(_MOST_FILE_BYTES)
+                data = file.read(_MAX_FILE_BYTES)
             if sha256(data[:-8]).digest()[:8] != data[-8:]:
                 raise PeerFault("it is damaged, or another kind of file")
-            values = decode(data[:-8], limit_bytes=_MOST_FILE_BYTES, what="light state")
-            fields = Fields(values, what="light state", count=5, version=_FORMAT)
+            values = decode(data[:-8], limit_bytes=_MAX_FILE_BYTES, what="light state")
+            fields = Fields(values, what="light state", count=5, version=_FORMAT_VERSION)
             if (saved := fields.binary("genesis", 32)) not in genesis.hashes:
                 is_ours = saved[:8] == genesis.network_id
                 raise PeerFault(
@@ -197,7 +199,7 @@ class LightClient:
 
 async def proofs_when_ready(client: Client, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
     """Fetch row proofs, retrying for the milliseconds in which a node lacks its newest block's finalisation."""
-    for _ in range(_ATTEMPTS):
+    for _ in range(_MAX_ATTEMPTS):
         try:
             return await client.proofs(rows)
         except RequestFailed as error:

@@ -32,30 +32,31 @@ from itertools import accumulate, pairwise
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.programs.interface import MAX_DEPTH, Interface
 from p2pledger.client.programs.values import SCALED_UNITS
 from p2pledger.engine.storage.files import read_bounded, read_input
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import MAX_FILE_BYTES
-from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.names import suggest_name
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
 
 VYPER_VERSION: Final = "0.4.3"
 COMPILER: Final = f"vyper {VYPER_VERSION}"
 TEMPLATES: Final = ("blank", "escrow", "autocallable", "revenue_share")
-SUPERSEDED: Final = ("autocallable_1",)
+SUPERSEDED_TEMPLATES: Final = ("autocallable_1",)
 """Templates of earlier releases. They stay compiled, so that a copy can be deployed and verified without a compiler."""
 TEMPLATE_FOLDER: Final = Path(__file__).with_name("templates")
 _TIMEOUT_S: Final = 120
-_ASSET: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
-_METHOD_ID: Final = re.compile(r"""method_id\(\s*["']([^"'\n]+)["']""")
-_SIGNATURE: Final = re.compile(r"\s*(\w+)\((.*)\)\s*", re.DOTALL)
-_FIELD: Final = re.compile(r"(?:\((.*)\)|(\w+))((?:\[[0-9]*\])*)(?:\s+(\w+))?", re.DOTALL)
+_ASSET_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
+_METHOD_ID_PATTERN: Final = re.compile(r"""method_id\(\s*["']([^"'\n]+)["']""")
+_SIGNATURE_PATTERN: Final = re.compile(r"\s*(\w+)\((.*)\)\s*", re.DOTALL)
+_FIELD_PATTERN: Final = re.compile(r"(?:\((.*)\)|(\w+))((?:\[[0-9]*\])*)(?:\s+(\w+))?", re.DOTALL)
 
 
 @dataclass(frozen=True, slots=True)
-class Compiled:
+class CompiledProgram:
     """A source, its creation code without arguments, and its ABI file (``interface.py``).
 
     ``unit_faults`` lists the invalid unit declarations, which are tolerated only in a source that is already deployed.
@@ -72,21 +73,23 @@ class Compiled:
         return Interface.decode(self.abi)
 
     @property
-    def abis(self) -> tuple[bytes, bytes]:
+    def abi_versions(self) -> tuple[bytes, bytes]:
         """The current ABI file, and the ABI file that release 0.3.0 produced for the same source."""
-        return self.abi, _without_details(self.abi)
+        return self.abi, _strip_abi_extensions(self.abi)
 
 
-def template(name: str) -> Compiled:
+def template(name: str) -> CompiledProgram:
     """Return a template as it is shipped. Raises InvalidInput ``unknown_template``."""
     if name not in TEMPLATES:
-        raise InvalidInput(f"there is no template {name!r}", hint=suggestion(name, TEMPLATES), code="unknown_template")
-    return _shipped(name)
+        raise InvalidInput(
+            f"there is no template {name!r}", hint=suggest_name(name, TEMPLATES), code="unknown_template"
+        )
+    return _load_template(name)
 
 
-def known_templates() -> Iterator[Compiled]:
+def known_templates() -> Iterator[CompiledProgram]:
     """Yield the templates of this release and of earlier ones."""
-    return map(_shipped, (*TEMPLATES, *SUPERSEDED))
+    return map(_load_template, (*TEMPLATES, *SUPERSEDED_TEMPLATES))
 
 
 def known_faults(source: bytes) -> tuple[str, ...]:
@@ -100,23 +103,23 @@ def known_faults(source: bytes) -> tuple[str, ...]:
     return ()
 
 
-def _shipped(name: str) -> Compiled:
+def _load_template(name: str) -> CompiledProgram:
     shipped = parse_json(read_bounded(TEMPLATE_FOLDER / f"{name}.json"))
     source = read_bounded(TEMPLATE_FOLDER / f"{name}.vy")
-    return Compiled(name, source, bytes.fromhex(shipped.pop("bytecode")), _compact(shipped))
+    return CompiledProgram(name, source, bytes.fromhex(shipped.pop("bytecode")), _compact_json(shipped))
 
 
-def compile_file(path: str | os.PathLike[str], *, is_deployed: bool = False) -> Compiled:
+def compile_file(path: str | os.PathLike[str], *, is_deployed: bool = False) -> CompiledProgram:
     """Compile a file, and name it by its stem. Raises InvalidInput ``no_file``, or as ``compile_source``."""
     path = Path(path)
-    source = _normalised(read_input(path))
+    source = _normalise_source(read_input(path))
     for shipped in known_templates():
         if shipped.source == source:
-            return Compiled(path.stem, source, shipped.bytecode, shipped.abi)
+            return CompiledProgram(path.stem, source, shipped.bytecode, shipped.abi)
     return compile_source(source, path.stem, is_deployed=is_deployed)
 
 
-def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Compiled:
+def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> CompiledProgram:
     """Compile a source. Raises InvalidInput ``missing_extra``, or ``compile_error`` with the line.
 
     Release 0.3.0 accepted some wrong declarations of units. With ``is_deployed`` they are still accepted, with the same
@@ -136,8 +139,8 @@ def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Co
             raise ValueError("it has a carriage return; its lines must end with a line feed alone")
         found = parse_json(_run_vyper(source))
         if "error" in found:
-            where = place_text(name, source, found["line"])
-            why, hint = (visible(" ".join(str(found[key] or "").split()))[:400] for key in ("message", "hint"))
+            where = source_location_text(name, source, found["line"])
+            why, hint = (escape_invisible(" ".join(str(found[key] or "").split()))[:400] for key in ("message", "hint"))
             why = re.sub(r" \(<unknown>, line \d+\)$", "", why)
             if found["error"] == "ModuleNotFound":
                 why, hint = f"it imports {why}", "A program is one file. Copy the module's code into it"
@@ -145,43 +148,45 @@ def compile_source(source: bytes, name: str, *, is_deployed: bool = False) -> Co
                 why, hint = "decimals are not enabled", "Add the line '# pragma enable-decimals' at the top"
             raise InvalidInput("the program does not compile", where=where, why=why, hint=hint, code="compile_error")
         tags = found.pop("tags")
-        raised = _METHOD_ID.findall(source.decode()) if b"raw_revert" in source else []
-        found["abi"] += _errors([*tags.get("custom:errors", "").split(";"), *raised])
+        raised = _METHOD_ID_PATTERN.findall(source.decode()) if b"raw_revert" in source else []
+        found["abi"] += _error_abi_entries([*tags.get("custom:errors", "").split(";"), *raised])
         faults = _add_units(found["abi"], tags.get("custom:units", ""))
         if "custom:unit" in tags or any("custom:units" in each for each in tags.get("methods", {}).values()):
             faults.append("units are declared by @custom:units, in the source's first docstring")
         if faults and not is_deployed:
             raise ValueError(faults[0])
     except UnicodeDecodeError as error:
-        where = place_text(name, source, source.count(b"\n", 0, error.start) + 1)
+        where = source_location_text(name, source, source.count(b"\n", 0, error.start) + 1)
         why, hint = "it is not UTF-8 text", "Save it as UTF-8"
         raise InvalidInput(
             "the program does not compile", where=where, why=why, hint=hint, code="compile_error"
         ) from None
     except ValueError as error:
-        where, why = place_text(name, source, 0), visible(str(error))[:400]
+        where, why = source_location_text(name, source, 0), escape_invisible(str(error))[:400]
         raise InvalidInput("the program does not compile", where=where, why=why, code="compile_error") from None
     bytecode = bytes.fromhex(found.pop("bytecode"))
-    if len(abi := _compact(found)) > MAX_FILE_BYTES:
-        abi = _without_details(abi)
+    if len(abi := _compact_json(found)) > MAX_FILE_BYTES:
+        abi = _strip_abi_extensions(abi)
     if len(abi) > MAX_FILE_BYTES:
-        abi = _compact({"abi": parse_json(abi)["abi"]})
-    return Compiled(name, source, bytecode, abi, tuple(visible(each)[:400] for each in dict.fromkeys(faults)))
+        abi = _compact_json({"abi": parse_json(abi)["abi"]})
+    return CompiledProgram(
+        name, source, bytecode, abi, tuple(escape_invisible(each)[:400] for each in dict.fromkeys(faults))
+    )
 
 
 def source_line(source: bytes, line: int) -> str:
     """Return a line of a source, safe for a terminal; empty if there is none."""
     lines = source.decode(errors="replace").split("\n")
-    return visible(lines[line - 1].strip())[:160] if 0 < line <= len(lines) else ""
+    return escape_invisible(lines[line - 1].strip())[:160] if 0 < line <= len(lines) else ""
 
 
-def place_text(name: str, source: bytes, line: int) -> str:
+def source_location_text(name: str, source: bytes, line: int) -> str:
     """Describe a source line, such as ``escrow, line 62: assert msg.sender == buyer``."""
     text = source_line(source, line)
-    return visible(name) + (f", line {line}" if line else "") + (f": {text}" if text else "")
+    return escape_invisible(name) + (f", line {line}" if line else "") + (f": {text}" if text else "")
 
 
-def _normalised(source: bytes) -> bytes:
+def _normalise_source(source: bytes) -> bytes:
     """Return a file as UTF-8 with line feeds and no byte order mark, so that it compiles alike on every system."""
     if source.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         with suppress(UnicodeDecodeError):
@@ -204,40 +209,40 @@ def _run_vyper(source: bytes) -> bytes:
     return done.stdout
 
 
-def _compact(values: dict[str, Any]) -> bytes:
+def _compact_json(values: dict[str, Any]) -> bytes:
     return json.dumps(values, separators=(",", ":"), sort_keys=True).encode()
 
 
-def _without_details(abi: bytes) -> bytes:
+def _strip_abi_extensions(abi: bytes) -> bytes:
     """Return an ABI file without errors, flags and limits."""
     found = parse_json(
         abi, make_object=lambda pairs: {key: one for key, one in pairs if key not in ("flags", "limits")}
     )
     if isinstance(found, list):
         return abi
-    return _compact({**found, "abi": [each for each in found["abi"] if each.get("type") != "error"]})
+    return _compact_json({**found, "abi": [each for each in found["abi"] if each.get("type") != "error"]})
 
 
-def _errors(texts: list[str]) -> list[dict[str, Any]]:
+def _error_abi_entries(texts: list[str]) -> list[dict[str, Any]]:
     """Return an ABI entry for each text that is an error signature. If several have one selector, the first is kept."""
     found: dict[bytes, dict[str, Any]] = {}
     for text in texts:
-        if text.count("(") < MAX_DEPTH // 2 and (signature := _SIGNATURE.fullmatch(text)):
+        if text.count("(") < MAX_DEPTH // 2 and (signature := _SIGNATURE_PATTERN.fullmatch(text)):
             with suppress(ValueError, InvalidInput):
-                entry = {"type": "error", "name": signature[1], "inputs": _fields(signature[2])}
-                found.setdefault(Interface.decode(_compact({"abi": [entry]})).errors[0].digest, entry)
+                entry = {"type": "error", "name": signature[1], "inputs": _parse_parameters(signature[2])}
+                found.setdefault(Interface.decode(_compact_json({"abi": [entry]})).errors[0].digest, entry)
     return list(found.values())
 
 
-def _fields(text: str) -> list[dict[str, Any]]:
+def _parse_parameters(text: str) -> list[dict[str, Any]]:
     """Return the parameters of ``uint256 amount, (address to, bool)[]``."""
     depths = accumulate((letter == "(") - (letter == ")") for letter in text)
     cuts = [at for at, depth in enumerate(depths) if text[at] == "," and not depth]
     found = []
     for start, end in pairwise([-1, *cuts, len(text)] if text.strip() else ()):
-        if not (field := _FIELD.fullmatch(text[start + 1 : end].strip())):
+        if not (field := _FIELD_PATTERN.fullmatch(text[start + 1 : end].strip())):
             raise ValueError(text)
-        more: dict[str, Any] = {} if field[2] else {"components": _fields(field[1])}
+        more: dict[str, Any] = {} if field[2] else {"components": _parse_parameters(field[1])}
         if (kind := field[2] or "tuple") == "decimal":  # As Vyper writes it in the ABI of a function.
             kind, more = "int168", {"internalType": "decimal"}
         found.append({"name": field[4] or "", "type": kind + field[3], **more})
@@ -264,11 +269,13 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
     unused = set(units)
     for entry in abi:
         known = set() if entry["type"] == "constructor" else getters  # The program does not exist yet.
-        for name, parameter, assets in _numbers([*entry.get("inputs", ()), *entry.get("outputs", ())], entry, known):
+        for name, parameter, assets in _integer_parameters(
+            [*entry.get("inputs", ()), *entry.get("outputs", ())], entry, known
+        ):
             if unit := units.get(name, ""):
                 unused.discard(name)
                 place = f"{name} in {entry.get('name', '__init__')}"
-                if unit not in (*SCALED_UNITS, *assets) and not _ASSET.fullmatch(unit):
+                if unit not in (*SCALED_UNITS, *assets) and not _ASSET_PATTERN.fullmatch(unit):
                     why = (
                         f"{unit} is not one of: price, rate, time, an asset, or the name of a bytes16 parameter or "
                         "public variable"
@@ -286,7 +293,7 @@ def _add_units(abi: list[dict[str, Any]], declared: str) -> list[str]:
     return faults
 
 
-def _numbers(
+def _integer_parameters(
     parameters: list[dict[str, Any]], owner: dict[str, Any], assets: set[str]
 ) -> Iterator[tuple[str, dict[str, Any], set[str]]]:
     """Yield each integer parameter with its name, and the names of the assets in its scope.
@@ -296,6 +303,9 @@ def _numbers(
     assets = assets | {each["name"].removesuffix("_") for each in parameters if each["type"] == "bytes16"}
     for each in parameters:
         if "components" in each:
-            yield from _numbers(each["components"], each, assets)
+            yield from _integer_parameters(each["components"], each, assets)
         elif "int" in each["type"]:
             yield (each["name"] or owner.get("name", "")).removesuffix("_"), each, assets
+
+
+add_released_names(__name__)

@@ -16,23 +16,24 @@ from operator import index
 from typing import Any, Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.parsers import parse_json
 
 CONSTRUCTOR: Final = "__init__"
-_NAME: Final = re.compile(r"[A-Za-z_$][\w$]{0,127}", re.ASCII)
-_UNIT: Final = re.compile(r"[\w@]{0,128}", re.ASCII)
+_NAME_PATTERN: Final = re.compile(r"[A-Za-z_$][\w$]{0,127}", re.ASCII)
+_UNIT_PATTERN: Final = re.compile(r"[\w@]{0,128}", re.ASCII)
 _BASE_TYPES: Final = frozenset(
     {"address", "bool", "string", "bytes", "function"}
     | {f"bytes{size}" for size in range(1, 33)}
     | {f"{sign}int{bits}" for sign in ("", "u") for bits in range(8, 257, 8)}
 )
-_CODED_AS: Final = {"string": "bytes", "function": "bytes24"}
+_ENCODING_TYPES: Final = {"string": "bytes", "function": "bytes24"}
 """Types that are coded as other types. A string is coded as bytes, since it need not be UTF-8."""
-_FIXED: Final = re.compile(r"(u?)fixed([0-9]{1,3})x([1-7]?[1-9]|[1-8]0)")
-_ARRAY: Final = re.compile(r"(.*)\[([1-9][0-9]{0,8})?\]")
-_VYPER_PLACES: Final = 10
+_FIXED_POINT_PATTERN: Final = re.compile(r"(u?)fixed([0-9]{1,3})x([1-7]?[1-9]|[1-8]0)")
+_ARRAY_PATTERN: Final = re.compile(r"(.*)\[([1-9][0-9]{0,8})?\]")
+_VYPER_DECIMAL_PLACES: Final = 10
 MAX_DEPTH: Final = 32
 
 
@@ -65,7 +66,7 @@ class Parameter:
 
 
 @dataclass(frozen=True, slots=True)
-class Entry:
+class AbiEntry:
     """A function, an event, an error or the constructor.
 
     ``digest`` begins with the selector, and is an event's first topic. An anonymous event has none.
@@ -90,12 +91,12 @@ class Entry:
 class Interface:
     """A program's ABI. It is empty for a program without a published one."""
 
-    constructor: Entry = Entry(CONSTRUCTOR)
-    functions: tuple[Entry, ...] = ()
-    events: tuple[Entry, ...] = ()
+    constructor: AbiEntry = AbiEntry(CONSTRUCTOR)
+    functions: tuple[AbiEntry, ...] = ()
+    events: tuple[AbiEntry, ...] = ()
     lines: tuple[int, ...] = ()
     constructor_lines: tuple[int, ...] = ()
-    errors: tuple[Entry, ...] = ()
+    errors: tuple[AbiEntry, ...] = ()
 
     @classmethod
     def decode(cls, file: bytes) -> Interface:
@@ -104,45 +105,49 @@ class Interface:
             found = parse_json(file)
             found = {"abi": found} if isinstance(found, list) else found
             entries = [(each.get("type", "function"), each) for each in found["abi"]]
-            constructors = [_entry({**each, "name": CONSTRUCTOR}) for kind, each in entries if kind == "constructor"]
+            constructors = [
+                _parse_entry({**each, "name": CONSTRUCTOR}) for kind, each in entries if kind == "constructor"
+            ]
             return cls(
-                replace(constructors[0], digest=b"") if constructors else Entry(CONSTRUCTOR),
-                tuple(_entry(each) for kind, each in entries if kind == "function"),
-                tuple(_entry(each) for kind, each in entries if kind == "event"),
-                _lines(found.get("lines", [])),
-                _lines(found.get("constructor_lines", [])),
-                tuple(_entry(each) for kind, each in entries if kind == "error"),
+                replace(constructors[0], digest=b"") if constructors else AbiEntry(CONSTRUCTOR),
+                tuple(_parse_entry(each) for kind, each in entries if kind == "function"),
+                tuple(_parse_entry(each) for kind, each in entries if kind == "event"),
+                _parse_source_map(found.get("lines", [])),
+                _parse_source_map(found.get("constructor_lines", [])),
+                tuple(_parse_entry(each) for kind, each in entries if kind == "error"),
             )
         except (ValueError, TypeError, KeyError, AttributeError) as error:
             raise InvalidInput("the program's ABI is not valid", why=ascii(error)[:200], code="bad_abi") from None
 
-    def overloads(self, name: str) -> list[Entry]:
+    def overloads(self, name: str) -> list[AbiEntry]:
         """Return the functions with this name or signature. Raises InvalidInput ``unknown_function``."""
         found = [each for each in self.functions if name in (each.name, each.signature)]
         if not found:
-            hint = suggestion(name, [each.signature if "(" in name else each.name for each in self.functions])
+            hint = suggest_name(name, [each.signature if "(" in name else each.name for each in self.functions])
             hint = hint or "Its ABI is not published. 'p2pledger program publish' does that from the source"
             raise InvalidInput(f"the program has no function {name!r}", hint=hint, code="unknown_function")
         return found
 
-    def function(self, name: str, count: int) -> Entry:
+    def function(self, name: str, count: int) -> AbiEntry:
         """Return the function with this name. Among overloads, prefer the first that has ``count`` parameters."""
         found = self.overloads(name)
         return next((each for each in found if len(each.inputs) == count), found[-1])
 
-    def called(self, data: bytes) -> Entry | None:
+    def function_for_calldata(self, data: bytes) -> AbiEntry | None:
         return next((each for each in self.functions if each.selector == data[:4]), None)
 
     @property
-    def getters(self) -> list[Entry]:
+    def getters(self) -> list[AbiEntry]:
         """The functions that show the program's state without an argument."""
         return [each for each in self.functions if each.is_view and each.outputs and not each.inputs]
 
     @property
-    def asset_getters(self) -> list[Entry]:
+    def asset_getters(self) -> list[AbiEntry]:
         """The getters that name the asset of an amount."""
         entries = self.constructor, *self.functions, *self.events, *self.errors
-        units = {unit for entry in entries for each in (*entry.inputs, *entry.outputs) for unit in _units(each)}
+        units = {
+            unit for entry in entries for each in (*entry.inputs, *entry.outputs) for unit in _declared_units(each)
+        }
         return [each for each in self.getters if each.name in units and each.outputs[0].type == "bytes16"]
 
     def line_at(self, pc: int, *, in_constructor: bool = False) -> int:
@@ -168,7 +173,7 @@ def decode_values(parameters: Sequence[Parameter], data: bytes) -> tuple[Any, ..
     from eth_abi.exceptions import DecodingError
 
     try:
-        if _end_of(parameters, data, 0) != len(data):
+        if _encoding_end(parameters, data, 0) != len(data):
             return None
         values = decode([each.coded_as for each in parameters], data)
     except (DecodingError, ValueError, OverflowError):
@@ -176,7 +181,7 @@ def decode_values(parameters: Sequence[Parameter], data: bytes) -> tuple[Any, ..
     return values if encode_values(parameters, values) == data else None
 
 
-def _end_of(parameters: Sequence[Parameter], data: bytes, start: int) -> int:
+def _encoding_end(parameters: Sequence[Parameter], data: bytes, start: int) -> int:
     """Return where the coding of a tuple ends. Raises ValueError unless each dynamic part follows the one before.
 
     Parts that shared their bytes could make a decoder's work grow exponentially with their depth.
@@ -192,37 +197,37 @@ def _end_of(parameters: Sequence[Parameter], data: bytes, start: int) -> int:
             if each.item is not None and 32 * count > len(data) - tail:
                 raise ValueError("a list's length exceeds the ABI-encoded data")
             parts = each.members if each.item is None else (each.item,) * count
-            tail = _end_of(parts, data, tail) if parts else tail + count + -count % 32
+            tail = _encoding_end(parts, data, tail) if parts else tail + count + -count % 32
         head += each.size or 32
     return tail
 
 
-def _units(parameter: Parameter) -> list[str]:
+def _declared_units(parameter: Parameter) -> list[str]:
     inner = parameter.members if parameter.item is None else (parameter.item,)
-    return [parameter.unit, *(unit for each in inner for unit in _units(each))]
+    return [parameter.unit, *(unit for each in inner for unit in _declared_units(each))]
 
 
-def _entry(given: dict[str, Any]) -> Entry:
-    name = _matching(_NAME, given["name"])
-    inputs, outputs = (_parameters(given.get(side, []), 0) for side in ("inputs", "outputs"))
-    entry = Entry(name, inputs, outputs, given.get("stateMutability") in ("view", "pure"))
+def _parse_entry(given: dict[str, Any]) -> AbiEntry:
+    name = _require_match(_NAME_PATTERN, given["name"])
+    inputs, outputs = (_parse_parameters(given.get(side, []), 0) for side in ("inputs", "outputs"))
+    entry = AbiEntry(name, inputs, outputs, given.get("stateMutability") in ("view", "pure"))
     return entry if given.get("anonymous") else replace(entry, digest=core.keccak256(entry.signature.encode()))
 
 
-def _parameters(given: list[dict[str, Any]], depth: int) -> tuple[Parameter, ...]:
+def _parse_parameters(given: list[dict[str, Any]], depth: int) -> tuple[Parameter, ...]:
     """Parse ABI parameters. A trailing underscore, which only distinguishes a name from an immutable, is dropped."""
-    names = [_matching(_NAME, each.get("name") or f"arg{at}") for at, each in enumerate(given)]
+    names = [_require_match(_NAME_PATTERN, each.get("name") or f"arg{at}") for at, each in enumerate(given)]
     if len({name.removesuffix("_") for name in names}) == len(names):
         names = [name.removesuffix("_") or name for name in names]
     elif len(set(names)) < len(names):
         raise ValueError("two parameters have the same name")
-    return tuple(_parameter(name, each["type"], each, depth) for name, each in zip(names, given, strict=True))
+    return tuple(_parse_parameter(name, each["type"], each, depth) for name, each in zip(names, given, strict=True))
 
 
-def _parameter(name: str, kind: str, given: dict[str, Any], depth: int) -> Parameter:
+def _parse_parameter(name: str, kind: str, given: dict[str, Any], depth: int) -> Parameter:
     if depth > MAX_DEPTH:
         raise ValueError("a type is nested too deeply")
-    unit, array = _matching(_UNIT, given.get("unit", "")), _ARRAY.fullmatch(kind)
+    unit, array = _require_match(_UNIT_PATTERN, given.get("unit", "")), _ARRAY_PATTERN.fullmatch(kind)
     found, limits = (
         Parameter(name, kind, kind, unit=unit, is_indexed=given.get("indexed") is True),
         [*given.get("limits", ())],
@@ -230,31 +235,34 @@ def _parameter(name: str, kind: str, given: dict[str, Any], depth: int) -> Param
     if kind in ("string", "bytes") or kind.endswith("[]"):
         found = replace(found, size=0, limit=index(limits.pop()) if limits else 0)
     if array:
-        item, length = _parameter(name, array[1], {**given, "limits": limits}, depth + 1), int(array[2] or 0)
+        item, length = _parse_parameter(name, array[1], {**given, "limits": limits}, depth + 1), int(array[2] or 0)
         kind, coded_as = (f"{each}[{length or ''}]" for each in (item.type, item.coded_as))
         return replace(found, type=kind, coded_as=coded_as, size=length * item.size, item=item, length=length)
     if kind == "tuple":
-        if not (members := _parameters(given["components"], depth + 1)):
+        if not (members := _parse_parameters(given["components"], depth + 1)):
             raise ValueError("a struct is empty")
         kinds, coded, sizes = zip(*((each.type, each.coded_as, each.size) for each in members), strict=True)
         kind, coded_as = f"({','.join(kinds)})", f"({','.join(coded)})"
         return replace(found, type=kind, coded_as=coded_as, size=sum(sizes) * all(sizes), unit="", members=members)
-    places = _VYPER_PLACES if kind == "int168" and given.get("internalType") == "decimal" else 0
-    if fixed := _FIXED.fullmatch(kind):
+    places = _VYPER_DECIMAL_PLACES if kind == "int168" and given.get("internalType") == "decimal" else 0
+    if fixed := _FIXED_POINT_PATTERN.fullmatch(kind):
         kind, places = f"{fixed[1]}int{fixed[2]}", int(fixed[3])
     if kind not in _BASE_TYPES:
         raise ValueError(f"{found.type[:40]} is not a type")
-    flags = tuple(_matching(_NAME, each) for each in given.get("flags", ())) if kind == "uint256" else ()
-    return replace(found, coded_as=_CODED_AS.get(kind, kind), places=places, flags=flags)
+    flags = tuple(_require_match(_NAME_PATTERN, each) for each in given.get("flags", ())) if kind == "uint256" else ()
+    return replace(found, coded_as=_ENCODING_TYPES.get(kind, kind), places=places, flags=flags)
 
 
-def _matching(pattern: re.Pattern[str], text: str) -> str:
+def _require_match(pattern: re.Pattern[str], text: str) -> str:
     if not pattern.fullmatch(text):
         raise ValueError(f"{text[:40]} is not a name")
     return text
 
 
-def _lines(given: list[int]) -> tuple[int, ...]:
+def _parse_source_map(given: list[int]) -> tuple[int, ...]:
     if len(given) % 2 or not all(type(each) is int and 0 <= each < 2**32 for each in given):
         raise ValueError("the table of source lines is not a list of pairs of numbers")
     return tuple(given)
+
+
+add_released_names(__name__)

@@ -27,20 +27,20 @@ from operator import length_hint
 from typing import Any, Final, TypeAlias
 
 from p2pledger import core
-from p2pledger.client.programs.interface import Entry, Interface, Parameter, decode_values, encode_values
+from p2pledger.client.programs.interface import AbiEntry, Interface, Parameter, decode_values, encode_values
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import ADDRESS_BYTES, Allowance, address_of
-from p2pledger.primitives.names import asset_id, asset_text, suggestion
-from p2pledger.primitives.notation.quoting import split, unquoted
-from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.names import asset_id, asset_text, suggest_name
+from p2pledger.primitives.notation.quoting import split, unquote_name
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.programs import ProgramEvent
 from p2pledger.primitives.schema.forms import Account, Switch
-from p2pledger.primitives.text.amounts import units_of
+from p2pledger.primitives.text.amounts import parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
-from p2pledger.primitives.text.display import visible
-from p2pledger.primitives.text.parsers import parse_json, unique_names
-from p2pledger.primitives.text.typed_text import narrow, plain_number
+from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
+from p2pledger.primitives.text.typed_text import normalise_characters, normalise_number
 from p2pledger.primitives.text.typed_times import read_day, read_time
 
 SCALED_UNITS: Final = ("price", "rate", "time")
@@ -48,17 +48,17 @@ SCALED_UNITS: Final = ("price", "rate", "time")
 Arguments: TypeAlias = Mapping[str, Any] | Sequence[Any]
 """A function's arguments: a mapping by name, or a sequence in the order of the parameters."""
 
-_ONE_DIGITS: Final = 18
-_SPAN: Final = re.compile(r"([0-9]{1,7}) ?([smhd])")
-_SECONDS: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
-_TODAY: Final = re.compile(r"today(?:\+([0-9]{1,5}))?")
+_FIXED_POINT_DECIMALS: Final = 18
+_DURATION_PATTERN: Final = re.compile(r"([0-9]{1,7}) ?([smhd])")
+_SECONDS_PER_UNIT: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
+_TODAY_PATTERN: Final = re.compile(r"today(?:\+([0-9]{1,5}))?")
 _MAX_TIME: Final = 253_402_300_799
 """The last second of the year 9999, in Unix time."""
-_GROUPED: Final = re.compile(r"(?<![\w.])[0-9]{1,3},(0[0-9]{2}(?![0-9])|[0-9]{3}\.[0-9])")
+_GROUPED_NUMBER_PATTERN: Final = re.compile(r"(?<![\w.])[0-9]{1,3},(0[0-9]{2}(?![0-9])|[0-9]{3}\.[0-9])")
 """Matches a comma in a list of numbers that is probably a thousands separator."""
-_ERROR: Final = Entry("Error", (Parameter("reason", "string", "bytes", 0),), digest=bytes.fromhex("08c379a0"))
-_PANIC: Final = Entry("Panic", (Parameter("code", "uint256", "uint256"),), digest=bytes.fromhex("4e487b71"))
-_PANICS: Final = {
+_ERROR_ABI: Final = AbiEntry("Error", (Parameter("reason", "string", "bytes", 0),), digest=bytes.fromhex("08c379a0"))
+_PANIC_ABI: Final = AbiEntry("Panic", (Parameter("code", "uint256", "uint256"),), digest=bytes.fromhex("4e487b71"))
+_PANIC_MESSAGES: Final = {
     0x00: "a fault in code that the compiler has added",
     0x01: "an assertion has failed",
     0x11: "arithmetic overflow or underflow",
@@ -101,7 +101,7 @@ class Event:
 
 
 @dataclass(frozen=True, slots=True)
-class Coder:
+class AbiCoder:
     """Encodes and decodes one program's ABI values. ``assets`` has the results of its ``asset_getters``, by name."""
 
     interface: Interface
@@ -112,17 +112,17 @@ class Coder:
     """A callback that returns the accounts with a given address. By default the accounts in ``names`` are searched."""
     _by_address: dict[bytes, list[bytes]] = field(default_factory=dict, repr=False)
 
-    def encode(self, entry: Entry, arguments: Arguments) -> bytes:
+    def encode(self, entry: AbiEntry, arguments: Arguments) -> bytes:
         """Return the data of a call, or a constructor's arguments. Raises InvalidInput, naming the wrong argument."""
         try:
-            return entry.selector + encode_values(entry.inputs, self._record(entry.inputs, arguments))
+            return entry.selector + encode_values(entry.inputs, self._parse_record(entry.inputs, arguments))
         except InvalidInput as error:
             error.where = ", ".join(filter(None, (signature_text(entry), error.where)))
             raise
 
-    def call(
-        self, function: str, arguments: Any, arrange: Callable[[Entry, Any], Arguments] = lambda _, given: given
-    ) -> tuple[Entry, bytes]:
+    def encode_call(
+        self, function: str, arguments: Any, arrange: Callable[[AbiEntry, Any], Arguments] = lambda _, given: given
+    ) -> tuple[AbiEntry, bytes]:
         """Return the one function of this name or signature that the arguments fit, and the data of the call."""
         fitting, errors = [], list[tuple[bool, int, int, InvalidInput]]()
         for entry in self.interface.overloads(function):
@@ -138,26 +138,26 @@ class Coder:
             raise InvalidInput(f"the arguments match several functions named {function}", hint=hint, code="ambiguous")
         return fitting[0]
 
-    def arguments(self, entry: Entry, data: bytes) -> dict[str, Any] | None:
+    def decode_arguments(self, entry: AbiEntry, data: bytes) -> dict[str, Any] | None:
         """Return the arguments in the data after the selector; None if it does not fit the ABI."""
         values = decode_values(entry.inputs, data)
-        return None if values is None else self._shown_record(entry.inputs, values)
+        return None if values is None else self._display_record(entry.inputs, values)
 
-    def result(self, entry: Entry, data: bytes, output: bytes) -> Any:
+    def decode_result(self, entry: AbiEntry, data: bytes, output: bytes) -> Any:
         """Return what a call has returned: nothing, a value or a tuple. Output that does not fit stays bytes."""
         values = decode_values(entry.outputs, output)
         if values is None:
             return output
-        shown = tuple(self.beside_arguments(entry, data[4:])._shown_record(entry.outputs, values).values())
+        shown = tuple(self.with_argument_assets(entry, data[4:])._display_record(entry.outputs, values).values())
         return shown if len(shown) > 1 else shown[0] if shown else None
 
     def call_text(self, data: bytes) -> str:
         """Describe the data of a call, such as ``rule(award=60.00 CNY@ICBC)``."""
-        entry = self.interface.called(data)
-        arguments = None if entry is None else self.arguments(entry, data[4:])
+        entry = self.interface.function_for_calldata(data)
+        arguments = None if entry is None else self.decode_arguments(entry, data[4:])
         return f"0x{data.hex()}" if entry is None or arguments is None else call_text(entry.name, arguments)
 
-    def event(self, event: ProgramEvent) -> Event:
+    def decode_event(self, event: ProgramEvent) -> Event:
         found = []
         for entry in (each for each in self.interface.events if not each.digest or (each.digest,) == event.topics[:1]):
             # The topic of a long value is its hash.
@@ -172,48 +172,48 @@ class Coder:
             data = decode_values([each for each in inputs if not each.is_indexed], event.data)
             if topics is not None and data is not None:
                 sources = iter(data), iter(topics)
-                fields = self._shown_record(inputs, [next(sources[one.is_indexed]) for one in inputs])
+                fields = self._display_record(inputs, [next(sources[one.is_indexed]) for one in inputs])
                 if entry.digest:
                     return Event(entry.name, fields)
                 found.append(Event(entry.name, fields))
         # Only its form identifies an anonymous event.
         return found[0] if len(found) == 1 else Event("", {"topics": list(event.topics), "data": event.data})
 
-    def error(self, output: bytes) -> Event | None:
+    def decode_error(self, output: bytes) -> Event | None:
         """Return the error in the output of a run that has reverted: Error, Panic, or one of the ABI."""
-        for entry in (each for each in (_ERROR, _PANIC, *self.interface.errors) if each.selector == output[:4]):
-            if (fields := self.arguments(entry, output[4:])) is not None:
+        for entry in (each for each in (_ERROR_ABI, _PANIC_ABI, *self.interface.errors) if each.selector == output[:4]):
+            if (fields := self.decode_arguments(entry, output[4:])) is not None:
                 return Event(entry.name, fields)
         return None
 
-    def reason(self, output: bytes, stated: str) -> str:
+    def describe_failure(self, output: bytes, stated: str) -> str:
         """Describe a failure by its output. ``stated`` is the ledger's short description."""
-        error = self.error(output)
-        if output[:4] == _ERROR.selector:
+        error = self.decode_error(output)
+        if output[:4] == _ERROR_ABI.selector:
             text = error and error.fields.get("reason")
-            return visible(text) if text and isinstance(text, str) else stated
+            return escape_invisible(text) if text and isinstance(text, str) else stated
         if error is None:
             return f"unknown error 0x{output[:100].hex()}{'...' * (len(output) > 100)}" if output else stated
-        if output[:4] == _PANIC.selector and (code := error.fields.get("code")) is not None:
-            return f"panic {code:#04x}: {_PANICS.get(code, 'unknown code')}"
+        if output[:4] == _PANIC_ABI.selector and (code := error.fields.get("code")) is not None:
+            return f"panic {code:#04x}: {_PANIC_MESSAGES.get(code, 'unknown code')}"
         return str(error)
 
-    def beside_arguments(self, entry: Entry, data: bytes) -> Coder:
+    def with_argument_assets(self, entry: AbiEntry, data: bytes) -> AbiCoder:
         """Return a coder that also knows the assets among a call's arguments, which amounts may use as units."""
-        return self._beside(entry.inputs, decode_values(entry.inputs, data))
+        return self._with_assets_from(entry.inputs, decode_values(entry.inputs, data))
 
-    def _beside(self, parameters: Sequence[Parameter], values: Sequence[Any] | None) -> Coder:
+    def _with_assets_from(self, parameters: Sequence[Parameter], values: Sequence[Any] | None) -> AbiCoder:
         found = {each.name: one for each, one in zip(parameters, values or (), strict=False) if each.type == "bytes16"}
         return replace(self, assets={**self.assets, **found}) if found else self
 
-    def _asset(self, unit: str) -> bytes:
+    def _asset_of_unit(self, unit: str) -> bytes:
         with suppress(InvalidInput):
             return self.assets.get(unit) or asset_id(unit)
         return b""
 
     # --- from people --------------------------------------------------------------------------------------------------
 
-    def _record(self, parameters: Sequence[Parameter], given: Arguments) -> list[Any]:
+    def _parse_record(self, parameters: Sequence[Parameter], given: Arguments) -> list[Any]:
         known = [each.name for each in parameters]
         if not isinstance(given, Mapping):
             if isinstance(given, str | bytes) or not isinstance(given, Sequence):
@@ -223,36 +223,38 @@ class Coder:
             given = dict(zip(known, given, strict=False))
         for name in (each for each in given if each not in known):
             raise InvalidInput(
-                f"there is no parameter or field {name!r}", hint=suggestion(str(name), known), code="unknown_field"
+                f"there is no parameter or field {name!r}", hint=suggest_name(str(name), known), code="unknown_field"
             )
         if missing := [name for name in known if name not in given]:
             raise InvalidInput(f"missing: {', '.join(missing)}", code="missing_field")
         assets = [each for each in parameters if each.type == "bytes16"]
-        coder = self._beside(assets, [self._named(each, given[each.name]) for each in assets])
-        return [coder._named(each, given[each.name]) for each in parameters]
+        coder = self._with_assets_from(assets, [self._parse_argument(each, given[each.name]) for each in assets])
+        return [coder._parse_argument(each, given[each.name]) for each in parameters]
 
-    def _named(self, parameter: Parameter, given: Any) -> Any:
+    def _parse_argument(self, parameter: Parameter, given: Any) -> Any:
         try:
-            return self._value(parameter, given)
+            return self._parse_value(parameter, given)
         except InvalidInput as error:
             error.where = ", ".join(filter(None, (parameter.name, error.where)))
             raise
         except (ValueError, OverflowError) as error:
             what = f"{given!r:.80} is not a valid {type_text(parameter)}"
-            raise InvalidInput(what, where=parameter.name, why=visible(str(error))[:200], code="bad_field") from None
+            raise InvalidInput(
+                what, where=parameter.name, why=escape_invisible(str(error))[:200], code="bad_field"
+            ) from None
 
-    def _value(self, parameter: Parameter, given: Any) -> Any:
+    def _parse_value(self, parameter: Parameter, given: Any) -> Any:
         kind = parameter.coded_as
         if parameter.item is not None:
-            return [self._value(parameter.item, each) for each in _items(parameter, parameter.item, given)]
+            return [self._parse_value(parameter.item, each) for each in _array_items(parameter, parameter.item, given)]
         if parameter.members:
-            return self._record(parameter.members, _parts(given, ","))
+            return self._parse_record(parameter.members, _split_parts(given, ","))
         if kind == "bool":
-            return field_value(Switch(parameter.name), given, self.names)
+            return parse_scalar(Switch(parameter.name), given, self.names)
         if parameter.flags:
-            return _bits(parameter.flags, given)
+            return _parse_flags(parameter.flags, given)
         if "int" in kind:
-            number, bits = self._number(parameter, given), int(kind.partition("int")[2])
+            number, bits = self._parse_number(parameter, given), int(kind.partition("int")[2])
             if not (0 <= number < 2**bits if kind[0] == "u" else -(2 ** (bits - 1)) <= number < 2 ** (bits - 1)):
                 raise ValueError(f"it is out of the range of {_type_name(parameter)}")
             return number
@@ -261,11 +263,11 @@ class Coder:
                 raise ValueError("it must be a string; in JSON, put it in double quotes")
             given = given.encode()  # It refuses surrogates.
         elif isinstance(given, str) and given.startswith("0x"):
-            given = _checked_address(given[2:]) if kind == "address" else bytes.fromhex(given[2:])
+            given = _parse_address(given[2:]) if kind == "address" else bytes.fromhex(given[2:])
         elif isinstance(given, str) and kind == "address":
-            given = address_of(field_value(Account(parameter.name), given, self.names))
+            given = address_of(parse_scalar(Account(parameter.name), given, self.names))
         elif isinstance(given, str) and kind == "bytes16":
-            given = known_asset(given, self.names)
+            given = resolve_asset(given, self.names)
         size = ADDRESS_BYTES if kind == "address" else int(kind[5:] or 0)
         if not isinstance(given, bytes) or size not in (0, len(given)):
             raise ValueError(f"it must be {size or 'any number of'} bytes, written as 0x and hexadecimal digits")
@@ -273,12 +275,12 @@ class Coder:
             raise ValueError(f"it has {len(given):,} bytes, and the program takes at most {parameter.limit:,}")
         return given
 
-    def _number(self, parameter: Parameter, given: Any) -> int:
+    def _parse_number(self, parameter: Parameter, given: Any) -> int:
         unit = parameter.unit
         if parameter.places and unit not in ("", "price", "rate"):
             raise ValueError(f"a decimal cannot have the unit {unit}")
         if unit == "time" and isinstance(given, date | str):
-            return self._time(given if isinstance(given, str) else given.isoformat())
+            return self._parse_time(given if isinstance(given, str) else given.isoformat())
         if isinstance(given, bool) or not isinstance(given, int | str | Decimal):
             raise ValueError("use a string, an int or a Decimal; a float is not exact")
         if isinstance(given, Decimal) and not (given.is_finite() and abs(given.adjusted()) < 100):
@@ -287,10 +289,10 @@ class Coder:
         if unit == "rate" and not isinstance(given, Decimal):
             if not text.endswith("%"):
                 raise ValueError("a rate must end in %")
-            return _scaled(text[:-1], _places(parameter), shift=2)
+            return _parse_fixed_point(text[:-1], _decimal_places(parameter), shift=2)
         if unit in ("", *SCALED_UNITS):
-            return _scaled(text, _places(parameter))
-        asset = self._asset(unit)
+            return _parse_fixed_point(text, _decimal_places(parameter))
+        asset = self._asset_of_unit(unit)
         if asset not in self.names.decimals:
             raise InvalidInput(
                 f"the amount's asset is given by {unit}, which does not name a known asset", code="unknown_asset"
@@ -298,24 +300,24 @@ class Coder:
         name, decimals = asset_text(asset), self.names.decimals[asset]
         if isinstance(given, Amount) and given.asset not in ("", name):
             raise ValueError(f"it is an amount of {given.asset}, not of {name}")
-        text = narrow(text.removesuffix(f" {name}"))
+        text = normalise_characters(text.removesuffix(f" {name}"))
         with suppress(ValueError):  # Unlike a holding, a program's amount may exceed 64 bits, or be negative.
-            if abs(units := _scaled(text, decimals)) > U64_MAX:
+            if abs(units := _parse_fixed_point(text, decimals)) > U64_MAX:
                 return units
-        return units_of(text.removeprefix("-"), decimals, name) * (-1 if text.startswith("-") else 1)
+        return parse_amount(text.removeprefix("-"), decimals, name) * (-1 if text.startswith("-") else 1)
 
-    def _time(self, text: str) -> int:
-        if span := _SPAN.fullmatch(text):
-            return self.now_ms // 1_000 + int(span[1]) * _SECONDS[span[2]]
-        if today := _TODAY.fullmatch(text):
-            return (self.now_ms // DAY_MS + int(today[1] or 0)) * _SECONDS["d"]
+    def _parse_time(self, text: str) -> int:
+        if span := _DURATION_PATTERN.fullmatch(text):
+            return self.now_ms // 1_000 + int(span[1]) * _SECONDS_PER_UNIT[span[2]]
+        if today := _TODAY_PATTERN.fullmatch(text):
+            return (self.now_ms // DAY_MS + int(today[1] or 0)) * _SECONDS_PER_UNIT["d"]
         if text == "0":  # No time, as it is shown.
             return 0
         if text.isdecimal():
             raise ValueError("write a date, a time with its offset, today+30, or a duration such as 8h")
         if ":" in text:
             return read_time(re.sub(r"(?<=:\d\d)\.\d+", "", text)) // 1_000
-        return read_day(text) * _SECONDS["d"]
+        return read_day(text) * _SECONDS_PER_UNIT["d"]
 
     # --- for people ---------------------------------------------------------------------------------------------------
 
@@ -324,16 +326,16 @@ class Coder:
             self._by_address.setdefault(address_of(account), []).append(account)
         return self._by_address.get(address, ())
 
-    def _shown_record(self, parameters: Sequence[Parameter], values: Sequence[Any]) -> dict[str, Any]:
-        coder = self._beside(parameters, values)
-        return {each.name: coder._shown(each, value) for each, value in zip(parameters, values, strict=True)}
+    def _display_record(self, parameters: Sequence[Parameter], values: Sequence[Any]) -> dict[str, Any]:
+        coder = self._with_assets_from(parameters, values)
+        return {each.name: coder._display_value(each, value) for each, value in zip(parameters, values, strict=True)}
 
-    def _shown(self, parameter: Parameter, value: Any) -> Any:
+    def _display_value(self, parameter: Parameter, value: Any) -> Any:
         unit = parameter.unit
         if parameter.item is not None:
-            return [self._shown(parameter.item, each) for each in value]
+            return [self._display_value(parameter.item, each) for each in value]
         if parameter.members:
-            return self._shown_record(parameter.members, value)
+            return self._display_record(parameter.members, value)
         if parameter.type == "address":
             address = bytes.fromhex(value[2:])
             found = (self.accounts_at or self._named_accounts_at)(address)
@@ -347,14 +349,14 @@ class Coder:
             flags = Flags(value)
             flags.names = tuple(name for bit, name in enumerate(parameter.flags) if value >> bit & 1)
             return flags
-        if type(value) is int and (places := _places(parameter)):
+        if type(value) is int and (places := _decimal_places(parameter)):
             text = f"{Decimal(f'{value}e-{places}'):f}".rstrip("0").rstrip(".")
             return Rate(text) if unit == "rate" else Decimal(text)
         if type(value) is not int or not unit:
             return value
         if unit == "time":
             return datetime.fromtimestamp(value, UTC) if 0 < value <= _MAX_TIME else value
-        return amount_of(value, self._asset(unit), self.names)
+        return amount_of(value, self._asset_of_unit(unit), self.names)
 
 
 def amount_of(units: int, asset: bytes, names: Names) -> Amount:
@@ -365,14 +367,14 @@ def amount_of(units: int, asset: bytes, names: Names) -> Amount:
     return amount
 
 
-def known_asset(text: str, names: Names) -> bytes:
+def resolve_asset(text: str, names: Names) -> bytes:
     if (asset := asset_id(text)) not in names.decimals:
-        hint = suggestion(text, list(map(asset_text, names.decimals)))
+        hint = suggest_name(text, list(map(asset_text, names.decimals)))
         raise InvalidInput(f"there is no asset {text}", hint=hint, code="unknown_asset")
     return asset
 
 
-def allowances_of(given: str | Sequence[str], names: Names) -> tuple[Allowance, ...]:
+def parse_allowances(given: str | Sequence[str], names: Names) -> tuple[Allowance, ...]:
     """Parse allowances such as ``5012.50 CNY@ICBC``."""
     found = []
     for text in given if isinstance(given, list | tuple | Set) else [given]:
@@ -380,17 +382,17 @@ def allowances_of(given: str | Sequence[str], names: Names) -> tuple[Allowance, 
         if not amount or "@" not in name:
             hint = "Write the amount and the asset, such as '5012.50 CNY@ICBC'"
             raise InvalidInput(f"{text!r} is not an allowance", hint=hint, code="bad_field")
-        asset = known_asset(name, names)
-        found.append(Allowance(asset, units_of(amount, names.decimals[asset], name)))
+        asset = resolve_asset(name, names)
+        found.append(Allowance(asset, parse_amount(amount, names.decimals[asset], name)))
     return tuple(found)
 
 
-def _items(array: Parameter, item: Parameter, given: Any) -> Sequence[Any]:
+def _array_items(array: Parameter, item: Parameter, given: Any) -> Sequence[Any]:
     is_flat = item.item is None and not item.members
     text = re.sub(r'"[^"]*"', '""', given) if isinstance(given, str) and not given.lstrip().startswith("[") else ""
-    if is_flat and "int" in item.coded_as and not array.length and _GROUPED.search(text):
+    if is_flat and "int" in item.coded_as and not array.length and _GROUPED_NUMBER_PATTERN.search(text):
         raise ValueError("a comma may separate thousands or items; put a space after each comma between items")
-    items = _parts(given, "," if is_flat else ";")
+    items = _split_parts(given, "," if is_flat else ";")
     if not isinstance(items, list | tuple) or array.length not in (0, len(items)):
         raise ValueError(f"it must be a list of {array.length or 'any number of'} items")
     if 0 < array.limit < len(items):
@@ -398,25 +400,25 @@ def _items(array: Parameter, item: Parameter, given: Any) -> Sequence[Any]:
     return items
 
 
-def _parts(given: Any, separator: str) -> Any:
+def _split_parts(given: Any, separator: str) -> Any:
     if not isinstance(given, str):
         return given
     if given.lstrip().startswith(("[", "{")):
         try:
-            return parse_json(given, make_object=unique_names, decimal=str)
+            return parse_json(given, make_object=reject_duplicate_keys, decimal=str)
         except JSONDecodeError as error:
             raise ValueError(f"a value that begins with a bracket is read as JSON: {error}") from None
     parts = split(given, separator) if given.strip() else []
-    return parts if separator == ";" else [unquoted(each) for each in parts]
+    return parts if separator == ";" else [unquote_name(each) for each in parts]
 
 
-def _places(parameter: Parameter) -> int:
-    return parameter.places or (_ONE_DIGITS if parameter.unit in ("price", "rate") else 0)
+def _decimal_places(parameter: Parameter) -> int:
+    return parameter.places or (_FIXED_POINT_DECIMALS if parameter.unit in ("price", "rate") else 0)
 
 
-def _scaled(text: str, places: int, shift: int = 0) -> int:
+def _parse_fixed_point(text: str, places: int, shift: int = 0) -> int:
     """Return a number times 10^(places - shift), which must be whole."""
-    whole, _, fraction = plain_number(text).partition(".")
+    whole, _, fraction = normalise_number(text).partition(".")
     number, rest = divmod(int(whole + fraction) * 10**places, 10 ** (len(fraction) + shift))
     if rest:
         most = max(places - shift, 0)
@@ -424,7 +426,7 @@ def _scaled(text: str, places: int, shift: int = 0) -> int:
     return int(number)
 
 
-def _bits(flags: tuple[str, ...], given: Any) -> int:
+def _parse_flags(flags: tuple[str, ...], given: Any) -> int:
     """Return the value of a flag from its number or the names of its members."""
     if isinstance(given, str):
         given = int(given) if given.isdecimal() else [each.strip() for each in given.split("|") if given]
@@ -435,7 +437,7 @@ def _bits(flags: tuple[str, ...], given: Any) -> int:
     return int(given)
 
 
-def _checked_address(digits: str) -> bytes:
+def _parse_address(digits: str) -> bytes:
     """Parse an address, and verify its checksum if it is in mixed case (EIP-55)."""
     digest = core.keccak256(digits.lower().encode()).hex()
     checked = "".join(each.upper() if at >= "8" else each for each, at in zip(digits.lower(), digest, strict=False))
@@ -454,16 +456,16 @@ def value_text(value: Any) -> str:
         case list() | tuple():
             return f"[{', '.join(map(value_text, value))}]"
         case str() if not re.fullmatch(r"[\w@.-]+( [\w@.-]+)*", value):
-            return '"' + visible(value.replace("\\", "\\\\").replace('"', '\\"')) + '"'
+            return '"' + escape_invisible(value.replace("\\", "\\\\").replace('"', '\\"')) + '"'
         case Flags() if value:
             return "|".join(value.names)
         case bool():
             return str(value).lower()
         case _:
-            return str(plain_value(value))
+            return str(to_json_value(value))
 
 
-def plain_value(value: Any) -> Any:
+def to_json_value(value: Any) -> Any:
     """Return a value for JSON. Numbers are texts, since they exceed what most parsers read exactly."""
     match value:
         case Rate():
@@ -476,9 +478,9 @@ def plain_value(value: Any) -> Any:
         case bytes():
             return f"0x{value.hex()}"
         case Mapping():
-            return {name: plain_value(each) for name, each in value.items()}
+            return {name: to_json_value(each) for name, each in value.items()}
         case list() | tuple():
-            return list(map(plain_value, value))
+            return list(map(to_json_value, value))
         case _:
             return str(value) if type(value) in (int, Flags) else value
 
@@ -504,6 +506,6 @@ def _type_name(parameter: Parameter) -> str:
     return {"address": "party", "bytes16": "asset"}.get(parameter.type, parameter.type)
 
 
-def signature_text(entry: Entry) -> str:
+def signature_text(entry: AbiEntry) -> str:
     inputs = ", ".join(f"{each.name}: {type_text(each)}" for each in entry.inputs)
     return f"{entry.name}({inputs})" + (f" -> {', '.join(map(type_text, entry.outputs))}" if entry.outputs else "")

@@ -17,13 +17,13 @@ from pathlib import PurePath
 from typing import Any, Final
 
 _MAX_MEMORY_BYTES: Final = 2**31
-_FORMATS: Final = ["bytecode", "bytecode_runtime", "abi", "devdoc", "source_map", "source_map_runtime"]
-_MAIN_SOURCE: Final = -1
-_BLOCK_ENDS: Final = (0x00, 0x56, 0xF3, 0xFD, 0xFE)
+_OUTPUT_FORMATS: Final = ["bytecode", "bytecode_runtime", "abi", "devdoc", "source_map", "source_map_runtime"]
+_MAIN_SOURCE_ID: Final = -1
+_BLOCK_END_OPCODES: Final = (0x00, 0x56, 0xF3, 0xFD, 0xFE)
 """The opcodes that end a basic block: STOP, JUMP, RETURN, REVERT and INVALID."""
 
 
-def compiled(source: str) -> dict[str, Any]:
+def compile_source(source: str) -> dict[str, Any]:
     vyper, inputs = import_module("vyper"), import_module("vyper.compiler.input_bundle")
     settings = import_module("vyper.compiler.settings").Settings(evm_version="cancun")
     _separate_uses_of_arguments()
@@ -31,7 +31,7 @@ def compiled(source: str) -> dict[str, Any]:
     no_files = inputs.JSONInputBundle({}, [PurePath(".")])
     try:
         found = vyper.compile_code(
-            source, "program.vy", input_bundle=no_files, settings=settings, output_formats=_FORMATS
+            source, "program.vy", input_bundle=no_files, settings=settings, output_formats=_OUTPUT_FORMATS
         )
     except Exception as error:  # Vyper raises all kinds for a bad source.
         places = [each[1] if isinstance(each, tuple) else each for each in getattr(error, "annotations", None) or ()]
@@ -42,8 +42,8 @@ def compiled(source: str) -> dict[str, Any]:
         "bytecode": found["bytecode"].removeprefix("0x"),
         "abi": found["abi"],
         "tags": found["devdoc"],
-        "constructor_lines": _lines(found["bytecode"], found["source_map"], source),
-        "lines": _lines(found["bytecode_runtime"], found["source_map_runtime"], source),
+        "constructor_lines": _flatten_source_map(found["bytecode"], found["source_map"], source),
+        "lines": _flatten_source_map(found["bytecode_runtime"], found["source_map_runtime"], source),
     }
 
 
@@ -71,7 +71,7 @@ def _describe_flags_and_limits() -> None:
         extend(kind, lambda dynamic, found: {"limits": [*found.get("limits", ()), dynamic.length]})
 
 
-def _lines(code: str, source_map: dict[str, Any], source: str) -> list[int]:
+def _flatten_source_map(code: str, source_map: dict[str, Any], source: str) -> list[int]:
     """Return the source map as a flat list of code positions and line numbers, with a pair for each change of line.
 
     Vyper maps only some instructions, so a line lasts to the end of its block. Line 0 is the compiler's own code.
@@ -80,7 +80,7 @@ def _lines(code: str, source_map: dict[str, Any], source: str) -> list[int]:
     places = {
         at: place[0]
         for at, place in source_map["pc_pos_map"].items()
-        if at and source_map["pc_ast_map"][at][0] == _MAIN_SOURCE and not texts[place[0] - 1].startswith("def ")
+        if at and source_map["pc_ast_map"][at][0] == _MAIN_SOURCE_ID and not texts[place[0] - 1].startswith("def ")
     }
     program, last = bytes.fromhex(code.removeprefix("0x")), max(places, default=0)
     while pc < len(program) and (pc <= last or found[-1]):
@@ -88,7 +88,7 @@ def _lines(code: str, source_map: dict[str, Any], source: str) -> list[int]:
         if line != found[-1]:
             found += [pc, line]
         pc += 1 + (opcode - 0x5F if 0x60 <= opcode <= 0x7F else 0)
-        line = 0 if opcode in _BLOCK_ENDS else line
+        line = 0 if opcode in _BLOCK_END_OPCODES else line
     return found
 
 
@@ -96,4 +96,4 @@ if __name__ == "__main__":
     with suppress(ValueError):  # The limit is lower already.
         resource.setrlimit(resource.RLIMIT_AS, (_MAX_MEMORY_BYTES, _MAX_MEMORY_BYTES))
     warnings.simplefilter("ignore")
-    print(json.dumps(compiled(sys.stdin.buffer.read().decode())))
+    print(json.dumps(compile_source(sys.stdin.buffer.read().decode())))

@@ -5,9 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Any
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.market.features.channels.rows import hash_after
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import decode_trusted
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.hashing import ZERO_HASH
 
@@ -68,11 +69,14 @@ class Cursor:
     height: int = 0
     skip: int = 0
 
-    def after(self, record: bytes, opened_height: int) -> tuple[Entry, Cursor]:
+    def decode_next(self, record: bytes, opened_height: int) -> tuple[Entry, Cursor]:
         """Decode the next record, which must have been verified, and return its entry and the cursor after it."""
-        values: Any = decode_own(record, what="entry")
+        values: Any = decode_trusted(record, what="entry")
         _, height, time_ms, transaction, author, header, data, transfers = values
         paid = tuple([Transfer(*each) for each in transfers])
         entry = Entry(self.position + 1, author, data, paid, height, time_ms, transaction, header)
         skip = self.skip + 1 if height == self.height else 1
         return entry, Cursor(opened_height, entry.position, hash_after(self.running_hash, record), height, skip)
+
+
+add_released_names(__name__)

@@ -4,9 +4,9 @@ A node sends entries with the proof of the channel's row, under a header that a 
 the entries onto its own running hash. If the result and the count are those of the row, then no entry is forged,
 refused, missing or out of order. A backlog waits in a temporary file until it reaches the row.
 
-So a faulty node can only withhold. The feed leaves a node that fails, is silent or is not current, and ``watch`` makes
-it leave one that keeps it behind another node. A refusal has no proof, so it counts only if no node serves the feed,
-and about a third of them or more refuse.
+So a faulty node can only withhold. The feed leaves a node that fails, is silent or is not current, and ``monitor_lag``
+makes it leave one that keeps it behind another node. A refusal has no proof, so it counts only if no node serves the
+feed, and about a third of them or more refuse.
 """
 
 from __future__ import annotations
@@ -23,12 +23,13 @@ from typing import Final, NoReturn, TypeVar
 import trio
 
 from p2pledger import core
-from p2pledger.client.api.client import Client, Place, TimedOut
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.client import Client, Endpoint, TimedOut
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor, EntriesPruned, Entry, ReplicaStopped
 from p2pledger.engine.network.freshness import MAX_AGE_MS
-from p2pledger.engine.rpc.queries import failure_of, reply_of
-from p2pledger.engine.rpc.staleness import is_allowed
+from p2pledger.engine.rpc.queries import decode_reply, request_error
+from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.market.features.channels.rows import ChannelRow, hash_after
 from p2pledger.market.proofs.holding_proof import proved_row
 from p2pledger.primitives.chain.blocks import Header
@@ -40,27 +41,27 @@ from p2pledger.primitives.responses.queries import LogAnswer
 
 _T = TypeVar("_T")
 
-PATIENCE_S: Final = 4.0
+REQUEST_TIMEOUT_S: Final = 4.0
 """The first time limit for a node. It is longer than a node waits for entries, and doubles if no node meets it."""
 MAX_LAG_S: Final = MAX_AGE_MS / 1_000 + 1
 """How long a current node may lag behind the feed.
 
 After that it is taken to have rolled back, as after a cluster's restore.
 """
-_MAX_DOUBLINGS: Final = 5
+_MAX_TIMEOUT_DOUBLINGS: Final = 5
 _PAUSE_S: Final = 0.02
-_ATTEMPTS: Final = 10
-_PAGE: Final = 256
+_MAX_ATTEMPTS: Final = 10
+_PAGE_SIZE: Final = 256
 _NO_HEIGHT: Final = 2**62
 """A height beyond every block, which requests the proof without entries."""
-_MEMORY_BYTES: Final = 4 * 1_048_576
+_SPOOL_MEMORY_BYTES: Final = 4 * 1_048_576
 """The size up to which the backlog stays in memory. A larger backlog goes to a temporary file."""
-_REFUSALS: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
-_WENT_BACK: Final = ("wrong_validators", "node_behind", "finality_violated")
+_REFUSAL_CODES: Final = ("entries_pruned", "other_history", "unknown_channel", "not_entitled", "unknown_query")
+_ROLLBACK_CODES: Final = ("wrong_validators", "node_behind", "finality_violated")
 """The error codes that a light client raises if the network was restored to before blocks that it has verified."""
 
 
-async def verified(light: LightClient, check: Callable[[LightClient], Awaitable[_T]]) -> _T:
+async def verify_with_light_client(light: LightClient, check: Callable[[LightClient], Awaitable[_T]]) -> _T:
     """Run ``check`` with the light client.
 
     If the node contradicts the client's stored state, run it again from the genesis.
@@ -70,7 +71,7 @@ async def verified(light: LightClient, check: Callable[[LightClient], Awaitable[
     try:
         return await check(light)
     except P2PLedgerError as error:
-        if error.code not in _WENT_BACK:
+        if error.code not in _ROLLBACK_CODES:
             raise
     result = await check(fresh := LightClient(light.validators.genesis))
     light.validators, light.newest = fresh.validators, fresh.newest
@@ -91,12 +92,12 @@ class Page:
 class _Download:
     """An unfinished download of unverified records, up to the certified ``row`` at ``height``.
 
-    The next page begins at ``place``.
+    The next page begins at ``next_cursor``.
     """
 
     height: int
     row: ChannelRow
-    place: tuple[int, int]
+    next_cursor: tuple[int, int]
     position: int
     running_hash: bytes
     pruned_below: int = 0
@@ -118,131 +119,135 @@ class Feed:
             raise InvalidInput(
                 f"a channel's name must have 1 to {MAX_NAME_BYTES} bytes, none of them zero", code="bad_field"
             )
-        self._client, self._light, self._channel, self._subject = client, light, channel, owner + name
-        self._trusted = trusted
-        self._cursor, self._next = cursor, (cursor.height, cursor.skip)
+        self._client, self._light_client, self._channel, self._log_key = client, light, channel, owner + name
+        self._trusted_node_key = trusted
+        self._cursor, self._next_cursor = cursor, (cursor.height, cursor.skip)
         self._height = cursor.height
         """The height up to which the feed has all entries."""
         self._start_height = client.seen_height
         """The height that the first download must reach; 0 after it."""
-        self._row = ChannelRow((), (), 0, cursor.position)
-        self._backlog = SpooledTemporaryFile[bytes](_MEMORY_BYTES)
+        self._channel_row = ChannelRow((), (), 0, cursor.position)
+        self._backlog = SpooledTemporaryFile[bytes](_SPOOL_MEMORY_BYTES)
         """The records after the cursor, each after its length. They are verified unless a download is under way."""
         self._download: _Download | None = None
-        self._session: tuple[Place, Client] | None = None
+        self._session: tuple[Endpoint, Client] | None = None
         self._is_fetching = False
         self._behind_since = inf
         """The Trio time at which the feed first found a current node lagging behind it; infinite if none has."""
-        self.trouble = ""
+        self.last_fault = ""
         """The reason why the feed left its last node."""
 
     async def read(self) -> Page:
         """Return the next entries, or none after about two seconds. It waits for a node without a time limit."""
-        if self._cursor.position == self._row.count:
+        if self._cursor.position == self._channel_row.count:
             self._is_fetching = True
             try:
                 await self._fetch_from_any()
             finally:
                 self._is_fetching = False
         entries = []
-        for _ in range(min(_PAGE, self._row.count - self._cursor.position)):
+        for _ in range(min(_PAGE_SIZE, self._channel_row.count - self._cursor.position)):
             record = self._backlog.read(int.from_bytes(self._backlog.read(4)))
-            entries.append(self._cursor.after(record, self._row.opened_height))
+            entries.append(self._cursor.decode_next(record, self._channel_row.opened_height))
             self._cursor = entries[-1][1]
-        return Page(entries, self._row.writers, self._cursor.position == self._row.count, self._height)
+        return Page(entries, self._channel_row.writers, self._cursor.position == self._channel_row.count, self._height)
 
     async def read_unverified(self, limit: int) -> list[Entry]:
         """Return the newest entries that the client's node has kept. The running hash cannot vouch for them."""
         place, found = (0, 0), deque[Entry](maxlen=limit)
-        answer, _ = await self._ask(self._client, place, PATIENCE_S)
+        answer, _ = await self._request_page(self._client, place, REQUEST_TIMEOUT_S)
         _, row = await self._certified_row(self._client, answer)
         while True:
             if answer.first_height > place[0]:  # Pruning may have left a gap.
                 found.clear()
-            page = (Cursor().after(record, row.opened_height)[0] for record in answer.entries)
+            page = (Cursor().decode_next(record, row.opened_height)[0] for record in answer.entries)
             found.extend(entry for entry in page if entry.height <= row.last_height)
             following = answer.next_height, answer.next_skip
             if following <= place or following[0] > row.last_height:
                 return [replace(entry, position=at) for at, entry in enumerate(found, row.count - len(found) + 1)]
-            answer, _ = await self._ask(self._client, place := following, PATIENCE_S)
+            answer, _ = await self._request_page(self._client, place := following, REQUEST_TIMEOUT_S)
 
-    async def watch(self) -> NoReturn:
+    async def monitor_lag(self) -> NoReturn:
         """Ask the other nodes in turn for a certified height, and leave a node that does not reach it in time."""
-        turn, patience_s = 0, PATIENCE_S
+        turn, patience_s = 0, REQUEST_TIMEOUT_S
         await trio.sleep(patience_s)
         while True:
             session, heard, turn = self._session, 0, turn + 1
-            if session and (others := [place for place in self._places() if place != session[0]]):
-                with trio.move_on_after(PATIENCE_S), suppress(P2PLedgerError):
-                    other = await self._client.beside(Client, others[turn % len(others)])
+            if session and (others := [place for place in self._endpoints() if place != session[0]]):
+                with trio.move_on_after(REQUEST_TIMEOUT_S), suppress(P2PLedgerError):
+                    other = await self._client.open_secondary(Client, others[turn % len(others)])
                     try:
-                        answer, _ = await self._ask(other, (_NO_HEIGHT, 0), PATIENCE_S)
+                        answer, _ = await self._request_page(other, (_NO_HEIGHT, 0), REQUEST_TIMEOUT_S)
                         heard, _ = await self._certified_row(other, answer)
                     finally:
-                        other.hang_up()
+                        other.disconnect()
             await trio.sleep(patience_s)
             if session and session is self._session and self._is_fetching and self._height < heard:
-                session[1].hang_up()
+                session[1].disconnect()
                 patience_s *= 2  # The backlog may be long, and a faulty node may have spoilt its beginning.
             elif self._height >= heard > 0:
-                patience_s = PATIENCE_S
+                patience_s = REQUEST_TIMEOUT_S
 
     def close(self) -> None:
-        self._leave()
+        self._disconnect()
         self._backlog.close()
 
-    def _leave(self) -> None:
+    def _disconnect(self) -> None:
         if self._session is not None:
-            self._session[1].hang_up()
+            self._session[1].disconnect()
             self._session = None
 
-    def _places(self) -> list[Place]:
+    def _endpoints(self) -> list[Endpoint]:
         own = self._client.node.node_key
-        return sorted(dict.fromkeys(self._client.places()), key=lambda place: place.node_key != own)
+        return sorted(dict.fromkeys(self._client.endpoints()), key=lambda place: place.node_key != own)
 
     async def _fetch_from_any(self) -> None:
         for attempt in count():
-            growth, failures = 2 ** min(attempt, _MAX_DOUBLINGS), dict[Place, P2PLedgerError]()
+            growth, failures = 2 ** min(attempt, _MAX_TIMEOUT_DOUBLINGS), dict[Endpoint, P2PLedgerError]()
             self._behind_since = inf
-            while place := self._next_place(failures):
+            while place := self._next_endpoint(failures):
                 try:
-                    await self._fetch(await self._session_at(place, PATIENCE_S * growth), PATIENCE_S * growth)
+                    await self._fetch(
+                        await self._ensure_session(place, REQUEST_TIMEOUT_S * growth), REQUEST_TIMEOUT_S * growth
+                    )
                     return
                 except P2PLedgerError as error:
                     if self._client.is_closed:
-                        raise self._client.lost() from None
-                    self._leave()
-                    failures[place], self.trouble = error, str(error)
-            refusals = Counter(error.code for error in failures.values() if error.code in _REFUSALS)
+                        raise self._client.connection_lost_error() from None
+                    self._disconnect()
+                    failures[place], self.last_fault = error, str(error)
+            refusals = Counter(error.code for error in failures.values() if error.code in _REFUSAL_CODES)
             if refusals.total() > max(0, len(failures) - 1) // 3:
                 raise max(failures.values(), key=lambda error: refusals[error.code])
             await trio.sleep(_PAUSE_S * growth)
 
-    def _next_place(self, failures: dict[Place, P2PLedgerError]) -> Place | None:
+    def _next_endpoint(self, failures: dict[Endpoint, P2PLedgerError]) -> Endpoint | None:
         if self._session is not None:
             return self._session[0]
-        return next((place for place in self._places() if place not in failures), None)
+        return next((place for place in self._endpoints() if place not in failures), None)
 
-    async def _session_at(self, place: Place, within_s: float) -> Client:
+    async def _ensure_session(self, endpoint: Endpoint, timeout_s: float) -> Client:
         if self._session is None:
-            with trio.move_on_after(within_s):
-                self._session = place, await self._client.beside(Client, place)
+            with trio.move_on_after(timeout_s):
+                self._session = endpoint, await self._client.open_secondary(Client, endpoint)
         if self._session is None:
-            raise TimedOut(f"the node at {place.host}:{place.port} does not answer")
+            raise TimedOut(f"the node at {endpoint.host}:{endpoint.port} does not answer")
         return self._session[1]
 
-    async def _ask(self, node: Client, place: tuple[int, int], within_s: float) -> tuple[LogAnswer, bool]:
+    async def _request_page(self, node: Client, place: tuple[int, int], timeout_s: float) -> tuple[LogAnswer, bool]:
         """Return a node's unverified answer, and whether the node is current."""
         seen_height = self._client.seen_height
-        with trio.move_on_after(within_s):
-            for _ in range(_ATTEMPTS):
-                answer = await node.ask_node("log", self._subject, *place, node.node.node_key != self._trusted)
+        with trio.move_on_after(timeout_s):
+            for _ in range(_MAX_ATTEMPTS):
+                answer = await node.query_connected_node(
+                    "log", self._log_key, *place, node.node.node_key != self._trusted_node_key
+                )
                 if not isinstance(answer, MarkedAnswer):
-                    raise failure_of("log", answer.code or "malformed", answer.result)
+                    raise request_error("log", answer.code or "malformed", answer.result)
                 if not answer.code:
-                    return reply_of(LogAnswer, "log", answer.result), not answer.stale
+                    return decode_reply(LogAnswer, "log", answer.result), not answer.stale
                 if answer.code != "not_ready" and not answer.stale and answer.height >= seen_height:
-                    failure = failure_of("log", answer.code, answer.result)
+                    failure = request_error("log", answer.code, answer.result)
                     failure.where = f"channel {self._channel}"
                     raise failure
                 await trio.sleep(_PAUSE_S)
@@ -256,79 +261,81 @@ class Feed:
         if not answer.headers:
             raise PeerFault("the proof of the channel has no header", code="broken_chain")
         last = Header.of(decode(answer.headers[-1], limit_bytes=len(answer.headers[-1]), what="header"))
-        if node.node.node_key == self._trusted:
+        if node.node.node_key == self._trusted_node_key:
             return last.height, ChannelRow.decode(answer.proof)
 
         async def check(light: LightClient) -> Header:
             if last.epoch > light.validators.epoch:
                 await light.sync(node)
-            return light.validators.check(answer.headers, answer.finalisation).header
+            return light.validators.check_finality(answer.headers, answer.finalisation).header
 
-        header = await verified(self._light, check)
-        data = proved_row(header.parent_state_root, answer.proof, (ChannelRow.table, ChannelRow.key(self._subject)))
+        header = await verify_with_light_client(self._light_client, check)
+        data = proved_row(header.parent_state_root, answer.proof, (ChannelRow.table, ChannelRow.key(self._log_key)))
         if data is None:
             raise PeerFault("the proof does not show the channel", code="bad_proof")
         # A header certifies its parent's state. An empty block adds no entry, and any other block gets a child.
         is_empty = header.batches_root == core.merkle_root([])
         return header.height if is_empty else header.height - 1, ChannelRow.decode(data)
 
-    async def _fetch(self, node: Client, within_s: float) -> None:
+    async def _fetch(self, node: Client, timeout_s: float) -> None:
         """Fill the backlog up to a certified row. After an error, the next node continues the download."""
         is_continued = self._download is not None
-        download = self._download = self._download or await self._begin(node, within_s)
+        download = self._download = self._download or await self._begin_download(node, timeout_s)
         while not download.has_ended:
-            self._keep(download, (await self._ask(node, download.place, within_s))[0])
+            self._append_to_backlog(download, (await self._request_page(node, download.next_cursor, timeout_s))[0])
         self._download, row = None, download.row
         if (download.position, download.running_hash) == (row.count, row.running_hash):
             self._backlog.seek(0)
-            self._row, self._height, self._next = row, download.height, (download.height + 1, 0)
+            self._channel_row, self._height, self._next_cursor = row, download.height, (download.height + 1, 0)
             self._start_height = 0
             if row.count == self._cursor.position:
                 await trio.sleep(_PAUSE_S)  # A node that never waits must not occupy the processor.
         elif is_continued:  # The fault may be that of an earlier node.
-            await self._fetch(node, within_s)
+            await self._fetch(node, timeout_s)
         else:
-            raise self._mismatch(download.pruned_below if download.position < row.count else 0)
+            raise self._history_mismatch_error(download.pruned_below if download.position < row.count else 0)
 
-    async def _begin(self, node: Client, within_s: float) -> _Download:
+    async def _begin_download(self, node: Client, timeout_s: float) -> _Download:
         start_height = min(self._start_height, self._client.seen_height)  # A restore lowers the client's height.
-        cursor, place, min_height = self._cursor, self._next, max(self._height, start_height)
+        cursor, place, min_height = self._cursor, self._next_cursor, max(self._height, start_height)
         while True:
-            answer, is_current = await self._ask(node, place, within_s)
+            answer, is_current = await self._request_page(node, place, timeout_s)
             height, row = await self._certified_row(node, answer)
-            if not is_current and is_allowed():  # Without a quorum, the newest block stays uncertified.
+            if not is_current and is_stale_allowed():  # Without a quorum, the newest block stays uncertified.
                 min_height = self._height
             if not is_current and (row.count <= cursor.position or height < min_height):
                 raise P2PLedgerError(f"node {node.node.name} is not up to date", code="stale")
             if height >= min_height:
                 break
-            self.trouble = f"node {node.node.name} has not reached height {min_height:,}"
+            self.last_fault = f"node {node.node.name} has not reached height {min_height:,}"
             self._behind_since = min(self._behind_since, trio.current_time())
             if trio.current_time() - self._behind_since > MAX_LAG_S:
                 if height < start_height:
-                    raise P2PLedgerError(self.trouble, code="stale")
+                    raise P2PLedgerError(self.last_fault, code="stale")
                 place, min_height = (cursor.height, cursor.skip), start_height  # The hash shows undone entries.
             await trio.sleep(_PAUSE_S)
         if cursor.opened_height not in (0, row.opened_height):
-            raise self._mismatch(0)
+            raise self._history_mismatch_error(0)
         self._backlog.seek(0)
         self._backlog.truncate()
         download = _Download(height, row, place, cursor.position, cursor.running_hash)
-        self._keep(download, answer)
+        self._append_to_backlog(download, answer)
         return download
 
-    def _keep(self, download: _Download, answer: LogAnswer) -> None:
+    def _append_to_backlog(self, download: _Download, answer: LogAnswer) -> None:
         row, following = download.row, (answer.next_height, answer.next_skip)
-        if answer.first_height > max(download.place[0], row.opened_height):
+        if answer.first_height > max(download.next_cursor[0], row.opened_height):
             download.pruned_below = answer.first_height
         for record in answer.entries[: max(0, row.count - download.position)]:
             download.position += 1
             download.running_hash = hash_after(download.running_hash, record)
             self._backlog.write(len(record).to_bytes(4) + record)
-        has_more = download.position < row.count and download.place < following and following[0] <= row.last_height
-        download.place, download.has_ended = following, not has_more
+        has_more = (
+            download.position < row.count and download.next_cursor < following and following[0] <= row.last_height
+        )
+        download.next_cursor, download.has_ended = following, not has_more
 
-    def _mismatch(self, first_height: int) -> ReplicaStopped:
+    def _history_mismatch_error(self, first_height: int) -> ReplicaStopped:
         where, position = f"channel {self._channel}", self._cursor.position
         if first_height:
             return EntriesPruned(
@@ -344,3 +351,6 @@ class Feed:
             hint="Start with an empty directory",
             code="other_history",
         )
+
+
+add_released_names(__name__)

@@ -10,18 +10,18 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, RequestFailed
-from p2pledger.client.api.deliveries import Intent
+from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica.entries import Cursor
-from p2pledger.client.replica.feed import Feed, verified
+from p2pledger.client.replica.feed import Feed, verify_with_light_client
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.channels import AppendEntry
 from p2pledger.primitives.reasons import Reason
 
-_FEE_AGE_S: Final = 0.25
+_MAX_FEE_AGE_S: Final = 0.25
 """How long a cached fee is used. If a vote raises the fee meanwhile, the entry is refused with ``fee_too_low``."""
 
 
@@ -34,14 +34,14 @@ class Payment:
     amount: str | int | Decimal
 
 
-async def proved_account(client: Client, light: LightClient, name: str) -> bytes:
+async def resolve_verified_account(client: Client, light: LightClient, name: str) -> bytes:
     """Return the account of a name, verified so that the node cannot forge it.
 
     Raises InvalidInput ``unknown_account``.
     """
     while True:
         try:
-            account = await verified(light, lambda each: each.account(client, name))
+            account = await verify_with_light_client(light, lambda each: each.account(client, name))
             await client.party(account)
         except ConnectionLost:
             await client.reconnect()
@@ -53,32 +53,34 @@ async def proved_account(client: Client, light: LightClient, name: str) -> bytes
             return account
 
 
-class Link:
+class LedgerLink:
     """A replica's connection. ``light_file`` stores verified validator sets. Raises InvalidInput ``wrong_engine``."""
 
     def __init__(self, ledger: Ledger, channel: str, light_file: Path | None, trust_node: bool) -> None:
         self._ledger, self._client, self._channel = ledger, ledger.client, channel
-        if trust_node and len(set(self._client.places())) > 1:
+        if trust_node and len(set(self._client.endpoints())) > 1:
             hint = "Name the node that you trust, as in connect(directory, node=...)"
             raise InvalidInput("trust_node needs a ledger that uses one node", hint=hint, code="usage")
-        self._trusted = self._client.node.node_key if trust_node else b""
+        self._trusted_node_key = self._client.node.node_key if trust_node else b""
         try:
-            self._light = LightClient(self._client.genesis, light_file)
+            self._light_client = LightClient(self._client.genesis, light_file)
         except BadConfiguration:  # The file only saves time.
             assert light_file is not None
             with suppress(OSError):
                 light_file.unlink()
-            self._light = LightClient(self._client.genesis, light_file)
+            self._light_client = LightClient(self._client.genesis, light_file)
         self.owner = self.author = b""
         self.witnesses: frozenset[bytes] | None = None
         self._keypairs: list[Keypair] = []
 
     async def resolve(self, owner: str, by: str, witnesses: Sequence[str] | None) -> None:
-        self.owner = await proved_account(self._client, self._light, owner)
+        self.owner = await resolve_verified_account(self._client, self._light_client, owner)
         if witnesses is not None:
-            self.witnesses = frozenset([await proved_account(self._client, self._light, name) for name in witnesses])
+            self.witnesses = frozenset(
+                [await resolve_verified_account(self._client, self._light_client, name) for name in witnesses]
+            )
         if by:
-            self.author = await proved_account(self._client, self._light, by)
+            self.author = await resolve_verified_account(self._client, self._light_client, by)
             await self._find_keys()
 
     @property
@@ -86,7 +88,7 @@ class Link:
         return self._client.genesis.network_id + self.owner + self._channel.encode(errors="replace")
 
     def feed(self, cursor: Cursor) -> Feed:
-        return Feed(self._client, self._light, self.owner, self._channel, cursor, self._trusted)
+        return Feed(self._client, self._light_client, self.owner, self._channel, cursor, self._trusted_node_key)
 
     async def _find_keys(self) -> None:
         _, self._keypairs = await self._ledger.signing([], payer=self.author.hex())
@@ -101,8 +103,8 @@ class Link:
     async def append(self, header: bytes, data: bytes, transfers: Sequence[Transfer], timeout_s: float) -> Outcome:
         """Submit an entry and then its transfers, so that a repeat is refused for its key and not for lack of funds."""
         operations = (AppendEntry(self.author, self.owner, self._channel, data, header), *transfers)
-        intent = Intent(operations, self.author, self._keypairs, fee_age_s=_FEE_AGE_S)
-        await self._client.carry_out([intent], timeout_s)
+        intent = TransactionIntent(operations, self.author, self._keypairs, fee_age_s=_MAX_FEE_AGE_S)
+        await self._client.execute_intents([intent], timeout_s)
         assert intent.outcome is not None
         if intent.outcome.reason is Reason.UNAUTHORISED:  # The next entry gets the account's new keys.
             await self._find_keys()

@@ -25,15 +25,15 @@ from weakref import WeakValueDictionary
 import anyio
 
 from p2pledger.client.api.client import TimedOut
-from p2pledger.client.api.deliveries import name_reused
+from p2pledger.client.api.deliveries import idempotency_conflict_error
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.replica.entries import ReplicaStopped
 from p2pledger.client.replica.feed import Feed
-from p2pledger.client.replica.link import Link, Payment
+from p2pledger.client.replica.link import LedgerLink, Payment
 from p2pledger.client.replica.state import (
-    BARRIER,
-    COMMAND,
-    DIGEST,
+    BARRIER_TAG,
+    COMMAND_TAG,
+    DIGEST_TAG,
     Disagreement,
     ReplicaState,
     Result,
@@ -44,15 +44,15 @@ from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
-from p2pledger.primitives.market.channels import COMMAND_ONCE, MAX_DATA_BYTES
+from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG, MAX_DATA_BYTES
 from p2pledger.primitives.reasons import Reason
 
 _T = TypeVar("_T")
 MachineT = TypeVar("MachineT", bound=StateMachine)
 
 SNAPSHOT_FILE: Final = "replica.snapshot"
-_LIGHT_FILE: Final = "validators.light"
-_SAVE_SHARE: Final = 0.05
+_LIGHT_CLIENT_FILE: Final = "validators.light"
+_MAX_SAVE_TIME_FRACTION: Final = 0.05
 """The maximum fraction of the event loop's time that is spent on saving snapshots."""
 _TIMEOUT_S: Final = 60.0
 _log: Final = logging.getLogger("p2pledger")
@@ -60,7 +60,7 @@ _used_machines: Final = WeakValueDictionary[int, StateMachine]()
 """The state machines already in use, by ``id`` because a machine need not be hashable."""
 
 
-class Bridge(Protocol):
+class LoopBridge(Protocol):
     def __call__(self, call: Callable[[], Awaitable[_T]], /) -> Awaitable[_T]: ...
 
 
@@ -112,7 +112,9 @@ class Replica(Generic[MachineT]):
     ``machine`` is the local state, which may lag behind the channel. It changes only while the caller awaits.
     """
 
-    def __init__(self, machine: MachineT, state: ReplicaState, link: Link, bridge: Bridge, saved_position: int) -> None:
+    def __init__(
+        self, machine: MachineT, state: ReplicaState, link: LedgerLink, bridge: LoopBridge, saved_position: int
+    ) -> None:
         self.machine = machine
         self._state, self._link, self._bridge = state, link, bridge
         self._feed: Feed = link.feed(state.cursor)
@@ -125,10 +127,10 @@ class Replica(Generic[MachineT]):
 
         No snapshot is saved until then, so that a wrong ``start_from`` cannot overwrite the saved state.
         """
-        self._advanced = anyio.Event()
+        self._progress_event = anyio.Event()
         self._waiters: dict[bytes, list[_Waiter]] = {}
         """The waiting calls, by the header of their entry."""
-        self._barrier = anyio.Lock()
+        self._barrier_lock = anyio.Lock()
         self._barriers_begun = self._barrier_passed = 0
         self._saved_position = saved_position
 
@@ -156,8 +158,10 @@ class Replica(Generic[MachineT]):
         _require_type("once", once, str, "a string")
         _require_type("pay", pay, Payment | None, "a Payment(target, asset, amount)")
         key = sha256(once.encode(errors="surrogatepass")).digest()[:16]
-        header = COMMAND_ONCE + key if once else COMMAND + os.urandom(16)
-        with self._within(timeout_s, "the entry was not applied", "It may still be: repeat the call with once"):
+        header = IDEMPOTENT_COMMAND_TAG + key if once else COMMAND_TAG + os.urandom(16)
+        with self._enforce_timeout(
+            timeout_s, "the entry was not applied", "It may still be: repeat the call with once"
+        ):
             self._require_author()
             transfers = [await self._bridge(partial(self._link.transfer_of, pay))] if pay else []
             result = self._state.result_of(self._link.author, header) or await self._append(header, data, transfers)
@@ -169,7 +173,7 @@ class Replica(Generic[MachineT]):
                 code="name_reused",
             )
         if result.fingerprint != fingerprint_of(data, transfers):
-            raise name_reused(once)
+            raise idempotency_conflict_error(once)
         return result.value
 
     async def read(self, *, timeout_s: float = _TIMEOUT_S) -> MachineT:
@@ -179,19 +183,19 @@ class Replica(Generic[MachineT]):
         """
         self._require_author()
         needed = self._barriers_begun + 1
-        with self._within(timeout_s, "the read was not confirmed"):
-            async with self._barrier:
+        with self._enforce_timeout(timeout_s, "the read was not confirmed"):
+            async with self._barrier_lock:
                 if self._barrier_passed < needed:
                     self._barriers_begun += 1
-                    await self._append(BARRIER + os.urandom(16), b"", ())
+                    await self._append(BARRIER_TAG + os.urandom(16), b"", ())
                     self._barrier_passed = self._barriers_begun
         return self.machine
 
     async def wait_for(self, position: int, *, timeout_s: float = _TIMEOUT_S) -> MachineT:
         """Return the machine once it has reached a position, such as another replica's. Raises TimedOut."""
         _require_type("position", position, int, "an integer")
-        with self._within(timeout_s, f"position {position:,} was not reached"):
-            await self._until(lambda: self.position >= position)
+        with self._enforce_timeout(timeout_s, f"position {position:,} was not reached"):
+            await self._wait_until(lambda: self.position >= position)
         return self.machine
 
     def export(self) -> bytes:
@@ -211,17 +215,17 @@ class Replica(Generic[MachineT]):
             )
 
     @contextmanager
-    def _within(self, timeout_s: float, what: str, hint: str = "") -> Iterator[None]:
+    def _enforce_timeout(self, timeout_s: float, what: str, hint: str = "") -> Iterator[None]:
         _require_type("timeout_s", timeout_s, int | float, "a number")
         with anyio.move_on_after(timeout_s) as scope:
             yield
         if scope.cancelled_caught:
-            raise TimedOut(f"{what} within {timeout_s:g} s", why=self._feed.trouble, hint=hint)
+            raise TimedOut(f"{what} within {timeout_s:g} s", why=self._feed.last_fault, hint=hint)
 
-    async def _until(self, condition: Callable[[], bool]) -> None:
+    async def _wait_until(self, condition: Callable[[], bool]) -> None:
         await anyio.lowlevel.checkpoint_if_cancelled()
         while self._failure is None and not condition():
-            await self._advanced.wait()
+            await self._progress_event.wait()
         self._require_running()
 
     async def _append(self, header: bytes, data: bytes, transfers: Sequence[Transfer]) -> Result | None:
@@ -236,7 +240,7 @@ class Replica(Generic[MachineT]):
         try:
             outcome = await self._bridge(partial(self._link.append, header, data, transfers, float("inf")))
             if outcome.reason is Reason.IDENTIFIER_USED:  # The entry that paid is in that block or an earlier one.
-                await self._until(lambda: waiter.result is not None or self._height >= outcome.height)
+                await self._wait_until(lambda: waiter.result is not None or self._height >= outcome.height)
             elif waiter.result is None:
                 outcome.check()
                 await waiter.done.wait()
@@ -250,12 +254,12 @@ class Replica(Generic[MachineT]):
 
     def _stop(self, failure: Exception) -> None:
         self._failure = self._failure or failure
-        self._advanced.set()
+        self._progress_event.set()
         for waiters in self._waiters.values():
             for waiter in waiters:
                 waiter.done.set()
 
-    async def _follow(self) -> None:
+    async def _follow_feed(self) -> None:
         link = self._link
         while True:
             page, self._is_confirmed = await self._bridge(self._feed.read), True
@@ -268,25 +272,25 @@ class Replica(Generic[MachineT]):
             self._has_caught_up = page.is_last
             if page.is_last:
                 self._height = page.height
-            self._advanced.set()
-            self._advanced = anyio.Event()
+            self._progress_event.set()
+            self._progress_event = anyio.Event()
             if not page.is_last:
                 await anyio.lowlevel.checkpoint()
 
-    async def _publish(self) -> None:
+    async def _publish_checkpoints(self) -> None:
         """Keep publishing checkpoint digests. After catching up, publish only the newest."""
         checkpoints, author, position = self._state.checkpoints, self._link.author, 0
 
-        def has_news() -> bool:
+        def has_new_checkpoint() -> bool:
             return self._has_caught_up and bool(checkpoints) and checkpoints[-1].position > position
 
         while author:
-            await self._until(has_news)
+            await self._wait_until(has_new_checkpoint)
             newest = checkpoints[-1]
             position = newest.position
             if newest.published.get(author) != newest.digest:
                 try:
-                    append = partial(self._link.append, DIGEST, newest.announcement, (), _TIMEOUT_S)
+                    append = partial(self._link.append, DIGEST_TAG, newest.announcement, (), _TIMEOUT_S)
                     (await self._bridge(append)).check()
                 except P2PLedgerError as error:
                     _log.warning("the digest of position %d was not published: %s", position, error)
@@ -294,30 +298,30 @@ class Replica(Generic[MachineT]):
     async def _save_regularly(self, path: Path, every_s: float) -> None:
         took_s = 0.0
         while True:
-            await anyio.sleep(max(every_s, took_s / _SAVE_SHARE))
+            await anyio.sleep(max(every_s, took_s / _MAX_SAVE_TIME_FRACTION))
             took_s = await self._save(path)
 
     async def _save(self, path: Path) -> float:
         """Save a snapshot, and return the time for which it occupied the event loop."""
         position, began_s = self.position, time.perf_counter()
-        if position == self._saved_position or not (self._state.is_sound and self._is_confirmed):
+        if position == self._saved_position or not (self._state.is_consistent and self._is_confirmed):
             return 0.0
         data, took_s = self._state.export(), time.perf_counter() - began_s
-        with _disk(path):
+        with _translate_disk_errors(path):
             await anyio.to_thread.run_sync(partial(write_durably, path, data, mode=0o600))
         self._saved_position = position
         return took_s
 
     @asynccontextmanager
-    async def _running(self, path: Path | None, settings: Settings, deadline_s: float) -> AsyncIterator[None]:
+    async def _run_tasks(self, path: Path | None, settings: Settings, deadline_s: float) -> AsyncIterator[None]:
         """Run the replica's tasks.
 
         A failure cancels the block, so that nobody reads a wrong state. No error is wrapped in a group.
         """
 
-        async def guarded(work: Callable[[], Awaitable[None]]) -> None:
+        async def run_guarded(work: Callable[[], Awaitable[None]]) -> None:
             try:
-                with _disk(path):
+                with _translate_disk_errors(path):
                     await work()
             except Exception as error:
                 self._stop(error)
@@ -329,15 +333,19 @@ class Replica(Generic[MachineT]):
         failure: BaseException | None = None
         try:
             async with anyio.create_task_group() as tasks:
-                for work in (self._follow, self._publish, partial(self._bridge, self._feed.watch)):
-                    tasks.start_soon(guarded, work)
+                for work in (
+                    self._follow_feed,
+                    self._publish_checkpoints,
+                    partial(self._bridge, self._feed.monitor_lag),
+                ):
+                    tasks.start_soon(run_guarded, work)
                 if path is not None:
-                    tasks.start_soon(guarded, partial(self._save_regularly, path, settings.save_every_s))
+                    tasks.start_soon(run_guarded, partial(self._save_regularly, path, settings.save_every_s))
                 try:
                     with anyio.CancelScope(deadline=deadline_s) as starting:
-                        await self._until(lambda: self._has_caught_up)
+                        await self._wait_until(lambda: self._has_caught_up)
                     if starting.cancelled_caught:
-                        raise _late_start(settings, self._feed.trouble)
+                        raise _catch_up_timeout_error(settings, self._feed.last_fault)
                     yield
                 except anyio.get_cancelled_exc_class():
                     raise
@@ -357,7 +365,7 @@ class Replica(Generic[MachineT]):
 
 
 @contextmanager
-def _disk(path: Path | None) -> Iterator[None]:
+def _translate_disk_errors(path: Path | None) -> Iterator[None]:
     try:
         yield
     except OSError as error:
@@ -365,7 +373,7 @@ def _disk(path: Path | None) -> Iterator[None]:
         raise ReplicaStopped("the replica cannot use its files", where=where, why=why, code="disk") from None
 
 
-def _late_start(settings: Settings, why: str) -> TimedOut:
+def _catch_up_timeout_error(settings: Settings, why: str) -> TimedOut:
     hint = "A long backlog needs a larger timeout_s, or start_from"
     return TimedOut(f"the replica did not catch up within {settings.timeout_s:g} s", why=why, hint=hint)
 
@@ -373,13 +381,13 @@ def _late_start(settings: Settings, why: str) -> TimedOut:
 def _restore(state: ReplicaState, path: Path | None, start_from: bytes) -> int:
     """Restore the newer of the saved and the given snapshot. Return the position of the saved one."""
     try:
-        given_position = state.position_in(start_from) if start_from else 0
+        given_position = state.snapshot_position(start_from) if start_from else 0
     except PeerFault as fault:
         raise BadConfiguration("start_from cannot be used", why=str(fault), code=fault.code) from None
     saved, position = b"", 0
     if path is not None and path.exists():
         try:
-            position = state.position_in(saved := path.read_bytes())
+            position = state.snapshot_position(saved := path.read_bytes())
         except PeerFault:
             path.replace(path.with_suffix(".damaged"))
             _log.warning("%s is damaged, so the replica applies the channel's entries again", path)
@@ -391,7 +399,7 @@ def _restore(state: ReplicaState, path: Path | None, start_from: bytes) -> int:
     return position
 
 
-def _claim(machine: StateMachine) -> None:
+def _claim_machine(machine: StateMachine) -> None:
     """Validate a state machine. Refuse one that another replica has used, since it would apply entries twice."""
     for name in ("apply", "snapshot", "restore"):
         if not callable(getattr(machine, name, None)):
@@ -408,25 +416,25 @@ def _claim(machine: StateMachine) -> None:
 
 @asynccontextmanager
 async def open_replica(
-    ledger: Ledger, bridge: Bridge, machine: MachineT, settings: Settings
+    ledger: Ledger, bridge: LoopBridge, machine: MachineT, settings: Settings
 ) -> AsyncIterator[Replica[MachineT]]:
-    _claim(machine)
+    _claim_machine(machine)
     directory = Path(settings.directory) if settings.directory else None
     deadline_s = anyio.current_time() + settings.timeout_s
     path = directory and directory / SNAPSHOT_FILE
     with ExitStack() as opened:
         if directory is not None:
-            with _disk(directory):
+            with _translate_disk_errors(directory):
                 directory.mkdir(mode=0o700, parents=True, exist_ok=True)
                 opened.callback(DirectoryLock(directory, "a running replica").release)
-        link = Link(ledger, settings.channel, directory and directory / _LIGHT_FILE, settings.trust_node)
+        link = LedgerLink(ledger, settings.channel, directory and directory / _LIGHT_CLIENT_FILE, settings.trust_node)
         with anyio.CancelScope(deadline=deadline_s) as resolving:
             await bridge(partial(link.resolve, settings.owner, settings.by, settings.witnesses))
         if resolving.cancelled_caught:
-            raise _late_start(settings, ledger.client.why_late)
+            raise _catch_up_timeout_error(settings, ledger.client.delay_reason)
         state = ReplicaState(machine, link.identity, settings.checkpoint_every)
-        with _disk(path):
+        with _translate_disk_errors(path):
             saved_position = _restore(state, path, settings.start_from)
         replica = Replica(machine, state, link, bridge, saved_position)
-        async with replica._running(path, settings, deadline_s):
+        async with replica._run_tasks(path, settings, deadline_s):
             yield replica

@@ -15,20 +15,21 @@ from dataclasses import astuple, dataclass, field
 from hashlib import sha256
 from typing import Any, Final, NamedTuple, Protocol
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
-from p2pledger.primitives.market.channels import COMMAND_ONCE
+from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG
 
-COMMAND: Final = b"\xf1"
-BARRIER: Final = b"\xf3"
-DIGEST: Final = b"\xf4"
-KEYS_OF_AUTHOR: Final = 10_000
+COMMAND_TAG: Final = b"\xf1"
+BARRIER_TAG: Final = b"\xf3"
+DIGEST_TAG: Final = b"\xf4"
+MAX_KEYS_PER_AUTHOR: Final = 10_000
 """The number of idempotency keys remembered per author, so that no author can evict another's."""
 _MAX_CHECKPOINTS: Final = 64
 _MAX_DISAGREEMENTS: Final = 256
-_FORMAT: Final = 1
+_FORMAT_VERSION: Final = 1
 
 
 class StateMachine(Protocol):
@@ -88,7 +89,7 @@ class ReplicaState:
     def __init__(self, machine: StateMachine, identity: bytes, checkpoint_every: int) -> None:
         self._machine, self._identity, self._checkpoint_every = machine, identity, checkpoint_every
         self.cursor = Cursor()
-        self.is_sound = True
+        self.is_consistent = True
         """False after a fault or a divergence: such a state must never be saved."""
         self.checkpoints: deque[Checkpoint] = deque(maxlen=_MAX_CHECKPOINTS)
         self.disagreements: deque[Disagreement] = deque(maxlen=_MAX_DISAGREEMENTS)
@@ -102,36 +103,36 @@ class ReplicaState:
 
     def advance(self, entry: Entry, cursor: Cursor, witnesses: Collection[bytes]) -> Result:
         """Apply the next entry, unless it is a repeat or the replicas' own. Raises MachineFailed or Diverged."""
-        self.is_sound, self.cursor = False, cursor
+        self.is_consistent, self.cursor = False, cursor
         kind, result = entry.header[:1], self.result_of(entry.author, entry.header)
-        if entry.transfers or (result is None and kind not in (BARRIER, DIGEST)):
+        if entry.transfers or (result is None and kind not in (BARRIER_TAG, DIGEST_TAG)):
             result = self._apply(entry)
-        elif kind == DIGEST:
-            self._compare(entry, witnesses)
-        self.is_sound = True
+        elif kind == DIGEST_TAG:
+            self._compare_digest(entry, witnesses)
+        self.is_consistent = True
         return result or Result(b"", b"")
 
     def _apply(self, entry: Entry) -> Result:
-        result = Result(fingerprint_of(entry.data, entry.transfers), self._call("apply", entry))
-        if entry.header[:1] == COMMAND_ONCE:
+        result = Result(fingerprint_of(entry.data, entry.transfers), self._call_machine("apply", entry))
+        if entry.header[:1] == IDEMPOTENT_COMMAND_TAG:
             results = self._results.setdefault(entry.author, {})
             results.setdefault(entry.header, result)
-            if len(results) > KEYS_OF_AUTHOR:
+            if len(results) > MAX_KEYS_PER_AUTHOR:
                 del results[next(iter(results))]
         # The ledger confirms positions. A count of commands could be false in a snapshot, and shift all checkpoints.
         before, self._last_applied = self._last_applied, entry.position
         if before // self._checkpoint_every != entry.position // self._checkpoint_every:
-            self.checkpoints.append(Checkpoint(entry.position, sha256(encode(self._replicated())).digest()))
+            self.checkpoints.append(Checkpoint(entry.position, sha256(encode(self._replicated_state())).digest()))
         return result
 
-    def _call(self, name: str, *arguments: object) -> bytes:
+    def _call_machine(self, name: str, *arguments: object) -> bytes:
         method: Callable[..., Any] = getattr(self._machine, name)
         try:
             value = method(*arguments)
             if name != "restore" and not isinstance(value, bytes):
                 raise TypeError(f"it returned {type(value).__name__}, not bytes")
         except Exception as error:
-            self.is_sound = False
+            self.is_consistent = False
             raise MachineFailed(
                 f"the state machine's {name} failed at position {self.cursor.position:,}",
                 why=f"{type(error).__name__}: {error}",
@@ -139,7 +140,7 @@ class ReplicaState:
             ) from error
         return bytes(value) if name != "restore" else b""
 
-    def _compare(self, entry: Entry, witnesses: Collection[bytes]) -> None:
+    def _compare_digest(self, entry: Entry, witnesses: Collection[bytes]) -> None:
         position, digest = int.from_bytes(entry.data[:8]), entry.data[8:]
         own = next((each for each in reversed(self.checkpoints) if each.position == position), None)
         if own is None or len(digest) != 32:
@@ -159,41 +160,44 @@ class ReplicaState:
                 hint="Make the state machine deterministic, and start the replica with an empty directory",
             )
 
-    def _replicated(self) -> Value:
+    def _replicated_state(self) -> Value:
         """Return the part of the state that is equal in all replicas."""
         results = [
             (author, *((header, *each) for header, each in own.items())) for author, own in self._results.items()
         ]
-        return astuple(self.cursor), self._last_applied, results, self._call("snapshot")
+        return astuple(self.cursor), self._last_applied, results, self._call_machine("snapshot")
 
     def export(self) -> bytes:
         checkpoints = [(each.position, each.digest, [*each.published.items()]) for each in self.checkpoints]
-        body = encode((_FORMAT, self._identity, checkpoints, self._replicated()))
+        body = encode((_FORMAT_VERSION, self._identity, checkpoints, self._replicated_state()))
         return body + sha256(body).digest()
 
-    def position_in(self, exported: bytes) -> int:
+    def snapshot_position(self, exported: bytes) -> int:
         """Return the position of an exported snapshot.
 
         Raises PeerFault for damaged bytes, and BadConfiguration for those of another channel or release.
         """
-        return int(self._opened(exported)[1][0][1])
+        return int(self._decode_snapshot(exported)[1][0][1])
 
     def restore(self, exported: bytes) -> None:
-        checkpoints, (cursor, self._last_applied, results, snapshot) = self._opened(exported)
+        checkpoints, (cursor, self._last_applied, results, snapshot) = self._decode_snapshot(exported)
         self.cursor = Cursor(*cursor)
         self._results = {author: {header: Result(*each) for header, *each in own} for author, *own in results}
         self.checkpoints.extend(Checkpoint(position, digest, dict(pairs)) for position, digest, pairs in checkpoints)
-        self._call("restore", snapshot)
+        self._call_machine("restore", snapshot)
 
-    def _opened(self, exported: bytes) -> tuple[Any, Any]:
+    def _decode_snapshot(self, exported: bytes) -> tuple[Any, Any]:
         body = exported[:-32]
         if sha256(body).digest() != exported[-32:]:
             raise PeerFault("it is damaged, or is not a replica's snapshot", code="bad_snapshot")
         try:
             values = decode(body, limit_bytes=len(body), what="snapshot")
-            fields = Fields(values, what="snapshot", count=4, version=_FORMAT)
+            fields = Fields(values, what="snapshot", count=4, version=_FORMAT_VERSION)
             if fields.binary("identity") != self._identity:
                 raise PeerFault("it belongs to another channel or network")
             return fields.value(), fields.value()
         except PeerFault as fault:
             raise BadConfiguration("the snapshot cannot be used", why=str(fault), code="bad_snapshot") from None
+
+
+add_released_names(__name__)

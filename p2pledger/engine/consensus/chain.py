@@ -9,8 +9,9 @@ A peer's block must pass these steps in order:
     form        constants, slot and time, the form of the proof; then the seal (of a fetched branch all in one go)
     place       its parent is in the tree and executed; until then it waits among the orphans, which are bounded
     judgement   the rule: proposer, order, proof; now it stands in the tree and has a weight
-    content     the node: batches held and checked, roots right (``Check`` and ``Checked``)
-    execution   ``Accepted``; the node executes it and says ``Executed``; now others may stand on it, and it may win
+    content     the node: batches held and checked, roots right (``CheckBlock`` and ``BlockChecked``)
+    execution   ``BlockAccepted``; the node executes it and says ``BlockExecuted``; now others may stand on it,
+                and it may win
 
 **Fork choice** is among executed blocks: the greatest total weight from the last final block on; on a tie, the first to
 arrive. Where blocks confirm ranges (``confirmation.py``) a higher justified block comes before weight. A heavier chain
@@ -40,27 +41,29 @@ from itertools import chain
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.confirmation import Tally, is_rival_justified
-from p2pledger.engine.consensus.eligibility import Ask, PosStanding, Standing
+from p2pledger.engine.consensus.eligibility import Eligibility, EligibilityLookup, PosEligibility
 from p2pledger.engine.consensus.engine import (
-    Accepted,
     Announce,
+    BlockAccepted,
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
+    BlockExecuted,
     BlockRef,
+    BlocksDropped,
     BranchArrived,
-    Built,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Effect,
     Engine,
     Evidence,
-    Executed,
     Finalised,
     FinalReached,
     HeadMoved,
     Input,
-    LetGo,
+    NonceSearchDone,
     Offence,
     Persist,
     RivalSeen,
@@ -68,15 +71,14 @@ from p2pledger.engine.consensus.engine import (
     TimerFired,
     WantBranch,
     WorkChanged,
-    WorkDone,
 )
 from p2pledger.engine.consensus.orphans import Orphan, Orphans
 from p2pledger.engine.consensus.pos_rivals import has_more_stake
 from p2pledger.engine.consensus.producer import Producer
-from p2pledger.engine.consensus.promise import SEAL, Promise
-from p2pledger.engine.consensus.rule import Clock, Members, Past, Rule
+from p2pledger.engine.consensus.promise import SEAL, SigningPromise
+from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerRule, SlotClock
 from p2pledger.engine.consensus.tree import TreeBlock
-from p2pledger.primitives.chain.activation import may_exist
+from p2pledger.primitives.chain.activation import is_possible_version
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.evidence import EvidenceKind, sealed_header
 from p2pledger.primitives.chain.parameters import FORK_HORIZON
@@ -85,29 +87,31 @@ from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import SEAL_TAG
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["ChainEngine", "Recovered"]
+__all__ = ["ChainEngine"]
 
-_ORPHAN_BYTES: Final = 16_777_216
-_SENDER_BYTES: Final = 4_194_304
-_SIDE_BLOCKS: Final = 1_024
+_MAX_ORPHAN_BYTES: Final = 16_777_216
+_MAX_SENDER_ORPHAN_BYTES: Final = 4_194_304
+_MAX_SIDE_BLOCKS: Final = 1_024
 """The maximum number of tree blocks outside the head's chain; twice as many if orphans wait for them."""
-_ALIKE: Final = 2
+_MAX_UNREQUESTED_PER_SLOT: Final = 2
 """The most unrequested blocks that are accepted from one key for one slot. Two suffice to prove equivocation."""
-_MOST_ALIKE: Final = 16
+_MAX_EQUIVOCATIONS_PER_SLOT: Final = 16
 """The most blocks held from one key for one slot, not counting those with children."""
-_REFUSED: Final = 4_096
-_ASK_AGAIN_LEAST_MS: Final = 1_000
-_MOST_DOUBLINGS: Final = 7
-_MOST_ASKED: Final = 10
+_MAX_REFUSED_IDS: Final = 4_096
+_MIN_RETRY_MS: Final = 1_000
+_MAX_DOUBLINGS: Final = 7
+_MAX_ANCESTOR_ATTEMPTS: Final = 10
 """Requests for a missing ancestor, over some minutes, before its orphans are dropped."""
-_ASKED_AT_ONCE: Final = 16
+_MAX_REQUESTS_PER_PEER: Final = 16
 """The maximum number of ancestors requested from one peer at once."""
-_LOOK_MS: Final = 1_000
+_ORPHAN_SCAN_INTERVAL_MS: Final = 1_000
 """The longest delay between scans of the orphans, when there are many and few are new."""
-_FEW: Final = 64
-_FEW_NEW: Final = 16
-"""Scans are throttled when there are more than ``_FEW`` orphans, and fewer than one in ``_FEW_NEW`` of them is new."""
-_WEIGHED_AT_ONCE: Final = 16
+_MAX_UNTHROTTLED_ORPHANS: Final = 64
+_ORPHAN_RESCAN_DIVISOR: Final = 16
+"""Scans are throttled when there are more than ``_MAX_UNTHROTTLED_ORPHANS`` orphans, and fewer than one in
+``_ORPHAN_RESCAN_DIVISOR`` of them is new.
+"""
+_MAX_RIVALS_PER_SCAN: Final = 16
 """The most rival chains, forking below the last final block, that one scan weighs."""
 _MAX_DEFERRAL_MS: Final = 30_000
 """The longest wait for progress of our own chain before a stronger rival stops the node."""
@@ -115,18 +119,18 @@ _WARNING_INTERVAL_MS: Final = 60_000
 
 
 @dataclass(frozen=True, slots=True)
-class _Deferral:
+class _DeferredRival:
     """A rival chain that outweighs ours so far. It is kept here because a flood could evict it from the orphans."""
 
     tree: Sequence[Header]
-    fork: Past
+    fork: PastBlock
     until_ms: int
     final_time_ms: int
     """If the last final block's time exceeds this at the deadline, the node counts as still catching up."""
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
+class RecoveredState:
     """The engine's initial state: the last final block, and the records stored after it.
 
     ``promises`` are this producer's own and must be complete: one that may have lost some must start with
@@ -135,23 +139,23 @@ class Recovered:
     """
 
     final: BlockRef
-    promises: tuple[Promise, ...] = ()
+    promises: tuple[SigningPromise, ...] = ()
     blocks: tuple[Block, ...] = ()
     past: tuple[BlockRef, ...] = ()
 
     @classmethod
-    def at_genesis(cls, genesis: Block) -> Recovered:
+    def at_genesis(cls, genesis: Block) -> RecoveredState:
         """Return the state for a network's first start."""
         return cls(BlockRef.of(genesis.header))
 
     @classmethod
-    def of(cls, final: BlockRef, records: Iterable[Record]) -> Recovered:
+    def from_records(cls, final: BlockRef, records: Iterable[Record]) -> RecoveredState:
         """Build the state from the records of earlier ``Persist`` effects, in any order. Other records are ignored."""
-        promises: list[Promise] = []
+        promises: list[SigningPromise] = []
         blocks: dict[bytes, Block] = {}
         for record in records:
             if isinstance(record, VoteRecord) and record.kind == SEAL:
-                promises.append(Promise.decode(record.data))
+                promises.append(SigningPromise.decode(record.data))
             elif isinstance(record, BlockRecord) and record.height > final.height:
                 blocks.setdefault(record.id, Block.decode(record.data))
         return cls(final, tuple(promises), tuple(blocks.values()))
@@ -168,13 +172,13 @@ class ChainEngine(Engine):
     def __init__(
         self,
         *,
-        rule: Rule,
+        rule: ProducerRule,
         network_id: bytes,
         genesis_time_ms: int,
         slot_ms: int,
         keypair: Keypair | None,
-        recovered: Recovered,
-        ask: Ask,
+        recovered: RecoveredState,
+        ask: EligibilityLookup,
         finality_depth: int,
         max_drift_ms: int,
         may_produce: bool = True,
@@ -182,13 +186,13 @@ class ChainEngine(Engine):
     ) -> None:
         self._rule = rule
         self._network_id = network_id
-        self._clock = Clock(genesis_time_ms, slot_ms)
-        self._ask = ask
+        self._clock = SlotClock(genesis_time_ms, slot_ms)
+        self._eligibility_after = ask
         self._finality_depth = finality_depth
         self._max_drift_ms = max_drift_ms
         self._validators_hash = validators_hash
-        self._ask_again_ms = max(_ASK_AGAIN_LEAST_MS, slot_ms)
-        self._news_ms = 2 * max(slot_ms, max_drift_ms)
+        self._retry_ms = max(_MIN_RETRY_MS, slot_ms)
+        self._max_announce_age_ms = 2 * max(slot_ms, max_drift_ms)
 
         self._now_ms = 0
         self._out: list[Effect] = []
@@ -197,44 +201,46 @@ class ChainEngine(Engine):
         """Counts of ignored inputs, by reason."""
 
         final = recovered.final
-        self._start = final
+        self._start_block = final
         """The block from which weights are counted."""
-        self._order = 0
-        self._root = TreeBlock(final, None, None, b"", 0, Tally.at(final.height), -1, accepted=True)
+        self._arrival_count = 0
+        self._root = TreeBlock(final, None, None, b"", 0, Tally.from_final_height(final.height), -1, accepted=True)
         self._head = self._root
         self._tree: dict[bytes, TreeBlock] = {final.id: self._root}
-        self._past: OrderedDict[bytes, Past] = OrderedDict((ref.id, Past(ref, None)) for ref in recovered.past)
-        self._past[final.id] = Past(final, None)
-        self._stale: deque[Past] = deque(maxlen=FORK_HORIZON)
+        self._past_blocks: OrderedDict[bytes, PastBlock] = OrderedDict(
+            (ref.id, PastBlock(ref, None)) for ref in recovered.past
+        )
+        self._past_blocks[final.id] = PastBlock(final, None)
+        self._stale_blocks: deque[PastBlock] = deque(maxlen=FORK_HORIZON)
         """Executed blocks that have left the tree without becoming final."""
-        self._sealed_by: dict[tuple[bytes, int], list[TreeBlock]] = {}
+        self._by_producer_and_slot: dict[tuple[bytes, int], list[TreeBlock]] = {}
         """Blocks of the tree by key and slot."""
-        self._ranges_of: dict[bytes, list[tuple[int, int, TreeBlock]]] = {}
+        self._ranges_by_producer: dict[bytes, list[tuple[int, int, TreeBlock]]] = {}
         """For each producer key, its blocks in the tree that confirm heights, as (first height, last height, block)."""
         self._accused: set[bytes] = set()
-        self._orphans = Orphans(_ORPHAN_BYTES, _SENDER_BYTES)
+        self._orphans = Orphans(_MAX_ORPHAN_BYTES, _MAX_SENDER_ORPHAN_BYTES)
         """Blocks with valid seals whose parents are not executed in the tree yet."""
-        self._early: set[bytes] = set()
+        self._early_blocks: set[bytes] = set()
         """Orphans whose slot has not begun yet."""
         self._refused: OrderedDict[bytes, str] = OrderedDict()
-        self._wanted_ms: dict[bytes, int] = {}
+        self._retry_at_ms: dict[bytes, int] = {}
         """Missing ancestors, and when they will be asked for again."""
-        self._wanted_times: dict[bytes, int] = {}
+        self._request_counts: dict[bytes, int] = {}
         """The number of requests so far for each missing ancestor.
 
         The pause between them doubles, since no peer may have it.
         """
-        self._look_for_missing = False
-        self._look_for_rivals = False
-        self._strays = 0
-        """The number of orphans received since the last full scan, at ``_looked_ms``."""
-        self._looked_ms = 0
-        self._weighed: dict[bytes, list[bytes]] = {}
+        self._needs_ancestor_scan = False
+        self._needs_rival_scan = False
+        self._new_orphan_count = 0
+        """The number of orphans received since the last full scan, at ``_last_scan_ms``."""
+        self._last_scan_ms = 0
+        self._weighed_rivals: dict[bytes, list[bytes]] = {}
         """The rival chains that were found lighter than ours: the ids of each one's blocks, by its lowest block's id.
         """
-        self._unweighed: list[bytes] = []
+        self._unweighed_rivals: list[bytes] = []
         """The lowest blocks of the rivals that wait to be weighed, in order."""
-        self._deferral: _Deferral | None = None
+        self._deferral: _DeferredRival | None = None
         self._contradicted = False
         self._next_warning_ms = 0
 
@@ -242,7 +248,7 @@ class ChainEngine(Engine):
         if keypair is not None and may_produce:
             self._producer = Producer(
                 keypair,
-                Promise.sum(recovered.promises),
+                SigningPromise.merge(recovered.promises),
                 rule=rule,
                 clock=self._clock,
                 ask=ask,
@@ -271,7 +277,7 @@ class ChainEngine(Engine):
         return max(0, self._clock.slot(self._now_ms)) if self._rule.slotted else self._head.ref.height + 1
 
     @property
-    def produces(self) -> bool:
+    def is_producer(self) -> bool:
         """Whether this engine produces blocks. If False, it only observes."""
         return self._producer is not None
 
@@ -284,20 +290,20 @@ class ChainEngine(Engine):
         return not self._rule.rests or self._node_has_work or unfinished
 
     @property
-    def is_in_doubt(self) -> bool:
+    def has_heavier_rival(self) -> bool:
         """Whether a rival outweighs our chain, and the verdict waits for the node to catch up."""
         return self._deferral is not None
 
     @property
-    def size(self) -> int:
+    def block_count(self) -> int:
         """The number of blocks held, in the tree and among the orphans."""
         return len(self._tree) + len(self._orphans)
 
-    def knows(self, name: bytes) -> bool:
+    def has_seen_block(self, name: bytes) -> bool:
         """Return whether the block is held, recently final or rejected, so that it need not be sent again."""
-        return name in self._tree or name in self._orphans or name in self._past or name in self._refused
+        return name in self._tree or name in self._orphans or name in self._past_blocks or name in self._refused
 
-    def builders(self, name: bytes) -> Iterator[bytes]:
+    def descendant_producers(self, name: bytes) -> Iterator[bytes]:
         """Return the producers' keys of this block's waiting descendants, lowest first. A key may repeat."""
         return (orphan.block.header.proposer for orphan in self._orphans.descendants(name))
 
@@ -313,7 +319,7 @@ class ChainEngine(Engine):
         self._execute_root()
         blocks, self._recovered_blocks = self._recovered_blocks, ()
         self._on_blocks(blocks, b"")
-        return self._finish()
+        return self._finish_step()
 
     def step(self, event: Input, now_ms: int) -> Sequence[Effect]:
         """Process one input at the given time. The returned effects must be executed in order."""
@@ -322,34 +328,34 @@ class ChainEngine(Engine):
             self._on_blocks((event.block,), event.sender)
         elif isinstance(event, BranchArrived):
             self._on_blocks(event.blocks, event.sender)
-        elif isinstance(event, Checked):
+        elif isinstance(event, BlockChecked):
             self._on_checked(event)
-        elif isinstance(event, Executed):
+        elif isinstance(event, BlockExecuted):
             self._on_executed(event.block)
-        elif isinstance(event, Built):
+        elif isinstance(event, BlockBuilt):
             self._on_built(event)
-        elif isinstance(event, WorkDone):
+        elif isinstance(event, NonceSearchDone):
             self._on_work_done(event)
         elif isinstance(event, WorkChanged):
             self._node_has_work = event.has_work
             if self._producer is not None:
-                self._producer.work_changed()
+                self._producer.on_work_changed()
         elif isinstance(event, FinalReached):
             self._on_final_reached(event.block)
         elif isinstance(event, TimerFired):
             self._timer_at_ms = None
         else:
             raise TypeError(f"the chain engine has no handler for event {event!r}")
-        return self._finish()
+        return self._finish_step()
 
-    def _finish(self) -> tuple[Effect, ...]:
-        self._admit_early()
-        may_look = self._may_look()
-        self._seek_ancestors(may_look)
+    def _finish_step(self) -> tuple[Effect, ...]:
+        self._admit_early_blocks()
+        may_look = self._may_scan_orphans()
+        self._request_ancestors(may_look)
         if self._deferral is not None and self._now_ms >= self._deferral.until_ms:
-            may_look = self._look_for_rivals = True
+            may_look = self._needs_rival_scan = True
         if may_look:
-            self._judge_rivals()
+            self._weigh_rivals()
         wake_at_ms = self._produce()
         self._set_timer(wake_at_ms)
         effects = tuple(self._out)
@@ -362,15 +368,15 @@ class ChainEngine(Engine):
         """Check the blocks' format first, which is cheap, then all seals in one batch. Admit them parents first."""
         good: list[Block] = []
         for block in {block.id: block for block in blocks}.values():
-            if self.knows(block.id):
+            if self.has_seen_block(block.id):
                 continue
-            fault = self._form_fault(block)
-            if fault is None and self._is_excess(block):
+            fault = self._find_format_fault(block)
+            if fault is None and self._is_excess_equivocation(block):
                 self.counters["too_many_alike"] += 1
             elif fault is None:
                 good.append(block)
             else:
-                self._refuse(block.id, sender, fault)
+                self._refuse_block(block.id, sender, fault)
         seals = core.verify_batch(
             b"".join(block.header.proposer for block in good),
             b"".join(block.seal for block in good),
@@ -383,21 +389,24 @@ class ChainEngine(Engine):
             else:
                 # Not remembered as refused: the same block may come with its right seal.
                 self._out.append(Offence(sender, "bad_seal"))
-        self._admit(queue)
+        self._admit_blocks(queue)
 
-    def _is_excess(self, block: Block) -> bool:
+    def _is_excess_equivocation(self, block: Block) -> bool:
         """Return whether to drop a block: two others of its key and slot are held, and no orphan waits for it.
 
         A producer may seal any number of blocks for its slot. If others built on one of them it will be asked for.
         """
-        if not self._rule.slotted or self._orphans.children(block.id) or block.id in self._wanted_ms:
+        if not self._rule.slotted or self._orphans.children(block.id) or block.id in self._retry_at_ms:
             return False
-        return len(self._sealed_by.get((block.header.proposer, block.header.view), ())) >= _ALIKE
+        return (
+            len(self._by_producer_and_slot.get((block.header.proposer, block.header.view), ()))
+            >= _MAX_UNREQUESTED_PER_SLOT
+        )
 
-    def _form_fault(self, block: Block) -> str | None:
+    def _find_format_fault(self, block: Block) -> str | None:
         """Return a fault that can be detected without the parent block, or None."""
         header = block.header
-        if not may_exist(header.protocol_version):
+        if not is_possible_version(header.protocol_version):
             return "unknown_version"
         if header.network_id != self._network_id:
             return "wrong_network"
@@ -405,7 +414,7 @@ class ChainEngine(Engine):
             return "wrong_constants"
         if header.height == 0:
             return "wrong_height"
-        if header.height <= next(iter(self._past.values())).ref.height:
+        if header.height <= next(iter(self._past_blocks.values())).ref.height:
             return "below_final"
         if header.time_ms > self._now_ms + self._max_drift_ms:
             return "from_the_future"
@@ -416,68 +425,74 @@ class ChainEngine(Engine):
             return "bad_seal"
         return self._rule.form(header)
 
-    def _refuse(self, name: bytes, sender: bytes, reason: str) -> None:
+    def _refuse_block(self, block_id: bytes, sender: bytes, reason: str) -> None:
         self.counters[reason] += 1
         # An honest peer that is behind speaks of old blocks.
         if sender and reason != "below_final":
             self._out.append(Offence(sender, reason))
         # A clock goes on, and a seal is not part of the name: these may be right another time.
         if reason not in ("from_the_future", "bad_seal", "below_final"):
-            self._refused[name] = reason
-            if len(self._refused) > _REFUSED:
+            self._refused[block_id] = reason
+            if len(self._refused) > _MAX_REFUSED_IDS:
                 self._refused.popitem(last=False)
 
-    def _admit(self, queue: deque[Orphan]) -> None:
+    def _admit_blocks(self, queue: deque[Orphan]) -> None:
         """Add well-formed blocks to the tree, or to the orphans until their parent is available."""
         planted: list[TreeBlock] = []
         while queue:
             orphan = queue.popleft()
             block, sender = orphan.block, orphan.sender
-            if self.knows(block.id):
+            if self.has_seen_block(block.id):
                 continue
             if block.header.parent in self._refused:
-                self._refuse(block.id, sender, "wrong_parent")
-                queue.extend(self._take_children(block.id))
+                self._refuse_block(block.id, sender, "wrong_parent")
+                queue.extend(self._pop_orphan_children(block.id))
                 continue
             parent = self._tree.get(block.header.parent)
             is_early = self._rule.slotted and block.header.time_ms > self._now_ms
-            standing = self._ask(parent.ref.id) if parent is not None and parent.executed and not is_early else None
+            standing = (
+                self._eligibility_after(parent.ref.id)
+                if parent is not None and parent.executed and not is_early
+                else None
+            )
             if parent is None or standing is None:
                 if is_early:
-                    self._early.add(block.id)
-                self._look_for_missing |= parent is None
-                self._look_for_rivals |= parent is None
-                self._strays += parent is None
+                    self._early_blocks.add(block.id)
+                self._needs_ancestor_scan |= parent is None
+                self._needs_rival_scan |= parent is None
+                self._new_orphan_count += parent is None
                 self.counters["orphan_dropped"] += self._orphans.add(block, sender)
                 continue
-            verdict = self._follow_fault(block.header, parent.ref) or self._rule.judge(
+            verdict = self._find_linkage_fault(block.header, parent.ref) or self._rule.judge(
                 block.header, parent.ref, standing
             )
             if isinstance(verdict, str):
-                self._refuse(block.id, sender, verdict)
-                queue.extend(self._take_children(block.id))
+                self._refuse_block(block.id, sender, verdict)
+                queue.extend(self._pop_orphan_children(block.id))
                 continue
-            node = self._plant(block, parent, verdict, standing, sender)
-            self._out.append(Check(block))
-            self._look_for_evidence(node)
+            node = self._add_to_tree(block, parent, verdict, standing, sender)
+            self._out.append(CheckBlock(block))
+            self._detect_equivocation(node)
             planted.append(node)
         for node in planted:  # Now it can be seen who waits for whom.
-            self._prune_alike(node)
+            self._prune_equivocations(node)
             self._prune_side_branches(node)
 
-    def _take_children(self, name: bytes) -> list[Orphan]:
-        children = [self._orphans.pop(orphan.block.id) for orphan in self._orphans.children(name)]
-        self._early.difference_update(orphan.block.id for orphan in children)
+    def _pop_orphan_children(self, block_id: bytes) -> list[Orphan]:
+        children = [self._orphans.pop(orphan.block.id) for orphan in self._orphans.children(block_id)]
+        self._early_blocks.difference_update(orphan.block.id for orphan in children)
         return children
 
-    def _follow_fault(self, header: Header, parent: BlockRef) -> str | None:
+    def _find_linkage_fault(self, header: Header, parent: BlockRef) -> str | None:
         if header.height != parent.height + 1:
             return "wrong_height"
         if header.time_ms <= parent.time_ms:
             return "time_not_after_parent"
         return None if header.view > parent.view else "slot_not_after_parent"
 
-    def _plant(self, block: Block, parent: TreeBlock, weight: int, standing: Standing, sender: bytes) -> TreeBlock:
+    def _add_to_tree(
+        self, block: Block, parent: TreeBlock, weight: int, eligibility: Eligibility, sender: bytes
+    ) -> TreeBlock:
         header = block.header
         ref = BlockRef(
             header.id,
@@ -493,34 +508,34 @@ class ChainEngine(Engine):
         first = header.height + 1
         if self._rule.ranged:
             first = self._rule.confirm_from(header)
-            tally = tally.extended(header.height, header.proposer, first, self._rule.members(standing))
-        self._order += 1
+            tally = tally.with_block(header.height, header.proposer, first, self._rule.members(eligibility))
+        self._arrival_count += 1
         loaded_height = header.height if block.digests else parent.loaded_height
-        node = TreeBlock(ref, block, parent, sender, self._order, tally, loaded_height)
+        node = TreeBlock(ref, block, parent, sender, self._arrival_count, tally, loaded_height)
         parent.children.append(node)
         self._tree[ref.id] = node
-        self._wanted_ms.pop(ref.id, None)
-        self._sealed_by.setdefault((ref.proposer, ref.view), []).append(node)
+        self._retry_at_ms.pop(ref.id, None)
+        self._by_producer_and_slot.setdefault((ref.proposer, ref.view), []).append(node)
         if first <= ref.height:
-            self._ranges_of.setdefault(ref.proposer, []).append((first, ref.height, node))
+            self._ranges_by_producer.setdefault(ref.proposer, []).append((first, ref.height, node))
         producer = self._producer
         if self._rule.slotted and producer is not None and ref.proposer == producer.keypair.public_key:
-            producer.bind(node, self._root.ref.height)
+            producer.extend_promise(node, self._root.ref.height)
         # Those that came before it have waited for it; they need its execution too, so there they stay.
-        self._look_for_missing |= bool(self._orphans.children(ref.id))
+        self._needs_ancestor_scan |= bool(self._orphans.children(ref.id))
         return node
 
-    def _look_for_evidence(self, node: TreeBlock) -> None:
+    def _detect_equivocation(self, node: TreeBlock) -> None:
         """Report equivocation: two blocks of a key in one slot, or confirming one height. One pair per key suffices."""
         key = node.ref.proposer
         if not self._rule.ranged or key in self._accused or node.block is None:
             return
-        rivals = [other for other in self._sealed_by[key, node.ref.view] if other is not node]
+        rivals = [other for other in self._by_producer_and_slot[key, node.ref.view] if other is not node]
         mine = self._rule.confirm_from(node.block.header)
         if mine <= node.ref.height:
             rivals += [
                 other
-                for first, last, other in self._ranges_of[key]
+                for first, last, other in self._ranges_by_producer[key]
                 if other is not node and first <= node.ref.height and mine <= last
             ]
         for rival in rivals:
@@ -530,19 +545,19 @@ class ChainEngine(Engine):
                 self._out.append(Evidence(EvidenceKind.SEALS, first_statement, second_statement))
                 return
 
-    def _prune_alike(self, newest: TreeBlock) -> None:
+    def _prune_equivocations(self, newest: TreeBlock) -> None:
         """Limit the number of childless blocks that one key has sealed for one slot.
 
         An attacker can cheaply get such blocks admitted, by sending an orphan child for each. The peer that sent the
         most loses its oldest, so a flood cannot evict the block that others build on.
         """
-        alike = self._sealed_by.get((newest.ref.proposer, newest.ref.view), []) if self._rule.slotted else []
+        alike = self._by_producer_and_slot.get((newest.ref.proposer, newest.ref.view), []) if self._rule.slotted else []
         idle = [node for node in alike if not node.children and node is not self._head]
-        if len(idle) > _MOST_ALIKE:
+        if len(idle) > _MAX_EQUIVOCATIONS_PER_SLOT:
             shown = Counter(node.sender for node in idle)
             most = max(shown, key=lambda sender: (shown[sender], sender))
             self.counters["too_many_alike"] += 1
-            self._fell(next(node for node in idle if node.sender == most))
+            self._remove_branch(next(node for node in idle if node.sender == most))
 
     def _prune_side_branches(self, newest: TreeBlock) -> None:
         """Evict the weakest leaf while there are too many side blocks. It can be fetched again if it ever wins.
@@ -551,21 +566,27 @@ class ChainEngine(Engine):
         that is still arriving. But children are easy to fake. So if all leaves are spared and the side blocks exceed
         twice their limit, the shortest branch is evicted (the oldest on a tie), unless it is the only one.
         """
-        excess = len(self._tree) - (self._head.ref.height - self._root.ref.height + 1) - _SIDE_BLOCKS
+        excess = len(self._tree) - (self._head.ref.height - self._root.ref.height + 1) - _MAX_SIDE_BLOCKS
         if excess <= 0 or newest.ref.id not in self._tree:
             return
-        on_chain = {node.ref.id for node in self._chain(self._head)}
+        on_chain = {node.ref.id for node in self._ancestry(self._head)}
         leaves = [node for name, node in self._tree.items() if not node.children and name not in on_chain]
-        head = self._rank(self._head)
-        idle = [node for node in leaves if self._rank(node) <= head and not self._orphans.children(node.ref.id)]
+        head = self._fork_choice_key(self._head)
+        idle = [
+            node for node in leaves if self._fork_choice_key(node) <= head and not self._orphans.children(node.ref.id)
+        ]
         if idle:
             self.counters["side_branch_dropped"] += 1
-            self._fell(min(idle, key=lambda node: (*self._rank(node), node is not newest, -node.order)))
-        elif excess > _SIDE_BLOCKS and len(leaves) > 1:
+            self._remove_branch(
+                min(idle, key=lambda node: (*self._fork_choice_key(node), node is not newest, -node.order))
+            )
+        elif excess > _MAX_SIDE_BLOCKS and len(leaves) > 1:
             self.counters["side_branch_dropped"] += 1
-            self._fell(min(leaves, key=lambda node: (self._own_length(node, on_chain), node.order)))
+            self._remove_branch(
+                min(leaves, key=lambda node: (self._unshared_branch_length(node, on_chain), node.order))
+            )
 
-    def _own_length(self, leaf: TreeBlock, on_chain: Set[bytes]) -> int:
+    def _unshared_branch_length(self, leaf: TreeBlock, on_chain: Set[bytes]) -> int:
         """Return the number of blocks that belong to this leaf's branch alone."""
         length, node = 1, leaf.parent
         while node is not None and len(node.children) == 1 and node.ref.id not in on_chain:
@@ -574,70 +595,70 @@ class ChainEngine(Engine):
 
     # --- content and execution --------------------------------------------------------------------------------------
 
-    def _on_checked(self, checked: Checked) -> None:
+    def _on_checked(self, checked: BlockChecked) -> None:
         node = self._tree.get(checked.block)
         if node is None or node.accepted:
             self.counters["stale_check"] += 1
         elif checked.ok:
             self._accept(node)
         else:
-            self._fell(node)
-            self._refuse(node.ref.id, node.sender, "bad_content")
-            self._admit(deque(self._take_children(node.ref.id)))
+            self._remove_branch(node)
+            self._refuse_block(node.ref.id, node.sender, "bad_content")
+            self._admit_blocks(deque(self._pop_orphan_children(node.ref.id)))
 
     def _accept(self, node: TreeBlock) -> None:
         node.accepted = True
         assert node.block is not None
         if node.ref.id not in self._stored:
             self._out.append(Persist(self._records_of(node.block)))
-        self._out.append(Accepted(node.ref))
+        self._out.append(BlockAccepted(node.ref))
 
     def _records_of(self, block: Block) -> tuple[Record, ...]:
         self._stored.add(block.id)
         header = block.header
         return (BlockRecord(block.id, header.height, header.view, header.parent, block.encode()),)
 
-    def _on_executed(self, name: bytes) -> None:
-        if name == self._root.ref.id:
+    def _on_executed(self, block_id: bytes) -> None:
+        if block_id == self._root.ref.id:
             self._execute_root()
             return
-        node = self._tree.get(name)
-        standing = self._ask(name)
+        node = self._tree.get(block_id)
+        standing = self._eligibility_after(block_id)
         if node is None or node.executed or node.parent is None or standing is None:
             self.counters["stale_execution"] += 1
             return
         node.executed = True
-        node.note = self._note(node, standing)
-        self._choose(node)
+        node.note = self._summarise_block(node, standing)
+        self._apply_fork_choice(node)
         self._finalise()
-        self._admit(deque(self._take_children(name)))
+        self._admit_blocks(deque(self._pop_orphan_children(block_id)))
 
     def _execute_root(self) -> None:
-        standing = self._ask(self._root.ref.id)
+        standing = self._eligibility_after(self._root.ref.id)
         if standing is not None and not self._root.executed:
             self._root.executed = True
-            self._root.note = self._note(self._root, standing)
-            self._past[self._root.ref.id] = Past(self._root.ref, self._root.note)
-            self._admit(deque(self._take_children(self._root.ref.id)))
+            self._root.note = self._summarise_block(self._root, standing)
+            self._past_blocks[self._root.ref.id] = PastBlock(self._root.ref, self._root.note)
+            self._admit_blocks(deque(self._pop_orphan_children(self._root.ref.id)))
 
-    def _note(self, node: TreeBlock, standing: Standing) -> object:
-        before = None if node.parent is None else self._ask(node.parent.ref.id)
-        return self._rule.note(None if node.block is None else node.block.header, standing, before)
+    def _summarise_block(self, node: TreeBlock, eligibility: Eligibility) -> object:
+        before = None if node.parent is None else self._eligibility_after(node.parent.ref.id)
+        return self._rule.note(None if node.block is None else node.block.header, eligibility, before)
 
     # --- fork choice ------------------------------------------------------------------------------------------------
 
-    def _rank(self, node: TreeBlock) -> tuple[int, int]:
+    def _fork_choice_key(self, node: TreeBlock) -> tuple[int, int]:
         """Return the fork-choice key; greater is better. Without confirmations, all justified heights are equal."""
         return node.tally.justified if self._rule.ranged else 0, node.ref.weight
 
-    def _choose(self, node: TreeBlock) -> None:
+    def _apply_fork_choice(self, node: TreeBlock) -> None:
         """Make a newly executed block the head if its chain is better than the current one."""
-        if self._rank(node) > self._rank(self._head):
+        if self._fork_choice_key(node) > self._fork_choice_key(self._head):
             self._move_head(node, "")
 
     def _move_head(self, node: TreeBlock, why: str) -> None:
         old = self._head
-        ancestor = self._common(old, node)
+        ancestor = self._common_ancestor(old, node)
         if not why:
             if ancestor is old:
                 why = f"extends the chain to weight {node.ref.weight}"
@@ -647,10 +668,10 @@ class ChainEngine(Engine):
                 why = f"a chain of weight {node.ref.weight}, against {old.ref.weight}"
         self._head = node
         self._out.append(HeadMoved(node.ref, ancestor.ref.id, why))
-        if node.sender and node.block is not None and self._now_ms - node.ref.time_ms <= self._news_ms:
+        if node.sender and node.block is not None and self._now_ms - node.ref.time_ms <= self._max_announce_age_ms:
             self._out.append(Announce(node.block))
 
-    def _common(self, one: TreeBlock, other: TreeBlock) -> TreeBlock:
+    def _common_ancestor(self, one: TreeBlock, other: TreeBlock) -> TreeBlock:
         while one is not other:
             if one.ref.height >= other.ref.height:
                 assert one.parent is not None, "two chains of one tree without a common block"
@@ -660,7 +681,7 @@ class ChainEngine(Engine):
                 other = other.parent
         return one
 
-    def _chain(self, node: TreeBlock) -> Iterator[TreeBlock]:
+    def _ancestry(self, node: TreeBlock) -> Iterator[TreeBlock]:
         """Yield a block and its ancestors, down to the last final block."""
         current: TreeBlock | None = node
         while current is not None:
@@ -675,14 +696,14 @@ class ChainEngine(Engine):
             node = self._head.ancestor_at(height)
             assert node is not None, "a final block outside the tree"
             self._out.append(Finalised(node.ref, None))
-            self._take_root(node)
+            self._advance_root(node)
 
-    def _take_root(self, root: TreeBlock) -> None:
+    def _advance_root(self, root: TreeBlock) -> None:
         """Make a new final block the root of the tree, and drop all blocks that do not descend from it."""
-        for node in reversed([each for each in self._chain(root) if each is not self._root]):
-            self._past[node.ref.id] = Past(node.ref, node.note)
-        while len(self._past) > FORK_HORIZON:
-            self._past.popitem(last=False)
+        for node in reversed([each for each in self._ancestry(root) if each is not self._root]):
+            self._past_blocks[node.ref.id] = PastBlock(node.ref, node.note)
+        while len(self._past_blocks) > FORK_HORIZON:
+            self._past_blocks.popitem(last=False)
         kept: dict[bytes, TreeBlock] = {}
         waiting = [root]
         while waiting:
@@ -694,15 +715,15 @@ class ChainEngine(Engine):
         root.parent = None
         self._root = root
         self._tree = kept
-        self._forget([*gone, root])
+        self._unindex_blocks([*gone, root])
         self._stored.intersection_update(kept)
         self.counters["lost_to_final"] += sum(node.ref.height > root.ref.height for node in gone)
-        self._orphans.drop_up_to(next(iter(self._past.values())).ref.height)
-        self._early = {name for name in self._early if name in self._orphans}
-        self._wanted_ms = {name: at_ms for name, at_ms in self._wanted_ms.items() if self._orphans.children(name)}
-        self._look_for_rivals = True
+        self._orphans.drop_up_to(next(iter(self._past_blocks.values())).ref.height)
+        self._early_blocks = {name for name in self._early_blocks if name in self._orphans}
+        self._retry_at_ms = {name: at_ms for name, at_ms in self._retry_at_ms.items() if self._orphans.children(name)}
+        self._needs_rival_scan = True
 
-    def _fell(self, node: TreeBlock) -> None:
+    def _remove_branch(self, node: TreeBlock) -> None:
         """Remove a leaf or a branch from the tree."""
         assert node.parent is not None
         node.parent.children.remove(node)
@@ -714,21 +735,21 @@ class ChainEngine(Engine):
         for each in gone:
             del self._tree[each.ref.id]
             self._stored.discard(each.ref.id)
-        self._forget(gone)
-        self._out.append(LetGo(tuple(each.ref.id for each in gone)))
+        self._unindex_blocks(gone)
+        self._out.append(BlocksDropped(tuple(each.ref.id for each in gone)))
 
-    def _forget(self, nodes: Iterable[TreeBlock]) -> None:
+    def _unindex_blocks(self, nodes: Iterable[TreeBlock]) -> None:
         """Remove blocks from the indexes by producer. Record as stale each one that was executed but is not final."""
         for node in nodes:
-            if node.executed and node.ref.id not in self._past:
-                self._stale.append(Past(node.ref, node.note))
+            if node.executed and node.ref.id not in self._past_blocks:
+                self._stale_blocks.append(PastBlock(node.ref, node.note))
             slot = (node.ref.proposer, node.ref.view)
-            alike = [other for other in self._sealed_by.pop(slot, []) if other is not node]
+            alike = [other for other in self._by_producer_and_slot.pop(slot, []) if other is not node]
             if alike:
-                self._sealed_by[slot] = alike
-            ranges = [each for each in self._ranges_of.pop(node.ref.proposer, []) if each[2] is not node]
+                self._by_producer_and_slot[slot] = alike
+            ranges = [each for each in self._ranges_by_producer.pop(node.ref.proposer, []) if each[2] is not node]
             if ranges:
-                self._ranges_of[node.ref.proposer] = ranges
+                self._ranges_by_producer[node.ref.proposer] = ranges
 
     def _on_final_reached(self, ref: BlockRef) -> None:
         """Advance to a final block that the node got by syncing, and drop the blocks that conflict with it."""
@@ -736,96 +757,99 @@ class ChainEngine(Engine):
             return
         node = self._tree.get(ref.id)
         if node is None:
-            self._order += 1
+            self._arrival_count += 1
             weight = ref.weight or self._head.ref.weight
             ref = replace(ref, weight=weight)
-            node = TreeBlock(ref, None, None, b"", self._order, Tally.at(ref.height), -1, accepted=True)
-            old, self._root, self._start = self._root, node, ref
-            self._past.setdefault(old.ref.id, Past(old.ref, old.note))
+            node = TreeBlock(
+                ref, None, None, b"", self._arrival_count, Tally.from_final_height(ref.height), -1, accepted=True
+            )
+            old, self._root, self._start_block = self._root, node, ref
+            self._past_blocks.setdefault(old.ref.id, PastBlock(old.ref, old.note))
         if self._head.ancestor_at(ref.height) is not node:
             self._head = node
-        self._take_root(node)
+        self._advance_root(node)
         self._execute_root()
         best = max(
-            (each for each in self._tree.values() if each.executed), key=lambda each: (*self._rank(each), -each.order),
+            (each for each in self._tree.values() if each.executed),
+            key=lambda each: (*self._fork_choice_key(each), -each.order),
             default=node,
-        )  # fmt: skip
-        if self._rank(best) > self._rank(self._head):
+        )
+        if self._fork_choice_key(best) > self._fork_choice_key(self._head):
             self._move_head(best, "")
-        self._look_for_missing = True
+        self._needs_ancestor_scan = True
 
     # --- ancestors and rivals ---------------------------------------------------------------------------------------
 
-    def _may_look(self) -> bool:
+    def _may_scan_orphans(self) -> bool:
         """Return whether to scan all orphans now. Scans are throttled to bound their total cost."""
-        if not (self._look_for_missing or self._look_for_rivals):
+        if not (self._needs_ancestor_scan or self._needs_rival_scan):
             return False
-        are_many = len(self._orphans) > max(_FEW, self._strays * _FEW_NEW)
-        if are_many and self._now_ms < self._looked_ms + _LOOK_MS:
+        are_many = len(self._orphans) > max(_MAX_UNTHROTTLED_ORPHANS, self._new_orphan_count * _ORPHAN_RESCAN_DIVISOR)
+        if are_many and self._now_ms < self._last_scan_ms + _ORPHAN_SCAN_INTERVAL_MS:
             return False
-        self._strays, self._looked_ms = 0, self._now_ms
+        self._new_orphan_count, self._last_scan_ms = 0, self._now_ms
         return True
 
-    def _seek_ancestors(self, may_look: bool) -> None:
+    def _request_ancestors(self, may_scan: bool) -> None:
         """Request each missing parent from a peer that sent its child, and retry after a pause."""
-        if may_look and self._look_for_missing:
-            self._look_for_missing = False
+        if may_scan and self._needs_ancestor_scan:
+            self._needs_ancestor_scan = False
             parents = self._orphans.parents()
-            held = {name: at_ms for name in parents if (at_ms := self._wanted_ms.get(name)) is not None}
-            self._wanted_ms = {name: at_ms for name, at_ms in held.items() if not self.knows(name)}
-            self._wanted_times = {name: self._wanted_times[name] for name in self._wanted_ms}
-            due = [name for name in parents if self._now_ms >= self._wanted_ms.get(name, 0)]
+            held = {name: at_ms for name in parents if (at_ms := self._retry_at_ms.get(name)) is not None}
+            self._retry_at_ms = {name: at_ms for name, at_ms in held.items() if not self.has_seen_block(name)}
+            self._request_counts = {name: self._request_counts[name] for name in self._retry_at_ms}
+            due = [name for name in parents if self._now_ms >= self._retry_at_ms.get(name, 0)]
         else:
-            due = [name for name, at_ms in self._wanted_ms.items() if self._now_ms >= at_ms]
+            due = [name for name, at_ms in self._retry_at_ms.items() if self._now_ms >= at_ms]
         asked_of: Counter[bytes] = Counter()
-        for name in sorted(due, key=lambda name: self._wanted_times.get(name, 0)):  # What was never asked for first.
-            times = self._wanted_times.get(name, 0)
+        for name in sorted(due, key=lambda name: self._request_counts.get(name, 0)):  # What was never asked for first.
+            times = self._request_counts.get(name, 0)
             # The sender of the lowest orphan may withhold its parent, and so hide a chain that others have shown.
             waiting = self._orphans.descendants(name) if times else self._orphans.children(name)
             senders = list(dict.fromkeys(orphan.sender for orphan in waiting if orphan.sender))
-            if self.knows(name) or not senders:
-                self._wanted_ms.pop(name, None)
-                self._wanted_times.pop(name, None)
+            if self.has_seen_block(name) or not senders:
+                self._retry_at_ms.pop(name, None)
+                self._request_counts.pop(name, None)
                 continue
-            if times == _MOST_ASKED:
+            if times == _MAX_ANCESTOR_ATTEMPTS:
                 self._drop_orphans_on(name)
                 continue
             # Another one each time: the first may not have it any more.
             sender = senders[times % len(senders)]
-            if asked_of[sender] < _ASKED_AT_ONCE:
+            if asked_of[sender] < _MAX_REQUESTS_PER_PEER:
                 asked_of[sender] += 1
-                self._wanted_ms[name] = self._now_ms + (self._ask_again_ms << min(times, _MOST_DOUBLINGS))
-                self._wanted_times[name] = times + 1
+                self._retry_at_ms[name] = self._now_ms + (self._retry_ms << min(times, _MAX_DOUBLINGS))
+                self._request_counts[name] = times + 1
                 self._out.append(WantBranch(name, sender))
-            elif name in self._wanted_ms:
-                self._wanted_ms[name] = self._now_ms + _LOOK_MS
+            elif name in self._retry_at_ms:
+                self._retry_at_ms[name] = self._now_ms + _ORPHAN_SCAN_INTERVAL_MS
             else:
-                self._look_for_missing = True  # It has its turn with the next look.
+                self._needs_ancestor_scan = True  # It has its turn with the next look.
 
     def _drop_orphans_on(self, parent: bytes) -> None:
         """Drop the orphans whose ancestor no peer has supplied. If it exists, they will be announced again."""
         for orphan in list(self._orphans.descendants(parent)):
             self._orphans.pop(orphan.block.id)
             self.counters["orphan_dropped"] += 1
-        del self._wanted_ms[parent], self._wanted_times[parent]
+        del self._retry_at_ms[parent], self._request_counts[parent]
 
-    def _judge_rivals(self) -> None:
+    def _weigh_rivals(self) -> None:
         """Check whether an orphan chain that forks below the last final block should have won.
 
         A chain that was found weaker is weighed again only when it grows. Rival chains wait in a queue, so that
         fabricated ones cannot starve a real one. New rivals join the queue in order of size, the largest first.
         """
-        if not self._look_for_rivals or self._contradicted:
+        if not self._needs_rival_scan or self._contradicted:
             return
-        self._look_for_rivals = False
+        self._needs_rival_scan = False
         held = self._deferral
-        if held and held.fork.ref.id in self._past and self._should_have_won(held.tree, held.fork):
+        if held and held.fork.ref.id in self._past_blocks and self._is_rival_stronger(held.tree, held.fork):
             self._defer_or_stop(held.tree, held.fork)
             return
         lighter: dict[bytes, list[bytes]] = {}
-        rivals: dict[bytes, tuple[list[Header], Past]] = {}
+        rivals: dict[bytes, tuple[list[Header], PastBlock]] = {}
         for parent in self._orphans.parents():
-            fork = self._past.get(parent)
+            fork = self._past_blocks.get(parent)
             if fork is None or parent == self._root.ref.id:
                 continue
             # What was noted before a restart is lost; what holds at the last final block is then near enough.
@@ -833,31 +857,31 @@ class ChainEngine(Engine):
             if note is None:
                 continue
             for base in self._orphans.children(parent):
-                if self._follow_fault(base.block.header, fork.ref) is not None:
+                if self._find_linkage_fault(base.block.header, fork.ref) is not None:
                     continue  # Under pos a made-up height would count as support.
-                tree = self._tree_on(base)
-                if self._weighed.get(base.block.id) == (names := [header.id for header in tree]):
+                tree = self._orphan_subtree(base)
+                if self._weighed_rivals.get(base.block.id) == (names := [header.id for header in tree]):
                     lighter[base.block.id] = names
                 else:
-                    rivals[base.block.id] = (tree, Past(fork.ref, note))
-        waiting = [held.tree[0].id, *self._unweighed] if held else self._unweighed
+                    rivals[base.block.id] = (tree, PastBlock(fork.ref, note))
+        waiting = [held.tree[0].id, *self._unweighed_rivals] if held else self._unweighed_rivals
         largest = sorted(rivals, key=lambda name: -len(rivals[name][0]))
         queue = [name for name in dict.fromkeys([*waiting, *largest]) if name in rivals]
-        self._unweighed = queue[_WEIGHED_AT_ONCE:]
-        for name in queue[:_WEIGHED_AT_ONCE]:
+        self._unweighed_rivals = queue[_MAX_RIVALS_PER_SCAN:]
+        for name in queue[:_MAX_RIVALS_PER_SCAN]:
             tree, fork = rivals[name]
-            should_have_won = self._should_have_won(tree, fork)
+            should_have_won = self._is_rival_stronger(tree, fork)
             if should_have_won:
                 self._defer_or_stop(tree, fork)
                 return
-            self._warn_of(tree, fork)
+            self._warn_of_rival(tree, fork)
             if should_have_won is False:
                 lighter[name] = [header.id for header in tree]
                 self.counters["lighter_rival"] += 1
-        self._weighed, self._deferral = lighter, None
-        self._look_for_rivals = bool(self._unweighed)
+        self._weighed_rivals, self._deferral = lighter, None
+        self._needs_rival_scan = bool(self._unweighed_rivals)
 
-    def _warn_of(self, tree: Sequence[Header], fork: Past) -> None:
+    def _warn_of_rival(self, tree: Sequence[Header], fork: PastBlock) -> None:
         """Warn of a long rival chain. Headers cannot prove every rival's weight, and a real fork must not go
         unnoticed.
         """
@@ -867,7 +891,7 @@ class ChainEngine(Engine):
             self._next_warning_ms = self._now_ms + _WARNING_INTERVAL_MS
             self._out.append(RivalSeen(fork.ref.height, BlockRef.of(tip)))
 
-    def _defer_or_stop(self, tree: Sequence[Header], fork: Past) -> None:
+    def _defer_or_stop(self, tree: Sequence[Header], fork: PastBlock) -> None:
         """Report a rival that should have won, unless the rest of our own chain may still be coming.
 
         The node waits, and waits again whenever its final block has advanced a tenth faster than the clock. Only
@@ -881,14 +905,14 @@ class ChainEngine(Engine):
         wait_ms = min(_MAX_DEFERRAL_MS, self._now_ms - final.time_ms)
         if not self._rule.ranged and wait_ms > 0 and (held is None or final.time_ms > held.final_time_ms):
             self.counters["verdict_deferred"] += 1
-            self._deferral = _Deferral(tree, fork, self._now_ms + wait_ms, final.time_ms + wait_ms * 11 // 10)
+            self._deferral = _DeferredRival(tree, fork, self._now_ms + wait_ms, final.time_ms + wait_ms * 11 // 10)
             return
         self._contradicted, self._deferral = True, None
         # Name the header with which the rival wins: the last one listed may be made up.
-        at = bisect_left(range(len(tree)), True, key=lambda at: bool(self._should_have_won(tree[: at + 1], fork)))
+        at = bisect_left(range(len(tree)), True, key=lambda at: bool(self._is_rival_stronger(tree[: at + 1], fork)))
         self._out.append(Contradiction(final, BlockRef.of(tree[at]), fork.ref.height))
 
-    def _tree_on(self, base: Orphan) -> list[Header]:
+    def _orphan_subtree(self, base: Orphan) -> list[Header]:
         """Return an orphan and its well-formed descendants, depth first.
 
         All paths are weighed: any cheaper way to pick one would let a made-up branch hide a real one.
@@ -898,26 +922,26 @@ class ChainEngine(Engine):
             tree.append(header := waiting.pop())
             ref = BlockRef.of(header)
             children = (child.block.header for child in self._orphans.children(header.id))
-            waiting += [child for child in children if self._follow_fault(child, ref) is None]
+            waiting += [child for child in children if self._find_linkage_fault(child, ref) is None]
         return tree
 
-    def _should_have_won(self, tree: Sequence[Header], fork: Past) -> bool | None:
+    def _is_rival_stronger(self, tree: Sequence[Header], fork: PastBlock) -> bool | None:
         """Return whether any path of a rival tree beats our chain; None if that cannot be decided yet."""
         if self._rule.ranged:
             # Less than a third of dishonest weight cannot justify anything at or above the height of our final block.
-            assert isinstance(fork.note, Members)
+            assert isinstance(fork.note, ConfirmingMembers)
             return is_rival_justified(tree, self._rule, fork.note, self._root.ref.height)
-        standing = self._ask(self._head.ref.id)
-        own = [node for node in self._chain(self._head) if node is not self._root]
-        past = [fork, *(each for each in self._past.values() if each.ref.height > fork.ref.height)]
-        past += [Past(node.ref, node.note) for node in reversed(own)]
-        if isinstance(standing, PosStanding) and standing.total_stake:
-            side = (Past(node.ref, node.note) for node in self._tree.values() if node.executed)
-            return has_more_stake(tree, past, standing, self._finality_depth, chain(self._stale, side))
-        own_weight = self._head.ref.weight - max(fork.ref.weight, self._start.weight)
+        standing = self._eligibility_after(self._head.ref.id)
+        own = [node for node in self._ancestry(self._head) if node is not self._root]
+        past = [fork, *(each for each in self._past_blocks.values() if each.ref.height > fork.ref.height)]
+        past += [PastBlock(node.ref, node.note) for node in reversed(own)]
+        if isinstance(standing, PosEligibility) and standing.total_stake:
+            side = (PastBlock(node.ref, node.note) for node in self._tree.values() if node.executed)
+            return has_more_stake(tree, past, standing, self._finality_depth, chain(self._stale_blocks, side))
+        own_weight = self._head.ref.weight - max(fork.ref.weight, self._start_block.weight)
         # Weights below the start of this engine are not known, nor is, after a restart or while the node catches up,
         # what made our final block final: as many blocks as finality is deep, which weigh about the same.
-        unknown = max(0, self._start.height - fork.ref.height)
+        unknown = max(0, self._start_block.height - fork.ref.height)
         unknown += max(0, self._root.ref.height + self._finality_depth - self._head.ref.height)
         if unknown:
             # The difficulty may have changed since the fork. An estimate that is too low would be a false alarm.
@@ -933,22 +957,22 @@ class ChainEngine(Engine):
     def _produce(self) -> int | None:
         """Request a block if it is this key's turn. Return when to check again, or None to wait for an event."""
         head, producer = self._head, self._producer
-        standing = self._ask(head.ref.id) if producer is not None and head.executed else None
+        standing = self._eligibility_after(head.ref.id) if producer is not None and head.executed else None
         if producer is None or standing is None or self._contradicted:
             return None
         # Own blocks would settle more trades on a chain in doubt, and could outgrow the rival and so hide the fork.
-        if not self.has_work or self.is_in_doubt:
-            producer.rest()
+        if not self.has_work or self.has_heavier_rival:
+            producer.pause()
             return None
-        return producer.look(head, self._root.ref.height, standing, self._now_ms)
+        return producer.poll(head, self._root.ref.height, standing, self._now_ms)
 
-    def _on_built(self, built: Built) -> None:
+    def _on_built(self, built: BlockBuilt) -> None:
         if self._producer is not None:
-            self._seal(self._producer, self._producer.take(built, self._head, self._now_ms))
+            self._seal(self._producer, self._producer.on_built(built, self._head, self._now_ms))
 
-    def _on_work_done(self, done: WorkDone) -> None:
+    def _on_work_done(self, done: NonceSearchDone) -> None:
         if self._producer is not None:
-            self._seal(self._producer, self._producer.found(done, self._head))
+            self._seal(self._producer, self._producer.on_search_done(done, self._head))
 
     def _seal(self, producer: Producer, block: Block | None) -> None:
         """Sign this node's block, persist its promise, and publish the block."""
@@ -956,13 +980,13 @@ class ChainEngine(Engine):
             return
         parent, header = self._tree[block.header.parent], block.header
         assert header.proposer == producer.keypair.public_key, "the node built a block of somebody else"
-        standing = self._ask(parent.ref.id)
+        standing = self._eligibility_after(parent.ref.id)
         assert standing is not None
-        fault = self._form_fault(replace(block, seal=bytes(64))) or self._follow_fault(header, parent.ref)
+        fault = self._find_format_fault(replace(block, seal=bytes(64))) or self._find_linkage_fault(header, parent.ref)
         verdict = fault or self._rule.judge(header, parent.ref, standing)
         if isinstance(verdict, str):
             self.counters[f"own_{verdict}"] += 1
-            producer.decline(parent.ref.id, header.view)
+            producer.skip_slot(parent.ref.id, header.view)
             return
         if block.id in self._tree:
             return
@@ -972,37 +996,40 @@ class ChainEngine(Engine):
         except SignerFailed:  # The signer may have sealed it all the same, so the slot is spent.
             if self._rule.slotted:
                 producer.promise = replace(producer.promise, slot=header.view)
-            producer.decline(parent.ref.id, header.view)
+            producer.skip_slot(parent.ref.id, header.view)
             return
-        node = self._plant(sealed, parent, verdict, standing, b"")
+        node = self._add_to_tree(sealed, parent, verdict, standing, b"")
         node.accepted = True
         records = self._records_of(sealed)
         if self._rule.slotted:
             records = (*records, VoteRecord(header.epoch, header.view, SEAL, sealed.id, producer.promise.encode()))
-        self._out += (Persist(records), Announce(sealed), Accepted(node.ref))
+        self._out += (Persist(records), Announce(sealed), BlockAccepted(node.ref))
 
     # --- clocks -----------------------------------------------------------------------------------------------------
 
-    def _admit_early(self) -> None:
+    def _admit_early_blocks(self) -> None:
         """Admit the early blocks whose slot has begun."""
-        due = [name for name in self._early if name not in self._orphans or self._is_due(name)]
-        self._early.difference_update(due)
-        self._admit(deque(self._orphans.pop(name) for name in sorted(due) if name in self._orphans))
+        due = [name for name in self._early_blocks if name not in self._orphans or self._has_slot_begun(name)]
+        self._early_blocks.difference_update(due)
+        self._admit_blocks(deque(self._orphans.pop(name) for name in sorted(due) if name in self._orphans))
 
-    def _is_due(self, name: bytes) -> bool:
-        orphan = self._orphans.get(name)
+    def _has_slot_begun(self, block_id: bytes) -> bool:
+        orphan = self._orphans.get(block_id)
         return orphan is not None and orphan.block.header.time_ms <= self._now_ms
 
     def _set_timer(self, wake_at_ms: int | None) -> None:
         """Set one timer for the earliest of this key's turn, an early block's slot and a repeated request."""
         times = [] if wake_at_ms is None else [wake_at_ms]
-        times += [orphan.block.header.time_ms for name in self._early if (orphan := self._orphans.get(name))]
-        times += self._wanted_ms.values()
+        times += [orphan.block.header.time_ms for name in self._early_blocks if (orphan := self._orphans.get(name))]
+        times += self._retry_at_ms.values()
         if self._deferral is not None:
             times.append(self._deferral.until_ms)
-        if self._look_for_missing or self._look_for_rivals:
-            times.append(self._looked_ms + _LOOK_MS)
+        if self._needs_ancestor_scan or self._needs_rival_scan:
+            times.append(self._last_scan_ms + _ORPHAN_SCAN_INTERVAL_MS)
         at_ms = min(times, default=None)
         if at_ms != self._timer_at_ms:
             self._timer_at_ms = at_ms
             self._out.append(SetTimer(at_ms))
+
+
+add_released_names(__name__)

@@ -50,7 +50,8 @@ from dataclasses import dataclass, replace
 from itertools import accumulate
 from typing import Final
 
-from p2pledger.engine.consensus.rule import Members, Rule, with_depths
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.consensus.rule import ConfirmingMembers, ProducerRule, walk_with_depths
 from p2pledger.primitives.chain.blocks import Header
 
 __all__ = ["Tally"]
@@ -71,15 +72,15 @@ class Tally:
     final: int
     justified: int
     ranges: Mapping[bytes, tuple[tuple[int, int], ...]]
-    sets: tuple[tuple[int, Members], ...] = ()
+    sets: tuple[tuple[int, ConfirmingMembers], ...] = ()
     candidates: tuple[tuple[int, int], ...] = ()
 
     @classmethod
-    def at(cls, final: int) -> Tally:
+    def from_final_height(cls, final: int) -> Tally:
         """Return the tally of a chain whose last block, at this height, is final."""
         return cls(final, final, {})
 
-    def extended(self, height: int, key: bytes, confirm_from: int, members: Members) -> Tally:
+    def with_block(self, height: int, key: bytes, confirm_from: int, members: ConfirmingMembers) -> Tally:
         """Return the tally after the next block, by ``key`` at ``height``, confirming ``confirm_from .. height``."""
         tally = self
         if not tally.sets or tally.sets[-1][1] != members:
@@ -101,13 +102,13 @@ class Tally:
         ends = {last for held in self.ranges.values() for _, last in held}
         ends.update(first - 1 for first, _ in self.sets)
         for candidate in sorted((end for end in ends if end > self.justified), reverse=True):
-            if self._enough(candidate, candidate):
+            if self._has_quorum(candidate, candidate):
                 return replace(self, justified=candidate, candidates=(*self.candidates, (candidate, height)))
         return self
 
     def _finalise(self) -> Tally:
         for candidate, completed in reversed(self.candidates):
-            if self._enough(candidate, completed):
+            if self._has_quorum(candidate, completed):
                 ranges = {
                     key: kept
                     for key, held in self.ranges.items()
@@ -119,7 +120,7 @@ class Tally:
                 return replace(self, final=candidate, ranges=ranges, sets=sets, candidates=candidates)
         return self
 
-    def _enough(self, height: int, reaching: int) -> bool:
+    def _has_quorum(self, height: int, reaching: int) -> bool:
         """Return whether, in each applicable member set, a quorum has confirmed all heights from ``height`` to
         ``reaching``.
         """
@@ -135,14 +136,14 @@ class Tally:
         )
 
 
-def is_rival_justified(tree: Iterable[Header], rule: Rule, members: Members, min_height: int) -> bool:
+def is_rival_justified(tree: Iterable[Header], rule: ProducerRule, members: ConfirmingMembers, min_height: int) -> bool:
     """Return whether a quorum confirms a block at ``min_height`` or above on one path of a tree, listed depth first.
 
     The headers are not validated, so unlike ``Tally`` this bounds the work per header.
     """
     weights, quorum = dict(members.seats), members.quorum
     path: list[Mapping[bytes, tuple[tuple[int, int], ...]]] = [{}]
-    for depth, header in with_depths(tree):
+    for depth, header in walk_with_depths(tree):
         ranges, key = path[depth], header.proposer
         if key in weights and (first := max(rule.confirm_from(header), min_height)) <= header.height:
             held = list(ranges.get(key, ()))
@@ -159,3 +160,6 @@ def is_rival_justified(tree: Iterable[Header], rule: Rule, members: Members, min
                 return True
         path[depth + 1 :] = [ranges]
     return False
+
+
+add_released_names(__name__)

@@ -23,9 +23,9 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger.engine.consensus.eligibility import DposStanding, Standing
+from p2pledger.engine.consensus.eligibility import DposEligibility, Eligibility
 from p2pledger.engine.consensus.engine import BlockRef
-from p2pledger.engine.consensus.rule import Clock, Members, Past, Turn
+from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerTurn, SlotClock
 from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
@@ -34,7 +34,7 @@ from p2pledger.primitives.keys import Keypair
 
 __all__ = ["DposProof", "DposRule", "commitment_to"]
 
-_SLOTS_SEARCHED: Final = 4_096
+_MAX_SEARCHED_SLOTS: Final = 4_096
 """The most slots that a delegate searches backwards for its commitment. Fewer than three rounds are needed."""
 
 
@@ -74,7 +74,7 @@ class DposRule:
     ranged = True
     rests = False
 
-    def __init__(self, clock: Clock, network_id: bytes) -> None:
+    def __init__(self, clock: SlotClock, network_id: bytes) -> None:
         self._clock = clock
         self._network_id = network_id
 
@@ -87,11 +87,11 @@ class DposRule:
             return "bad_commitment"
         return None if 1 <= proof.confirm_from <= header.height + 1 else "bad_confirm_range"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
+    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return weight 1, or a fault: ``wrong_order``, ``wrong_proposer``, ``reveal_missing``, ``reveal_not_due`` or
         ``bad_reveal``.
         """
-        assert isinstance(standing, DposStanding)
+        assert isinstance(standing, DposEligibility)
         if standing.producer(header.view) != header.proposer:
             return "wrong_order" if header.proposer in standing.delegates else "wrong_proposer"
         due = standing.reveal_due(header.proposer, header.view)
@@ -102,46 +102,48 @@ class DposRule:
             return "reveal_missing"
         return 1 if commitment_to(reveal) == due else "bad_reveal"
 
-    def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
+    def turn(self, standing: Eligibility, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> ProducerTurn | None:
         """Return the delegate's next turn within two rounds, or None."""
-        assert isinstance(standing, DposStanding)
+        assert isinstance(standing, DposEligibility)
         for later in range(slot, slot + 2 * len(standing.delegates)):
             if standing.producer(later) == key:
-                return Turn(later, self._clock.start_ms(later))
+                return ProducerTurn(later, self._clock.start_ms(later))
         return None
 
-    def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
-        assert isinstance(standing, DposStanding)
+    def prove(
+        self, standing: Eligibility, turn: ProducerTurn, parent: BlockRef, confirm_from: int, keypair: Keypair
+    ) -> bytes:
+        assert isinstance(standing, DposEligibility)
         due = standing.reveal_due(keypair.public_key, turn.slot)
-        reveal = b"" if due is None else self._opened(due, turn.slot, keypair)
-        return DposProof(confirm_from, commitment_to(self._secret(turn.slot, keypair)), reveal).encode()
+        reveal = b"" if due is None else self._find_committed_secret(due, turn.slot, keypair)
+        return DposProof(confirm_from, commitment_to(self._derive_secret(turn.slot, keypair)), reveal).encode()
 
-    def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
+    def confirms(self, turn: ProducerTurn, standing: Eligibility, key: bytes) -> bool:
         return True
 
     def confirm_from(self, header: Header) -> int:
         return DposProof.decode(header.proof).confirm_from
 
-    def members(self, standing: Standing) -> Members:
-        assert isinstance(standing, DposStanding)
-        return Members(tuple((key, 1) for key in standing.delegates))
+    def members(self, standing: Eligibility) -> ConfirmingMembers:
+        assert isinstance(standing, DposEligibility)
+        return ConfirmingMembers(tuple((key, 1) for key in standing.delegates))
 
-    def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
+    def note(self, header: Header | None, standing: Eligibility, before: Eligibility | None) -> object:
         return self.members(standing)
 
     def usual_weight(self, note: object) -> int | None:
         return None
 
-    def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
+    def rival_weight(self, branch: Sequence[Header], past: Sequence[PastBlock], standing: Eligibility) -> int:
         return 0
 
-    def _secret(self, slot: int, keypair: Keypair) -> bytes:
+    def _derive_secret(self, slot: int, keypair: Keypair) -> bytes:
         return tagged_hash(COMMITMENT_TAG, keypair.seed + self._network_id + slot.to_bytes(8, "big"))
 
-    def _opened(self, due: bytes, slot: int, keypair: Keypair) -> bytes:
-        """Return the secret that opens the commitment ``due``; empty if it is not found, which loses the slot."""
-        for earlier in range(slot - 1, max(-1, slot - 1 - _SLOTS_SEARCHED), -1):
-            secret = self._secret(earlier, keypair)
-            if commitment_to(secret) == due:
+    def _find_committed_secret(self, commitment: bytes, slot: int, keypair: Keypair) -> bytes:
+        """Return the secret that opens ``commitment``; empty if it is not found, which loses the slot."""
+        for earlier in range(slot - 1, max(-1, slot - 1 - _MAX_SEARCHED_SLOTS), -1):
+            secret = self._derive_secret(earlier, keypair)
+            if commitment_to(secret) == commitment:
                 return secret
         return b""

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["Ask", "DposStanding", "PoaStanding", "PosStanding", "PowStanding", "Stake", "Standing"]
+__all__ = ["Stake"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,14 +25,14 @@ class Stake:
 
 
 @dataclass(frozen=True, slots=True)
-class PowStanding:
+class PowEligibility:
     """The state that proof of work needs: ``target``, the greatest 256-bit hash that wins the next block."""
 
     target: int
 
 
 @dataclass(frozen=True, slots=True)
-class PosStanding:
+class PosEligibility:
     """The state that proof of stake needs: the target per unit of coin-age, and the next block's kernel modifier (32
     bytes).
 
@@ -48,7 +49,7 @@ class PosStanding:
 
 
 @dataclass(frozen=True, slots=True)
-class DposStanding:
+class DposEligibility:
     """The state that delegated stake needs. ``delegates`` are the sorted keys that are active for the next block.
 
     ``producer`` returns the delegate of a later slot. ``reveal_due`` returns the commitment (32 bytes) that a key must
@@ -61,12 +62,15 @@ class DposStanding:
 
 
 @dataclass(frozen=True, slots=True)
-class PoaStanding:
+class PoaEligibility:
     """The state that proof of authority needs: the authorities that have not been excluded for equivocation."""
 
     validators: Validators
 
 
-Standing = PowStanding | PosStanding | DposStanding | PoaStanding
-Ask = Callable[[bytes], Standing | None]
+Eligibility = PowEligibility | PosEligibility | DposEligibility | PoaEligibility
+EligibilityLookup = Callable[[bytes], Eligibility | None]
 """Returns the eligible producers after a block, by block id; None if the block is not executed or is forgotten."""
+
+
+add_released_names(__name__)

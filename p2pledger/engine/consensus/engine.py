@@ -2,17 +2,18 @@
 
 An engine never reads a clock, never touches a disk or a socket, and never sees a transaction or an account. It is told
 the time and what happened; it answers with effects **in the order in which they must be executed**: a vote is persisted
-before it is sent. The node (``engine.node``) executes the effects that concern the ledger (``Check``, ``Build``,
-``Notarised``, ``Finalised``); the shell executes the rest (``Persist``, ``Broadcast``, ``Send``).
+before it is sent. The node (``engine.node``) executes the effects that concern the ledger (``CheckBlock``,
+``BuildBlock``, ``Notarised``, ``Finalised``); the shell executes the rest (``Persist``, ``Broadcast``, ``Send``).
 
 The node's obligations:
 
-* ``Check(block)`` asks whether a proposed block may be voted for: every referenced batch held, checked and durable,
-  the parent executed, roots and time right. The node answers with ``Checked(view, id, ok)`` once it knows; a block
-  whose batches are still on their way simply has no answer yet.
-* ``Build(view, parent, needed)`` asks the leader's node for a block on ``parent``. It answers with ``Built(block)``, at
-  once or later (the parent may still be executing). A leader without work is never asked. ``Built(None)`` means that
-  there was no work after all. It is not allowed if a block, even an empty one, is *needed* to finalise the parent.
+* ``CheckBlock(block)`` asks whether a proposed block may be voted for: every referenced batch held, checked and
+  durable, the parent executed, roots and time right. The node answers with ``BlockChecked(view, id, ok)`` once it
+  knows; a block whose batches are still on their way simply has no answer yet.
+* ``BuildBlock(view, parent, needed)`` asks the leader's node for a block on ``parent``. It answers with
+  ``BlockBuilt(block)``, at once or later (the parent may still be executing). A leader without work is never asked.
+  ``BlockBuilt(None)`` means that there was no work after all. It is not allowed if a block, even an empty one, is
+  *needed* to finalise the parent.
 * The engine persists its own votes, certificates, and the blocks that it voted for or hands over; the node writes
   ``FinalRecord`` and all records of batches.
 * ``Notarised(id)`` tells the node to execute; ``Finalised(ref)`` that the block and its ancestors are final.
@@ -26,6 +27,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Protocol
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.evidence import EvidenceKind
 from p2pledger.primitives.chain.records import Record
@@ -33,29 +35,22 @@ from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.deferred import dataclass
 
 __all__ = [
-    "Accepted",
     "Announce",
     "BlockArrived",
     "BlockRef",
     "BranchArrived",
     "Broadcast",
-    "Build",
-    "Built",
     "CertificateArrived",
     "CertificateWanted",
-    "Check",
-    "Checked",
     "Contradiction",
     "Effect",
     "Engine",
     "EpochEnded",
     "Evidence",
-    "Executed",
     "FinalReached",
     "Finalised",
     "HeadMoved",
     "Input",
-    "LetGo",
     "Notarised",
     "Offence",
     "Persist",
@@ -69,9 +64,7 @@ __all__ = [
     "WantBlock",
     "WantBranch",
     "WantCertificates",
-    "Work",
     "WorkChanged",
-    "WorkDone",
 ]
 
 
@@ -159,7 +152,7 @@ class BranchArrived(Input):
 
 
 @dataclass(frozen=True, slots=True)
-class Checked(Input):
+class BlockChecked(Input):
     """The node's verdict on whether a proposed block is valid."""
 
     view: int
@@ -168,23 +161,23 @@ class Checked(Input):
 
 
 @dataclass(frozen=True, slots=True)
-class Built(Input):
-    """The node's answer to ``Build``: the new block for this view, or None if there was no work after all."""
+class BlockBuilt(Input):
+    """The node's answer to ``BuildBlock``: the new block for this view, or None if there was no work after all."""
 
     view: int
     block: Block | None
 
 
 @dataclass(frozen=True, slots=True)
-class Executed(Input):
+class BlockExecuted(Input):
     """The node has executed this block, so the engine may ask who can build on it. (Chain family.)"""
 
     block: bytes
 
 
 @dataclass(frozen=True, slots=True)
-class WorkDone(Input):
-    """The result of a ``Work`` request: a nonce, or None. (Proof of work.)"""
+class NonceSearchDone(Input):
+    """The result of a ``SearchNonces`` request: a nonce, or None. (Proof of work.)"""
 
     view: int
     nonce: int | None
@@ -264,13 +257,13 @@ class SetTimer(Effect):
 
 
 @dataclass(frozen=True, slots=True)
-class Check(Effect):
+class CheckBlock(Effect):
     block: Block
 
 
 @dataclass(frozen=True, slots=True)
-class Build(Effect):
-    """Ask the node for a block. ``proof`` is copied into the header. A new ``Build`` replaces an unanswered one.
+class BuildBlock(Effect):
+    """Ask the node for a block. ``proof`` is copied into the header. A new ``BuildBlock`` replaces an unanswered one.
 
     Under Simplex, ``closing`` means that the parent ends an epoch and is not final yet, so the block must be empty.
     ``time_ms`` is the block's time, or 0 to let the node choose one after the parent's.
@@ -312,10 +305,10 @@ class Finalised(Effect):
 class EpochEnded(Effect):
     """The epoch has ended with this final block. Simplex only.
 
-    The engine votes no more. The node makes the next one (``Simplex.succeed``) as soon as it knows its validators, and
-    starts it; until then this one keeps early messages, and afterwards it may be dropped. ``closing`` are the blocks
-    above it that made it final, oldest first, the last one named by the finalisation: usually none. They are not part
-    of the chain, and their execution results are dropped. Peers may need them to check the finalisation.
+    The engine votes no more. The node makes the next one (``Simplex.next_epoch_engine``) as soon as it knows its
+    validators, and starts it; until then this one keeps early messages, and afterwards it may be dropped. ``closing``
+    are the blocks above it that made it final, oldest first, the last one named by the finalisation: usually none. They
+    are not part of the chain, and their execution results are dropped. Peers may need them to check the finalisation.
     """
 
     block: BlockRef
@@ -330,7 +323,7 @@ class Announce(Effect):
 
 
 @dataclass(frozen=True, slots=True)
-class Accepted(Effect):
+class BlockAccepted(Effect):
     """The block's producer, proof and content are valid, so it may be executed.
 
     Parents come first. Chain family only.
@@ -340,7 +333,7 @@ class Accepted(Effect):
 
 
 @dataclass(frozen=True, slots=True)
-class LetGo(Effect):
+class BlocksDropped(Effect):
     """The engine has dropped these non-final blocks, and needs no verdict on them.
 
     Their dependent data may be freed. If they arrive again they are validated again. (Chain family.)
@@ -370,10 +363,10 @@ class WantBranch(Effect):
 
 
 @dataclass(frozen=True, slots=True)
-class Work(Effect):
+class SearchNonces(Effect):
     """Try the nonces ``start .. start + count - 1``, appended to ``prefix``, against ``target``.
 
-    A new ``Work`` replaces an unanswered one. (Proof of work.)
+    A new ``SearchNonces`` replaces an unanswered one. (Proof of work.)
     """
 
     view: int
@@ -447,3 +440,6 @@ class Engine(Protocol):
     def step(self, event: Input, now_ms: int) -> Sequence[Effect]:
         """Process one input at the given time, and return its effects."""
         ...
+
+
+add_released_names(__name__)

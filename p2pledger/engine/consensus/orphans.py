@@ -37,55 +37,55 @@ class Orphans:
     """Blocks by id and by parent. At most ``total_bytes``, of which ``sender_bytes`` from one sender."""
 
     def __init__(self, total_bytes: int, sender_bytes: int) -> None:
-        self._total_bytes = total_bytes
-        self._sender_bytes = sender_bytes
-        self._held: dict[bytes, Orphan] = {}
+        self._max_total_bytes = total_bytes
+        self._max_sender_bytes = sender_bytes
+        self._by_id: dict[bytes, Orphan] = {}
         self._by_parent: dict[bytes, dict[bytes, None]] = {}
         self._by_sender: dict[bytes, dict[bytes, None]] = {}
-        self._bytes_of: dict[bytes, int] = {}
+        self._bytes_by_sender: dict[bytes, int] = {}
         self.size_bytes = 0
 
     def __contains__(self, name: bytes) -> bool:
-        return name in self._held
+        return name in self._by_id
 
     def __len__(self) -> int:
-        return len(self._held)
+        return len(self._by_id)
 
     def add(self, block: Block, sender: bytes) -> int:
         """Store a new orphan. Return the number of blocks evicted, which may include this one."""
         orphan = Orphan(block, sender)
-        self._held[block.id] = orphan
+        self._by_id[block.id] = orphan
         self._by_parent.setdefault(block.header.parent, {})[block.id] = None
         self._by_sender.setdefault(sender, {})[block.id] = None
-        self._bytes_of[sender] = self._bytes_of.get(sender, 0) + orphan.size_bytes
+        self._bytes_by_sender[sender] = self._bytes_by_sender.get(sender, 0) + orphan.size_bytes
         self.size_bytes += orphan.size_bytes
         dropped = 0
-        while self._bytes_of.get(sender, 0) > self._sender_bytes:
+        while self._bytes_by_sender.get(sender, 0) > self._max_sender_bytes:
             self._drop_highest(sender)
             dropped += 1
-        while self.size_bytes > self._total_bytes:
-            self._drop_highest(max(self._bytes_of, key=lambda other: (self._bytes_of[other], other)))
+        while self.size_bytes > self._max_total_bytes:
+            self._drop_highest(max(self._bytes_by_sender, key=lambda other: (self._bytes_by_sender[other], other)))
             dropped += 1
         return dropped
 
     def get(self, name: bytes) -> Orphan | None:
-        return self._held.get(name)
+        return self._by_id.get(name)
 
     def pop(self, name: bytes) -> Orphan:
-        orphan = self._held.pop(name)
+        orphan = self._by_id.pop(name)
         for index, key in ((self._by_parent, orphan.block.header.parent), (self._by_sender, orphan.sender)):
             del index[key][name]
             if not index[key]:
                 del index[key]
-        self._bytes_of[orphan.sender] -= orphan.size_bytes
-        if not self._bytes_of[orphan.sender]:
-            del self._bytes_of[orphan.sender]
+        self._bytes_by_sender[orphan.sender] -= orphan.size_bytes
+        if not self._bytes_by_sender[orphan.sender]:
+            del self._bytes_by_sender[orphan.sender]
         self.size_bytes -= orphan.size_bytes
         return orphan
 
     def children(self, parent: bytes) -> list[Orphan]:
         """Return the orphans whose parent is this block, in order of arrival."""
-        return [self._held[name] for name in self._by_parent.get(parent, ())]
+        return [self._by_id[name] for name in self._by_parent.get(parent, ())]
 
     def descendants(self, parent: bytes) -> Iterator[Orphan]:
         """Yield all orphans that wait for this block, directly or through others, the lowest first."""
@@ -101,9 +101,9 @@ class Orphans:
 
     def drop_up_to(self, height: int) -> None:
         """Drop all blocks at or below a height."""
-        for name in [name for name, orphan in self._held.items() if orphan.block.height <= height]:
+        for name in [name for name, orphan in self._by_id.items() if orphan.block.height <= height]:
             self.pop(name)
 
     def _drop_highest(self, sender: bytes) -> None:
         # Of equally high ones the newest: a dict keeps the order in which they came.
-        self.pop(max(reversed(self._by_sender[sender]), key=lambda name: self._held[name].block.height))
+        self.pop(max(reversed(self._by_sender[sender]), key=lambda name: self._by_id[name].block.height))

@@ -20,9 +20,9 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
-from p2pledger.engine.consensus.eligibility import PoaStanding, Standing
+from p2pledger.engine.consensus.eligibility import Eligibility, PoaEligibility
 from p2pledger.engine.consensus.engine import BlockRef
-from p2pledger.engine.consensus.rule import Clock, Members, Past, Turn
+from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerTurn, SlotClock
 from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -31,15 +31,15 @@ from p2pledger.primitives.keys import Keypair
 
 __all__ = ["PoaRule", "poa_proof"]
 
-_IN_TURN: Final = 2
-_OUT_OF_TURN: Final = 1
+_IN_TURN_WEIGHT: Final = 2
+_OUT_OF_TURN_WEIGHT: Final = 1
 
 
 def poa_proof(confirm_from: int) -> bytes:
     return encode((confirm_from,))
 
 
-def _read(proof: bytes) -> int:
+def _decode_proof(proof: bytes) -> int:
     """Decode a proof, and return its ``confirm_from``. Raises PeerFault if it is malformed."""
     return Fields(decode(proof, limit_bytes=MAX_PROOF_BYTES, what="proof"), what="proof", count=1).integer("from")
 
@@ -54,74 +54,80 @@ class PoaRule:
     ranged = True
     rests = True
 
-    def __init__(self, clock: Clock, first: Validators) -> None:
+    def __init__(self, clock: SlotClock, first: Validators) -> None:
         self._clock = clock
-        self._first = first
+        self._genesis_authorities = first
 
     def form(self, header: Header) -> str | None:
         try:
-            confirm_from = _read(header.proof)
+            confirm_from = _decode_proof(header.proof)
         except PeerFault:
             return "malformed_proof"
         return None if 1 <= confirm_from <= header.height + 1 else "bad_confirm_range"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
+    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the block's weight, or a fault: ``removed_authority``, ``wrong_proposer``, ``twice_out_of_turn``,
         ``wrong_order`` or ``bad_confirm_range``.
         """
-        assert isinstance(standing, PoaStanding)
-        if standing.validators.signer_of(header.proposer) is None:
-            return "wrong_proposer" if self._first.signer_of(header.proposer) is None else "removed_authority"
-        distance = self._distance(standing, header.proposer, header.view)
+        assert isinstance(standing, PoaEligibility)
+        if standing.validators.signer_index(header.proposer) is None:
+            return (
+                "wrong_proposer"
+                if self._genesis_authorities.signer_index(header.proposer) is None
+                else "removed_authority"
+            )
+        distance = self._rotation_distance(standing, header.proposer, header.view)
         if distance == 0:
-            return _IN_TURN
+            return _IN_TURN_WEIGHT
         if parent.proposer == header.proposer:
             return "twice_out_of_turn"
-        if header.time_ms < self._clock.start_ms(header.view) + self._pause_ms(standing, distance):
+        if header.time_ms < self._clock.start_ms(header.view) + self._out_of_turn_delay_ms(standing, distance):
             return "wrong_order"
-        return _OUT_OF_TURN if _read(header.proof) == header.height + 1 else "bad_confirm_range"
+        return _OUT_OF_TURN_WEIGHT if _decode_proof(header.proof) == header.height + 1 else "bad_confirm_range"
 
-    def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
+    def turn(self, standing: Eligibility, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> ProducerTurn | None:
         """Return the key's first turn from ``slot`` on: at the slot's start if in turn, else after its pause."""
-        assert isinstance(standing, PoaStanding)
-        if standing.validators.signer_of(key) is None:
+        assert isinstance(standing, PoaEligibility)
+        if standing.validators.signer_index(key) is None:
             return None
         for later in range(slot, slot + len(standing.validators) + 1):
-            distance = self._distance(standing, key, later)
+            distance = self._rotation_distance(standing, key, later)
             if distance == 0 or parent.proposer != key:
-                return Turn(later, self._clock.start_ms(later) + self._pause_ms(standing, distance))
+                return ProducerTurn(later, self._clock.start_ms(later) + self._out_of_turn_delay_ms(standing, distance))
         return None
 
-    def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
+    def prove(
+        self, standing: Eligibility, turn: ProducerTurn, parent: BlockRef, confirm_from: int, keypair: Keypair
+    ) -> bytes:
         return poa_proof(confirm_from)
 
-    def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
+    def confirms(self, turn: ProducerTurn, standing: Eligibility, key: bytes) -> bool:
         """Return whether the key owns this turn's slot. Only blocks of a slot's owner carry confirmations."""
-        assert isinstance(standing, PoaStanding)
-        return self._distance(standing, key, turn.slot) == 0
+        assert isinstance(standing, PoaEligibility)
+        return self._rotation_distance(standing, key, turn.slot) == 0
 
     def confirm_from(self, header: Header) -> int:
-        return _read(header.proof)
+        return _decode_proof(header.proof)
 
-    def members(self, standing: Standing) -> Members:
-        assert isinstance(standing, PoaStanding)
-        return Members(tuple((member.key, member.weight) for member in standing.validators.members))
+    def members(self, standing: Eligibility) -> ConfirmingMembers:
+        assert isinstance(standing, PoaEligibility)
+        return ConfirmingMembers(tuple((member.key, member.weight) for member in standing.validators.members))
 
-    def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
+    def note(self, header: Header | None, standing: Eligibility, before: Eligibility | None) -> object:
         return self.members(standing)
 
     def usual_weight(self, note: object) -> int | None:
         return None
 
-    def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
+    def rival_weight(self, branch: Sequence[Header], past: Sequence[PastBlock], standing: Eligibility) -> int:
         return 0
 
-    def _distance(self, standing: PoaStanding, key: bytes, slot: int) -> int:
+    def _rotation_distance(self, eligibility: PoaEligibility, key: bytes, slot: int) -> int:
         """Return how many places after the slot's owner the authority comes in the rotation."""
-        signer = standing.validators.signer_of(key)
+        signer = eligibility.validators.signer_index(key)
         assert signer is not None
-        return (signer - standing.validators.leader(slot)) % len(standing.validators)
+        return (signer - eligibility.validators.leader(slot)) % len(eligibility.validators)
 
-    def _pause_ms(self, standing: PoaStanding, distance: int) -> int:
-        count = len(standing.validators)
+    def _out_of_turn_delay_ms(self, eligibility: PoaEligibility, distance: int) -> int:
+        count = len(eligibility.validators)
         return 0 if distance == 0 else self._clock.slot_ms * (count + distance - 1) // (2 * count)

@@ -28,23 +28,24 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final, NamedTuple
 
-from p2pledger.engine.consensus.eligibility import PosStanding, Stake, Standing
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.consensus.eligibility import Eligibility, PosEligibility, Stake
 from p2pledger.engine.consensus.engine import BlockRef
-from p2pledger.engine.consensus.pos_rivals import Note
-from p2pledger.engine.consensus.rule import Clock, Members, Past, Turn, with_depths
+from p2pledger.engine.consensus.pos_rivals import PosBlockSummary
+from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerTurn, SlotClock, walk_with_depths
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, ZERO_HASH, tagged_hash
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["PosRule", "coin_age", "kernel", "kernel_wins", "next_modifier"]
+__all__ = ["PosRule", "coin_age", "kernel_wins", "next_modifier"]
 
 _MAX_TARGET: Final = (1 << 256) - 1
-_SLOTS_SEARCHED: Final = 16
-_EASIER: Final = 2
+_MAX_SEARCHED_SLOTS: Final = 16
+_RIVAL_TARGET_FACTOR: Final = 2
 """The factor by which a rival chain's target may be easier than the target at the fork."""
 
 
-class _Step(NamedTuple):
+class _RivalPathStep(NamedTuple):
     """A header of a rival path, with the weight of the path up to it."""
 
     stake_id: bytes
@@ -54,7 +55,7 @@ class _Step(NamedTuple):
     weight: int
 
 
-def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
+def kernel_hash(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
     """Return the lottery draw (32 bytes) of a stake row in a slot."""
     return tagged_hash(KERNEL_TAG, modifier + stake_id + slot.to_bytes(8, "big"))
 
@@ -80,18 +81,18 @@ class PosRule:
     ranged = False
     rests = False
 
-    def __init__(self, clock: Clock, modifier_depth: int) -> None:
+    def __init__(self, clock: SlotClock, modifier_depth: int) -> None:
         self._clock = clock
         self._modifier_depth = modifier_depth
 
     def form(self, header: Header) -> str | None:
         return None if len(header.proof) == 32 else "malformed_proof"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
+    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the coin-age consumed, or a fault: ``unknown_stake``, ``wrong_proposer``, ``no_coin_age`` or
         ``bad_stake_proof``.
         """
-        assert isinstance(standing, PosStanding)
+        assert isinstance(standing, PosEligibility)
         stake = standing.stake(header.proof)
         if stake is None:
             return "unknown_stake"
@@ -100,59 +101,61 @@ class PosRule:
         age = coin_age(stake, header.height, standing.coin_age_cap)
         if age == 0:
             return "no_coin_age"
-        lot = kernel(standing.modifier, header.proof, header.view)
+        lot = kernel_hash(standing.modifier, header.proof, header.view)
         return age if kernel_wins(lot, standing.base_target, age) else "bad_stake_proof"
 
-    def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
+    def turn(self, standing: Eligibility, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> ProducerTurn | None:
         """Return the first upcoming slot that one of the key's rows wins, using the row with the most coin-age."""
-        assert isinstance(standing, PosStanding)
+        assert isinstance(standing, PosEligibility)
         rows = [
             (coin_age(stake, parent.height + 1, standing.coin_age_cap), stake_id)
             for stake_id, stake in standing.stakes_of(key)
         ]
         rows = sorted(((age, stake_id) for age, stake_id in rows if age), reverse=True)
-        for later in range(slot, slot + _SLOTS_SEARCHED):
+        for later in range(slot, slot + _MAX_SEARCHED_SLOTS):
             for age, stake_id in rows:
-                if kernel_wins(kernel(standing.modifier, stake_id, later), standing.base_target, age):
-                    return Turn(later, self._clock.start_ms(later), stake_id)
+                if kernel_wins(kernel_hash(standing.modifier, stake_id, later), standing.base_target, age):
+                    return ProducerTurn(later, self._clock.start_ms(later), stake_id)
         return None
 
-    def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
+    def prove(
+        self, standing: Eligibility, turn: ProducerTurn, parent: BlockRef, confirm_from: int, keypair: Keypair
+    ) -> bytes:
         return turn.proof
 
-    def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
+    def confirms(self, turn: ProducerTurn, standing: Eligibility, key: bytes) -> bool:
         return False
 
     def confirm_from(self, header: Header) -> int:
         return header.height + 1
 
-    def members(self, standing: Standing) -> Members:
-        return Members(())
+    def members(self, standing: Eligibility) -> ConfirmingMembers:
+        return ConfirmingMembers(())
 
-    def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
-        assert isinstance(standing, PosStanding)
+    def note(self, header: Header | None, standing: Eligibility, before: Eligibility | None) -> object:
+        assert isinstance(standing, PosEligibility)
         stake_id, stake = ZERO_HASH, None
-        if header is not None and isinstance(before, PosStanding):
+        if header is not None and isinstance(before, PosEligibility):
             stake_id, stake = header.proof, before.stake(header.proof)
-        return Note(standing.base_target, standing.modifier, standing.coin_age_cap, stake_id, stake)
+        return PosBlockSummary(standing.base_target, standing.modifier, standing.coin_age_cap, stake_id, stake)
 
     def usual_weight(self, note: object) -> int | None:
         return None
 
-    def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
+    def rival_weight(self, branch: Sequence[Header], past: Sequence[PastBlock], standing: Eligibility) -> int:
         """Estimate the coin-age that known rows have consumed on the heaviest path, counting only winning draws.
 
         A minority can raise this figure, so it decides a stop only if the standing has no ``total_stake``.
         """
-        assert isinstance(standing, PosStanding)
-        notes = [each.note for each in past if isinstance(each.note, Note)]
+        assert isinstance(standing, PosEligibility)
+        notes = [each.note for each in past if isinstance(each.note, PosBlockSummary)]
         if len(notes) < len(past):
             return 0
         at_fork = {note.stake_id: note.stake for note in reversed(notes[1:])}
-        path: list[_Step] = []
+        path: list[_RivalPathStep] = []
         moved: dict[bytes, Stake | None] = {}
         heaviest = 0
-        for depth, header in with_depths(branch):
+        for depth, header in walk_with_depths(branch):
             while len(path) > depth:
                 left = path.pop()
                 moved[left.stake_id] = left.moved_before
@@ -163,12 +166,15 @@ class PosRule:
             else:
                 modifier = next_modifier(path[-1].modifier, path[-self._modifier_depth].lot)
             name, weight = header.proof, path[-1].weight if path else 0
-            lot, before = kernel(modifier, name, header.view), moved.get(name)
+            lot, before = kernel_hash(modifier, name, header.view), moved.get(name)
             row = before or at_fork.get(name, standing.stake(name))
             if row and row.key == header.proposer and (before or row.since_height <= past[0].ref.height):
                 age = coin_age(row, header.height, notes[0].coin_age_cap)
                 moved[name] = Stake(row.amount, header.height, row.key)
-                weight += age if kernel_wins(lot, notes[0].base_target * _EASIER, age) else 0
-            path.append(_Step(name, before, modifier, lot, weight))
+                weight += age if kernel_wins(lot, notes[0].base_target * _RIVAL_TARGET_FACTOR, age) else 0
+            path.append(_RivalPathStep(name, before, modifier, lot, weight))
             heaviest = max(heaviest, weight)
         return heaviest
+
+
+add_released_names(__name__)

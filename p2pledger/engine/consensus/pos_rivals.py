@@ -19,15 +19,15 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from p2pledger.engine.consensus.eligibility import PosStanding, Stake
-from p2pledger.engine.consensus.rule import Past
+from p2pledger.engine.consensus.eligibility import PosEligibility, Stake
+from p2pledger.engine.consensus.rule import PastBlock
 from p2pledger.primitives.chain.blocks import Header
 
 _FALSE_STOP_CHANCE: Final = 2.0**-30
 
 
 @dataclass(frozen=True, slots=True)
-class Note:
+class PosBlockSummary:
     """Data kept for a final block: the parameters of later draws, and the producer's stake row before the block."""
 
     base_target: int
@@ -38,7 +38,11 @@ class Note:
 
 
 def has_more_stake(
-    tree: Sequence[Header], past: Sequence[Past], standing: PosStanding, finality_depth: int, stale: Iterable[Past] = ()
+    tree: Sequence[Header],
+    past: Sequence[PastBlock],
+    standing: PosEligibility,
+    finality_depth: int,
+    stale: Iterable[PastBlock] = (),
 ) -> bool:
     """Return whether a rival tree has provably more stake than our side.
 
@@ -67,7 +71,7 @@ def has_more_stake(
     first_slots: dict[bytes, int] = {}
     for block in (*own_chain, *(each for each in stale if each.ref.height > fork.height)):
         if (name := block.ref.proof) not in supporters:
-            noted = block.note.stake if isinstance(block.note, Note) else None
+            noted = block.note.stake if isinstance(block.note, PosBlockSummary) else None
             producers[name] = max(producers.get(name, 0), noted.amount if noted else 0)
             first_slots[name] = min(first_slots.get(name, block.ref.view), block.ref.view)
     for name, noted_amount in producers.items():

@@ -21,9 +21,9 @@ from hashlib import sha256
 from math import isqrt
 from typing import Final
 
-from p2pledger.engine.consensus.eligibility import PowStanding, Standing
+from p2pledger.engine.consensus.eligibility import Eligibility, PowEligibility
 from p2pledger.engine.consensus.engine import BlockRef
-from p2pledger.engine.consensus.rule import Members, Past, Turn, with_depths
+from p2pledger.engine.consensus.rule import ConfirmingMembers, PastBlock, ProducerTurn, walk_with_depths
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.keys import Keypair
 
@@ -63,38 +63,40 @@ class PowRule:
     def form(self, header: Header) -> str | None:
         return None if len(header.proof) == NONCE_BYTES else "malformed_proof"
 
-    def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
+    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the weight of the target that was met, or ``not_enough_work``."""
-        assert isinstance(standing, PowStanding)
+        assert isinstance(standing, PowEligibility)
         return weight_of_target(standing.target) if work_hash(header) <= standing.target else "not_enough_work"
 
-    def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
+    def turn(self, standing: Eligibility, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> ProducerTurn | None:
         """Return an immediate turn: any key may mine at any time."""
-        return Turn(parent.height + 1, now_ms, bytes(NONCE_BYTES))
+        return ProducerTurn(parent.height + 1, now_ms, bytes(NONCE_BYTES))
 
-    def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
+    def prove(
+        self, standing: Eligibility, turn: ProducerTurn, parent: BlockRef, confirm_from: int, keypair: Keypair
+    ) -> bytes:
         """Return a placeholder for the nonce."""
         return turn.proof
 
-    def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
+    def confirms(self, turn: ProducerTurn, standing: Eligibility, key: bytes) -> bool:
         return False
 
     def confirm_from(self, header: Header) -> int:
         return header.height + 1
 
-    def members(self, standing: Standing) -> Members:
-        return Members(())
+    def members(self, standing: Eligibility) -> ConfirmingMembers:
+        return ConfirmingMembers(())
 
-    def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
+    def note(self, header: Header | None, standing: Eligibility, before: Eligibility | None) -> object:
         """Return the next block's target."""
-        assert isinstance(standing, PowStanding)
+        assert isinstance(standing, PowEligibility)
         return standing.target
 
     def usual_weight(self, note: object) -> int | None:
         assert isinstance(note, int)
         return weight_of_target(note)
 
-    def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
+    def rival_weight(self, branch: Sequence[Header], past: Sequence[PastBlock], standing: Eligibility) -> int:
         """Return a lower estimate of a rival's work: only hashes that meet the target at the fork count, each with its
         weight.
 
@@ -109,7 +111,7 @@ class PowRule:
         path: list[int] = []  # For each header, how many of the targets its hash meets.
         counts = [0] * 256  # For each target, how many hashes of the path meet it.
         best = 0
-        for depth, header in with_depths(branch):
+        for depth, header in walk_with_depths(branch):
             while len(path) > depth:
                 for halvings in range(path.pop()):
                     counts[halvings] -= 1

@@ -11,11 +11,12 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.hashing import ZERO_HASH
 
-__all__ = ["SEAL", "Promise"]
+__all__ = ["SEAL"]
 
 SEAL: Final = SEAL_KIND
 """The kind of a vote record that holds a promise."""
@@ -23,7 +24,7 @@ _MAX_BYTES: Final = 256
 
 
 @dataclass(frozen=True, slots=True)
-class Promise:
+class SigningPromise:
     """A producer's record of the blocks that it has signed, which keeps it from signing conflicting ones.
 
     ``slot`` and ``block`` identify the last block that it sealed; ``slot`` is -1 if there is none. ``lock`` is the id
@@ -41,7 +42,7 @@ class Promise:
         return encode((1, self.slot, self.confirmed_to, self.lock_height, self.lock, self.block))
 
     @classmethod
-    def decode(cls, data: bytes) -> Promise:
+    def decode(cls, data: bytes) -> SigningPromise:
         """Decode a promise. Raises PeerFault if it is malformed."""
         fields = Fields(decode(data, limit_bytes=_MAX_BYTES, what="promise"), what="promise", count=6, version=1)
         return cls(
@@ -53,7 +54,7 @@ class Promise:
         )
 
     @classmethod
-    def sum(cls, promises: Iterable[Promise]) -> Promise:
+    def merge(cls, promises: Iterable[SigningPromise]) -> SigningPromise:
         """Combine promises, in any order, into one that implies them all."""
         total = cls()
         for promise in promises:
@@ -62,3 +63,6 @@ class Promise:
             confirmed_to = max(promise.confirmed_to, total.confirmed_to)
             total = cls(newest.slot, confirmed_to, locked.lock_height, locked.lock, newest.block)
         return total
+
+
+add_released_names(__name__)

@@ -9,18 +9,19 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Sequence
 from typing import Protocol
 
-from p2pledger.engine.consensus.eligibility import Standing
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.consensus.eligibility import Eligibility
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.validators import quorum_of
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["Clock", "Members", "Past", "Rule", "Turn"]
+__all__: list[str] = []
 
 
 @dataclass(frozen=True, slots=True)
-class Clock:
+class SlotClock:
     """Slots of ``slot_ms``, counted from the genesis time."""
 
     genesis_time_ms: int
@@ -35,7 +36,7 @@ class Clock:
 
 
 @dataclass(frozen=True, slots=True)
-class Members:
+class ConfirmingMembers:
     """The keys that confirm blocks, as (key, weight), sorted by key."""
 
     seats: tuple[tuple[bytes, int], ...]
@@ -46,7 +47,7 @@ class Members:
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class ProducerTurn:
     """A slot in which a key may produce, its earliest time, and the part of the proof that is already known."""
 
     slot: int
@@ -55,14 +56,14 @@ class Turn:
 
 
 @dataclass(frozen=True, slots=True)
-class Past:
-    """A final block and its ``Rule.note``, kept to evaluate chains that conflict with it."""
+class PastBlock:
+    """A final block and its ``ProducerRule.note``, kept to evaluate chains that conflict with it."""
 
     ref: BlockRef
     note: object
 
 
-def with_depths(tree: Iterable[Header]) -> Iterator[tuple[int, Header]]:
+def walk_with_depths(tree: Iterable[Header]) -> Iterator[tuple[int, Header]]:
     """Yield each header of a tree that is listed depth first, with the number of its ancestors in the tree."""
     depths: dict[bytes, int] = {}
     depth = -1
@@ -71,7 +72,7 @@ def with_depths(tree: Iterable[Header]) -> Iterator[tuple[int, Header]]:
         yield depth, header
 
 
-class Rule(Protocol):
+class ProducerRule(Protocol):
     """A rule for choosing block producers. All methods are pure, and ``standing`` is always of the rule's own type."""
 
     slotted: bool
@@ -85,22 +86,24 @@ class Rule(Protocol):
         """Return why a header's proof is malformed regardless of the state, or None."""
         ...
 
-    def judge(self, header: Header, parent: BlockRef, standing: Standing) -> int | str:
+    def judge(self, header: Header, parent: BlockRef, standing: Eligibility) -> int | str:
         """Return the weight of a block on an executed parent, or the reason why it is invalid there."""
         ...
 
-    def turn(self, standing: Standing, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> Turn | None:
+    def turn(self, standing: Eligibility, parent: BlockRef, key: bytes, slot: int, now_ms: int) -> ProducerTurn | None:
         """Return a key's next turn to build on ``parent``, in ``slot`` or later; None if there is none soon."""
         ...
 
-    def prove(self, standing: Standing, turn: Turn, parent: BlockRef, confirm_from: int, keypair: Keypair) -> bytes:
+    def prove(
+        self, standing: Eligibility, turn: ProducerTurn, parent: BlockRef, confirm_from: int, keypair: Keypair
+    ) -> bytes:
         """Return the header's proof for a block made in this turn.
 
         Only rules that confirm ranges use ``confirm_from``.
         """
         ...
 
-    def confirms(self, turn: Turn, standing: Standing, key: bytes) -> bool:
+    def confirms(self, turn: ProducerTurn, standing: Eligibility, key: bytes) -> bool:
         """Return whether a block made in this turn may carry confirmations of heights."""
         ...
 
@@ -108,11 +111,11 @@ class Rule(Protocol):
         """Return the first height that the block confirms, up to its own; its height + 1 if it confirms none."""
         ...
 
-    def members(self, standing: Standing) -> Members:
+    def members(self, standing: Eligibility) -> ConfirmingMembers:
         """Return the keys and weights that confirm the following blocks."""
         ...
 
-    def note(self, header: Header | None, standing: Standing, before: Standing | None) -> object:
+    def note(self, header: Header | None, standing: Eligibility, before: Eligibility | None) -> object:
         """Return the data to keep for a block that becomes final. ``before`` is the standing at its parent, if
         known.
         """
@@ -122,7 +125,7 @@ class Rule(Protocol):
         """Return the weight of a block's child from the block's ``note``; None if that would need the state."""
         ...
 
-    def rival_weight(self, branch: Sequence[Header], past: Sequence[Past], standing: Standing) -> int:
+    def rival_weight(self, branch: Sequence[Header], past: Sequence[PastBlock], standing: Eligibility) -> int:
         """Return the weight of a chain that forks from ours after ``past[0]``, from its headers alone.
 
         The states on it are not known here, so a rule counts only weight that a small minority cannot fake. ``past`` is
@@ -131,3 +134,6 @@ class Rule(Protocol):
         ``branch`` may be a tree, listed depth first. The result is the weight of its heaviest path.
         """
         ...
+
+
+add_released_names(__name__)

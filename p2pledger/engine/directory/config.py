@@ -29,15 +29,16 @@ from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.contacts import host_and_port
-from p2pledger.engine.signers.files import PROTECTED_SCHEMA, protected_key
+from p2pledger.engine.signers.files import PROTECTED_SCHEMA, load_protected_key
 from p2pledger.engine.signers.permissions import access_of_others
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.text.saved_text import json_of, text_of, whole_number
+from p2pledger.primitives.text.saved_text import decode_text, parse_json_file, require_integer
 
 if TYPE_CHECKING:
     from p2pledger.engine.network.topology import Topology
@@ -73,19 +74,19 @@ NETWORK_FILE: Final = "network.toml"
 SNAPSHOTS_FOLDER: Final = "snapshots"
 INDEX_FOLDER: Final = "index"
 _SCHEMA: Final = "p2pledger.node/1"
-_KINDS: Final = {
+_TYPE_DESCRIPTIONS: Final = {
     str: "a string", int: "a whole number", dict: "an object", list: "a list", bool: "true or false",
 }  # fmt: skip
 """The name of each type of setting, for error messages."""
-_CEILINGS: Final = {
+_SETTING_BOUNDS: Final = {
     "mempool_bytes": (2**22, 2**34),
     "session_queue_bytes": (2**22, 2**30),
     "max_sessions": (16, 1_024),
     "workers": (1, 64),
     "max_sessions_per_address": (1, 1_024),
 }
-_STORAGE: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_keep_days")
-_OPTIONAL: Final = (*_STORAGE, "address", "region", "read_only", "metrics", *_CEILINGS)
+_STORAGE_SETTINGS: Final = ("from_snapshot", "max_snapshot_mib", "keep_blocks", "index_keep_days")
+_OPTIONAL_SETTINGS: Final = (*_STORAGE_SETTINGS, "address", "region", "read_only", "metrics", *_SETTING_BOUNDS)
 """Settings that are written only where they are not the default, since an earlier release does not know them."""
 SERVE_PARTIES_FILE: Final = "serve-parties"
 """The name of the empty file that lets registered parties connect as clients.
@@ -210,7 +211,7 @@ class ServerConfig:
             raise BadConfiguration(
                 "the setting 'seeds' needs a 'degree' above 0", hint="The degree is the number of peers to connect to"
             )
-        for name, (least, most) in _CEILINGS.items():
+        for name, (least, most) in _SETTING_BOUNDS.items():
             if not least <= getattr(self, name) <= most:
                 raise BadConfiguration(f"{name} must be {least} to {most}, not {getattr(self, name)}")
         for name in ("address", "metrics"):
@@ -224,17 +225,17 @@ class ServerConfig:
             )
         return self
 
-    def unused(self) -> list[str]:
+    def unused_setting_warnings(self) -> list[str]:
         """Return a warning for each setting that has no effect because another one is off."""
         needs = (
             ("index_port", self.index_port, "index"),
             ("index_keep_days", self.index_keep_days, "index"),
-            ("max_snapshot_mib", self.limits_snapshots, "from_snapshot"),
+            ("max_snapshot_mib", self.has_snapshot_limit, "from_snapshot"),
         )
         return [f"{name} has no effect without {other}" for name, on, other in needs if on and not getattr(self, other)]
 
     @property
-    def limits_snapshots(self) -> bool:
+    def has_snapshot_limit(self) -> bool:
         """Whether ``max_snapshot_mib`` was set."""
         return not isinstance(self.max_snapshot_mib, _Unset)
 
@@ -271,8 +272,10 @@ def write_config(config: ServerConfig) -> None:
     if config.seeds is not None:
         values["seeds"] = [list(seed) for seed in config.seeds]
     defaults = ServerConfig(config.directory, "")
-    values |= {name: getattr(config, name) for name in _OPTIONAL if getattr(config, name) != getattr(defaults, name)}
-    if config.limits_snapshots:
+    values |= {
+        name: getattr(config, name) for name in _OPTIONAL_SETTINGS if getattr(config, name) != getattr(defaults, name)
+    }
+    if config.has_snapshot_limit:
         values["max_snapshot_mib"] = config.max_snapshot_mib
     path, data = config.directory / CONFIG_FILE, (json.dumps(values, indent=2) + "\n").encode()
     if not path.exists() or path.read_bytes() != data:  # A write waits for the disk twice.
@@ -303,31 +306,33 @@ def load_config(directory: Path) -> ServerConfig:
         "index": bool,
         "index_port": int,
     }
-    kinds |= {name: type(getattr(defaults, name)) for name in _OPTIONAL} | {"max_snapshot_mib": int}
+    kinds |= {name: type(getattr(defaults, name)) for name in _OPTIONAL_SETTINGS} | {"max_snapshot_mib": int}
     if unknown := values.keys() - kinds.keys():
         raise BadConfiguration(f"setting {sorted(unknown)[0]!r} is unknown", where=str(path))
     for key, value in values.items():
         if kinds[key] is int and type(value) is float and value.is_integer():
-            values[key] = whole_number(value, key)
+            values[key] = require_integer(value, key)
         elif type(value) is not kinds[key]:
-            raise BadConfiguration(f"setting {key!r} must be {_KINDS[kinds[key]]}, not {value!r}", where=str(path))
+            raise BadConfiguration(
+                f"setting {key!r} must be {_TYPE_DESCRIPTIONS[kinds[key]]}, not {value!r}", where=str(path)
+            )
     config = ServerConfig(
         directory,
         values.get("name", ""),
         values.get("listen_host", defaults.listen_host),
         values.get("listen_port", defaults.listen_port),
-        peers_of(values.get("peers", {}), where=str(path)),
+        parse_peers(values.get("peers", {}), where=str(path)),
         values.get("snapshot_every", defaults.snapshot_every),
         values.get("log_level", defaults.log_level).strip().lower(),
         values.get("network", defaults.network),
         values.get("degree", defaults.degree),
-        _seeds_of(values["seeds"], where=str(path)) if "seeds" in values else None,
+        _parse_seeds(values["seeds"], where=str(path)) if "seeds" in values else None,
         values.get("trace", defaults.trace),
         values.get("index", defaults.index),
         values.get("index_port", defaults.index_port),
     )
     try:
-        return replace(config, **{name: values[name] for name in _OPTIONAL if name in values}).check()
+        return replace(config, **{name: values[name] for name in _OPTIONAL_SETTINGS if name in values}).check()
     except BadConfiguration as error:
         error.where = str(path)
         raise
@@ -354,10 +359,10 @@ def manifest_text(path: Path) -> str:
     except OSError as error:
         why = error.strerror or str(error)
         raise BadConfiguration("the network manifest cannot be read", where=str(path), why=why) from None
-    return text_of(data, str(path), error=BadConfiguration)
+    return decode_text(data, str(path), error=BadConfiguration)
 
 
-def peers_of(values: Mapping[str, Any], *, where: str) -> tuple[PeerAddress, ...]:
+def parse_peers(values: Mapping[str, Any], *, where: str) -> tuple[PeerAddress, ...]:
     """Parse {key: [host, port]}. Raises BadConfiguration for other input."""
     peers = []
     for key, place in values.items():
@@ -371,7 +376,7 @@ def peers_of(values: Mapping[str, Any], *, where: str) -> tuple[PeerAddress, ...
     return tuple(peers)
 
 
-def _seeds_of(values: list[Any], *, where: str) -> tuple[tuple[str, int], ...]:
+def _parse_seeds(values: list[Any], *, where: str) -> tuple[tuple[str, int], ...]:
     """Parse [[host, port], ...]. Raises BadConfiguration for other input."""
     seeds = []
     for place in values:
@@ -388,7 +393,7 @@ def _load_json(path: Path, what: str) -> dict[str, Any]:
         data = read_bounded(path)
     except OSError as error:
         raise BadConfiguration(f"the {what} cannot be read", where=str(path), why=error.strerror or "") from None
-    values = json_of(data, str(path), what, error=BadConfiguration)
+    values = parse_json_file(data, str(path), what, error=BadConfiguration)
     if not isinstance(values, dict):
         raise BadConfiguration(f"the {what} is not a JSON object", where=str(path))
     return values
@@ -398,7 +403,7 @@ def load_genesis(directory: Path) -> Genesis:
     """Load a node's genesis. Raises BadConfiguration if it is missing or inconsistent."""
     path = directory / GENESIS_FILE
     try:
-        return _genesis_of(path.read_bytes())
+        return _decode_genesis(path.read_bytes())
     except OSError as error:
         raise BadConfiguration("the genesis cannot be read", where=str(path), why=error.strerror or "") from None
     except PeerFault as fault:
@@ -406,7 +411,7 @@ def load_genesis(directory: Path) -> Genesis:
 
 
 @lru_cache(maxsize=1)
-def _genesis_of(data: bytes) -> Genesis:
+def _decode_genesis(data: bytes) -> Genesis:
     """Decode a genesis. It is cached, since all nodes of a process share it, also when they are reopened."""
     return Genesis.decode(data)
 
@@ -420,7 +425,7 @@ def load_keypair(directory: Path) -> Keypair:
             "the node key can be read by others", where=str(path), hint=f"Restrict it with: chmod 600 {path}"
         )
     if values.get("schema") == PROTECTED_SCHEMA:
-        return protected_key(values, path)
+        return load_protected_key(values, path)
     seed = _from_hex(str(values.get("seed", "")))
     if len(seed) != 32:
         raise BadConfiguration("the node key file must hold a seed of 32 bytes in hexadecimal", where=str(path))
@@ -449,3 +454,6 @@ def write_node_directory(config: ServerConfig, genesis: Genesis, keypair: Keypai
     if never_voted:
         write_durably(directory / NEVER_VOTED_FILE, b"")
     write_config(config)
+
+
+add_released_names(__name__)

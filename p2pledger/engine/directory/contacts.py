@@ -13,22 +13,25 @@ from dataclasses import field, replace
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.engine.directory.signed_files import bytes_of, number_within
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.directory.signed_files import parse_hex, require_number_within
 from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.primitives.codec import Fields, Value, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
 from p2pledger.primitives.hashing import CONTACT_TAG
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.text.saved_text import json_of, text_value
+from p2pledger.primitives.text.saved_text import parse_json_file, require_text
 
 __all__ = ["CONTACTS_FILE", "Contact", "Contacts", "address_text", "host_and_port"]
 
 CONTACTS_FILE: Final = "contacts.json"
 _SCHEMA: Final = "p2pledger.contacts/1"
-_LABEL: Final = r"[A-Za-z0-9_-]{1,63}"
-_ADDRESS: Final = re.compile(rf"(?:\[([0-9a-fA-F:]{{2,39}})\]|({_LABEL}(?:\.{_LABEL})*\.?)):([0-9]{{1,5}})")
-_MOST_ADDRESS_BYTES: Final = 259
+_HOST_LABEL_PATTERN: Final = r"[A-Za-z0-9_-]{1,63}"
+_ADDRESS_PATTERN: Final = re.compile(
+    rf"(?:\[([0-9a-fA-F:]{{2,39}})\]|({_HOST_LABEL_PATTERN}(?:\.{_HOST_LABEL_PATTERN})*\.?)):([0-9]{{1,5}})"
+)
+_MAX_ADDRESS_BYTES: Final = 259
 
 
 def host_and_port(address: str, what: str = "the address", *, allow_any_port: bool = False) -> tuple[str, int]:
@@ -36,7 +39,7 @@ def host_and_port(address: str, what: str = "the address", *, allow_any_port: bo
 
     An absolute name keeps its final dot, which stops the resolver from trying its search domains.
     """
-    found = _ADDRESS.fullmatch(address) if len(address.replace(".:", ":", 1)) <= _MOST_ADDRESS_BYTES else None
+    found = _ADDRESS_PATTERN.fullmatch(address) if len(address.replace(".:", ":", 1)) <= _MAX_ADDRESS_BYTES else None
     if found is None or not (0 if allow_any_port else 1) <= int(found[3]) < 65_536:
         hint = "For example ledger.bank.example:7400 or [::1]:7400; ports are 1 to 65535"
         raise BadConfiguration(f"{what} {address[:80]!r} is not HOST:PORT", hint=hint)
@@ -77,7 +80,7 @@ class Contact:
         row = Fields(values, what="contact", count=6)
         key, name = row.binary("key", 32), row.text("name", most=64)
         try:
-            host, port = host_and_port(row.text("address", most=_MOST_ADDRESS_BYTES))
+            host, port = host_and_port(row.text("address", most=_MAX_ADDRESS_BYTES))
         except BadConfiguration as error:
             raise PeerFault(error.what, code="malformed") from None
         if not name.strip() or not name.isprintable():
@@ -87,18 +90,18 @@ class Contact:
             raise PeerFault("the region of a contact is not printable", code="malformed")
         return cls(key, name, host.removesuffix("."), port, region, time_ms, row.binary("signature", 64))
 
-    def succeeding(self, earlier: Contact | None) -> Contact:
+    def with_trailing_dot_of(self, earlier: Contact | None) -> Contact:
         """Return this contact, keeping the trailing dot of the earlier contact's host if the names are the same."""
         return replace(self, host=earlier.host) if earlier and earlier.host == f"{self.host}." else self
 
-    def _message(self, network_id: bytes) -> bytes:
+    def _signing_message(self, network_id: bytes) -> bytes:
         return CONTACT_TAG + encode((network_id, *self.values()[:-1]))
 
-    def signed(self, keypair: Keypair, network_id: bytes) -> Contact:
-        return replace(self, signature=keypair.sign(self._message(network_id)))
+    def with_signature(self, keypair: Keypair, network_id: bytes) -> Contact:
+        return replace(self, signature=keypair.sign(self._signing_message(network_id)))
 
     def is_signed(self, network_id: bytes) -> bool:
-        return bool(self.signature) and verify(self.key, self.signature, self._message(network_id))
+        return bool(self.signature) and verify(self.key, self.signature, self._signing_message(network_id))
 
     def to_json(self) -> dict[str, Any]:
         values = {"name": self.name, "key": self.key.hex(), "address": self.address, "region": self.region}
@@ -108,12 +111,12 @@ class Contact:
     def from_json(cls, values: Any) -> Contact:
         """Parse the output of ``to_json``. Raises KeyError, TypeError, ValueError or BadConfiguration otherwise."""
         return cls(
-            bytes_of(values["key"], 32),
-            text_value(values["name"], "a name"),
-            *host_and_port(text_value(values["address"], "an address")),
+            parse_hex(values["key"], 32),
+            require_text(values["name"], "a name"),
+            *host_and_port(require_text(values["address"], "an address")),
             str(values["region"]),
-            number_within(values.get("time_ms", 0), "a time", 0, 2**64 - 1),
-            bytes_of(values["signature"], 64) if "signature" in values else b"",
+            require_number_within(values.get("time_ms", 0), "a time", 0, 2**64 - 1),
+            parse_hex(values["signature"], 64) if "signature" in values else b"",
         )
 
 
@@ -132,12 +135,12 @@ class Contacts:
     def of(cls, contacts: Iterable[Contact], height: int = 0) -> Contacts:
         return cls({contact.key: contact for contact in contacts}, height)
 
-    def learn(self, contact: Contact, network_id: bytes) -> bool:
+    def add_if_newer(self, contact: Contact, network_id: bytes) -> bool:
         """Store a contact if it is signed and newer than the known one. Return whether it was stored."""
         known = self.by_key.get(contact.key)
         if (known is not None and known.time_ms >= contact.time_ms) or not contact.is_signed(network_id):
             return False
-        self.by_key[contact.key] = contact.succeeding(known)
+        self.by_key[contact.key] = contact.with_trailing_dot_of(known)
         return True
 
     def save(self, directory: Path) -> None:
@@ -154,10 +157,15 @@ class Contacts:
         if not path.exists():
             return None
         try:
-            values = json_of(read_bounded(path), str(path), "list of contacts", error=BadConfiguration)
+            values = parse_json_file(read_bounded(path), str(path), "list of contacts", error=BadConfiguration)
             if values["schema"] != _SCHEMA:
                 raise ValueError(f"its schema is {values['schema']!r}, not {_SCHEMA!r}")
-            return cls.of(map(Contact.from_json, values["nodes"]), number_within(values["height"], "height", 0, 2**63))
+            return cls.of(
+                map(Contact.from_json, values["nodes"]), require_number_within(values["height"], "height", 0, 2**63)
+            )
         except (OSError, KeyError, TypeError, ValueError, BadConfiguration) as error:
             hint = "Write it again with: p2pledger node join NETWORK_FILE"
             raise BadConfiguration("the contacts cannot be read", where=str(path), why=str(error), hint=hint) from None
+
+
+add_released_names(__name__)

@@ -15,23 +15,22 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.directory.config import KEY_FILE
 from p2pledger.engine.storage.files import VOTES_FILE, sync_directory, write_durably
 from p2pledger.primitives.errors import BadConfiguration
 
 __all__ = [
-    "ORIGINAL_FILE",
     "VIEW_FILE",
     "has_later_vote",
     "is_marked_original",
     "mark_original",
-    "note_later_vote",
     "require_newest_votes",
     "require_original",
 ]
 
-ORIGINAL_FILE: Final = "original"
+ORIGINAL_MARKER_FILE: Final = "original"
 VIEW_FILE: Final = "voted_view"
 """The file with a view (8 bytes) and its own birth time.
 
@@ -41,12 +40,12 @@ LATER_VOTE_FILE: Final = "later_vote"
 """The file that holds the node's public key once a peer has shown a vote that its vote log lacks."""
 
 
-def _noted_view(directory: Path) -> int:
+def _read_voted_view(directory: Path) -> int:
     path = directory / VIEW_FILE
     return int.from_bytes(path.read_bytes()[:8], "big") if path.exists() else 0
 
 
-def _note_view(directory: Path, view: int) -> None:
+def _write_voted_view(directory: Path, view: int) -> None:
     partial = directory / f"{VIEW_FILE}.partial"
     partial.unlink(missing_ok=True)
     with partial.open("xb") as file:
@@ -73,13 +72,13 @@ def _fingerprint(directory: Path, *, follow_symlinks: bool = False) -> bytes:
 
 def mark_original(directory: Path) -> None:
     """Declare that the vote log in this directory is the newest one of its key."""
-    write_durably(directory / ORIGINAL_FILE, _fingerprint(directory))
-    _note_view(directory, _noted_view(directory))
+    write_durably(directory / ORIGINAL_MARKER_FILE, _fingerprint(directory))
+    _write_voted_view(directory, _read_voted_view(directory))
 
 
 def is_marked_original(directory: Path) -> bool:
     """Return whether the directory's files match their recorded fingerprint, which shows that they are not copies."""
-    path = directory / ORIGINAL_FILE
+    path = directory / ORIGINAL_MARKER_FILE
     if not path.exists():
         return False
     for follow_symlinks in (False, True):  # Earlier releases marked a link's target.
@@ -97,7 +96,7 @@ def require_newest_votes(directory: Path, view: int) -> None:
     Raises BadConfiguration ``old_vote_log`` if a higher view was recorded before. The inode would not reveal an
     overwritten file.
     """
-    noted = _noted_view(directory)
+    noted = _read_voted_view(directory)
     if view < noted:
         raise BadConfiguration(
             "this validator's vote log was replaced by an older copy",
@@ -106,11 +105,11 @@ def require_newest_votes(directory: Path, view: int) -> None:
             hint="Restore the newest vote log, or give the node a new key with: p2pledger node rekey",
             code="old_vote_log",
         )
-    if view > noted and (directory / ORIGINAL_FILE).exists():
-        _note_view(directory, view)
+    if view > noted and (directory / ORIGINAL_MARKER_FILE).exists():
+        _write_voted_view(directory, view)
 
 
-def note_later_vote(directory: Path, key: bytes) -> None:
+def record_later_vote(directory: Path, key: bytes) -> None:
     """Record that a peer has shown a vote of this key that the vote log lacks.
 
     The key is then barred from voting at all later starts, by which time the peers may have forgotten that vote.
@@ -128,7 +127,7 @@ def require_original(directory: Path) -> None:
 
     An unmarked directory passes.
     """
-    if not (directory / ORIGINAL_FILE).exists():
+    if not (directory / ORIGINAL_MARKER_FILE).exists():
         return
     if not is_marked_original(directory):
         raise BadConfiguration(
@@ -139,5 +138,8 @@ def require_original(directory: Path) -> None:
             "again: p2pledger node moved",
             code="copied_directory",
         )
-    if (directory / ORIGINAL_FILE).read_bytes() != _fingerprint(directory) or not _is_view_original(directory):
+    if (directory / ORIGINAL_MARKER_FILE).read_bytes() != _fingerprint(directory) or not _is_view_original(directory):
         mark_original(directory)
+
+
+add_released_names(__name__)

@@ -11,23 +11,15 @@ from itertools import pairwise
 from pathlib import Path
 from typing import Any, ClassVar, Final, Self, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair, verify
-from p2pledger.primitives.text.saved_text import json_of, whole_number
+from p2pledger.primitives.text.saved_text import parse_json_file, require_integer
 
-__all__ = [
-    "approvals_of",
-    "approvals_text",
-    "approved_by",
-    "bytes_of",
-    "number_within",
-    "read_proposal",
-    "rows_of",
-    "write_proposal",
-]
+__all__ = ["approvals_text", "read_proposal", "write_proposal"]
 
-_MOST_BYTES: Final = 1_048_576
+_MAX_BYTES: Final = 1_048_576
 ProposalT = TypeVar("ProposalT")
 
 
@@ -54,7 +46,7 @@ class SignedProposal(ABC):
 
     def approved_by(self, keypair: Keypair) -> Self:
         """Return the proposal with this key's approval added. Approvals of an earlier version of it are dropped."""
-        return replace(self, approvals=approved_by(keypair, self._message(), self.approvals))
+        return replace(self, approvals=add_approval(keypair, self._message(), self.approvals))
 
     def save(self, path: Path, *, fresh: bool = False) -> None:
         """Write the file. With ``fresh``, raise InvalidInput if it exists."""
@@ -77,8 +69,8 @@ def read_proposal(path: Path, schema: str, make: Callable[[Any], ProposalT]) -> 
     """Read a proposal file, and convert its JSON object with ``make``. Raises BadConfiguration if it is invalid."""
     try:
         with path.open("rb") as file:
-            data = file.read(_MOST_BYTES)
-        values = json_of(data, str(path), "proposal", error=BadConfiguration, code="bad_proposal")
+            data = file.read(_MAX_BYTES)
+        values = parse_json_file(data, str(path), "proposal", error=BadConfiguration, code="bad_proposal")
         if not isinstance(values, dict):
             raise ValueError("it is not a JSON object")
         if values["schema"] != schema:
@@ -95,22 +87,22 @@ def read_proposal(path: Path, schema: str, make: Callable[[Any], ProposalT]) -> 
         ) from None
 
 
-def number_within(value: Any, what: str, least: int, most: int) -> int:
+def require_number_within(value: Any, what: str, least: int, most: int) -> int:
     """Return an integer within the bounds, or raise ValueError. Signed values are never rounded."""
-    number = whole_number(value, what)
+    number = require_integer(value, what)
     if not least <= number <= most:
         raise ValueError(f"{what} is {number}, but must be {least} to {most}")
     return number
 
 
-def rows_of(values: Any, what: str, width: int) -> list[list[Any]]:
+def parse_rows(values: Any, what: str, width: int) -> list[list[Any]]:
     """Return a list of rows of the given length, or raise ValueError."""
     if not isinstance(values, list) or not all(isinstance(row, list) and len(row) == width for row in values):
         raise ValueError(f"{what} must be a list of lists with {width} items each")
     return values
 
 
-def approved_by(
+def add_approval(
     keypair: Keypair, message: bytes, approvals: Iterable[tuple[bytes, bytes]]
 ) -> tuple[tuple[bytes, bytes], ...]:
     """Return a message's approvals with this keypair's added. Approvals of a different message are dropped."""
@@ -123,18 +115,21 @@ def approvals_text(approvals: Iterable[tuple[bytes, bytes]]) -> list[list[str]]:
     return [[key.hex(), signature.hex()] for key, signature in approvals]
 
 
-def approvals_of(values: Any) -> tuple[tuple[bytes, bytes], ...]:
+def parse_approvals(values: Any) -> tuple[tuple[bytes, bytes], ...]:
     """Parse the output of ``approvals_text``, sorted by key. Raises ValueError for other input."""
-    rows = rows_of(values, "its approvals", 2)
-    approvals = sorted((bytes_of(key, 32), bytes_of(signature, 64)) for key, signature in rows)
+    rows = parse_rows(values, "its approvals", 2)
+    approvals = sorted((parse_hex(key, 32), parse_hex(signature, 64)) for key, signature in rows)
     for (key, _), (other, _) in pairwise(approvals):
         if key == other:
             raise ValueError(f"the file lists the approval of key {key.hex()} twice")
     return tuple(approvals)
 
 
-def bytes_of(text: Any, width: int) -> bytes:
+def parse_hex(text: Any, width: int) -> bytes:
     """Parse ``width`` bytes from hexadecimal, or raise ValueError."""
     if not isinstance(text, str) or not re.fullmatch(f"[0-9a-fA-F]{{{2 * width}}}", text):
         raise ValueError(f"{str(text)[:80]!r} is not {width} bytes in hexadecimal")
     return bytes.fromhex(text)
+
+
+add_released_names(__name__)

@@ -14,6 +14,7 @@ from bisect import bisect_right
 from collections import OrderedDict
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.envelope import Envelope
 
 MAX_AGE_MS: Final = 120_000
@@ -29,7 +30,7 @@ MIN_GAPS: Final = 512
 """The number of sequence gaps that every run may keep. Only the ``MAX_FRAGMENTED_RUNS`` most recent runs keep more."""
 
 
-class Run:
+class ReceivedSequences:
     """The sequence numbers that have arrived from one run of one origin."""
 
     __slots__ = ("_bounds", "_count", "newest_ms")
@@ -41,12 +42,12 @@ class Run:
         self.newest_ms = 0
 
     @property
-    def missing(self) -> int:
+    def missing_count(self) -> int:
         """How many numbers between the lowest and the highest have not arrived."""
         return self._bounds[-1] - self._bounds[0] - self._count if self._bounds else 0
 
     @property
-    def gaps(self) -> int:
+    def gap_count(self) -> int:
         return len(self._bounds) // 2 - 1
 
     def add(self, number: int) -> bool:
@@ -71,44 +72,47 @@ class Run:
         del self._bounds[1 : -2 * count - 1]
 
 
-class Runs:
+class DuplicateFilter:
     """The received sequence numbers of each run of each publisher, ordered from the least recently heard run."""
 
     def __init__(self) -> None:
-        self._runs: OrderedDict[bytes, Run] = OrderedDict()
-        self._fragmented: OrderedDict[Run, None] = OrderedDict()
-        self._forgotten_ms = -1
+        self._runs: OrderedDict[bytes, ReceivedSequences] = OrderedDict()
+        self._fragmented_runs: OrderedDict[ReceivedSequences, None] = OrderedDict()
+        self._newest_evicted_ms = -1
         """The newest time of any forgotten run. Its envelopes stay expired even if the clock is set back."""
-        self._forgotten_missing = 0
+        self._evicted_missing_count = 0
 
     @property
-    def missing(self) -> int:
-        return self._forgotten_missing + sum(run.missing for run in self._runs.values())
+    def missing_count(self) -> int:
+        return self._evicted_missing_count + sum(run.missing_count for run in self._runs.values())
 
     def is_expired(self, envelope: Envelope, wall_ms: int) -> bool:
-        return abs(envelope.time_ms - wall_ms) > MAX_AGE_MS or envelope.time_ms <= self._forgotten_ms
+        return abs(envelope.time_ms - wall_ms) > MAX_AGE_MS or envelope.time_ms <= self._newest_evicted_ms
 
-    def find(self, envelope: Envelope, wall_ms: int) -> Run | None:
-        """Return the envelope's run, or None if there is no room for it. A new run is stored only by ``keep``."""
+    def find(self, envelope: Envelope, wall_ms: int) -> ReceivedSequences | None:
+        """Return the envelope's run, or None if there is no room for it. A new run is stored only by ``store_run``."""
         run = self._runs.get(envelope.origin + envelope.run_id)
         if run is None and len(self._runs) >= MAX_RUNS:
             oldest = next(iter(self._runs.values()))
             if oldest.newest_ms >= wall_ms - MAX_AGE_MS:
                 return None
             self._runs.popitem(last=False)
-            self._forgotten_ms = max(self._forgotten_ms, oldest.newest_ms)
-            self._forgotten_missing += oldest.missing
-        return Run() if run is None else run
+            self._newest_evicted_ms = max(self._newest_evicted_ms, oldest.newest_ms)
+            self._evicted_missing_count += oldest.missing_count
+        return ReceivedSequences() if run is None else run
 
-    def keep(self, envelope: Envelope, run: Run) -> None:
+    def store_run(self, envelope: Envelope, run: ReceivedSequences) -> None:
         """Store the run of an envelope whose numbers have been added, and apply the limits on gaps."""
         name = envelope.origin + envelope.run_id
         run.newest_ms = max(run.newest_ms, envelope.time_ms)
         self._runs[name] = run
         self._runs.move_to_end(name)
-        if run.gaps > MIN_GAPS:
+        if run.gap_count > MIN_GAPS:
             run.limit_gaps(MAX_GAPS)
-            self._fragmented[run] = None
-            self._fragmented.move_to_end(run)
-            if len(self._fragmented) > MAX_FRAGMENTED_RUNS:
-                self._fragmented.popitem(last=False)[0].limit_gaps(MIN_GAPS)
+            self._fragmented_runs[run] = None
+            self._fragmented_runs.move_to_end(run)
+            if len(self._fragmented_runs) > MAX_FRAGMENTED_RUNS:
+                self._fragmented_runs.popitem(last=False)[0].limit_gaps(MIN_GAPS)
+
+
+add_released_names(__name__)

@@ -11,6 +11,7 @@ from dataclasses import dataclass, replace
 from hashlib import sha256
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import ENVELOPE_TAG
@@ -49,7 +50,7 @@ class Envelope:
         contents = sha256(b"".join(map(_digest, self.entries))).digest()
         return ENVELOPE_TAG + encode((network, *self._header(), contents))
 
-    def keeping(self, indexes: Container[int]) -> Envelope:
+    def redact_except(self, indexes: Container[int]) -> Envelope:
         """Return the envelope with each message outside ``indexes`` replaced by its digest.
 
         The signature stays valid.
@@ -95,3 +96,6 @@ def _data_bytes(entry: object) -> int:
     elif type(entry) is bytes and len(entry) == 32:
         return 0
     raise PeerFault("an entry of a gossip envelope is neither a message nor a digest", code="malformed")
+
+
+add_released_names(__name__)

@@ -5,12 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.effects import Disconnect, Effect, Event, Received, Send, SessionClosed, SessionOpened
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Delivery, Relay
 from p2pledger.primitives.chain.messages import Ping, Pong, decode_message
 from p2pledger.primitives.errors import PeerFault
 
-_STILL_READING: Final = Pong(1)
+_KEEPALIVE_PONG: Final = Pong(1)
 """An unsolicited pong. It tells a neighbour that awaits the answer to its ping that this node is slow, not frozen."""
 
 
@@ -21,17 +22,17 @@ class Links:
         self.relay = relay
         self.sessions: dict[bytes, int] = {}
         """The session of each neighbour's key."""
-        self.unanswered: Counter[bytes] = Counter()
+        self.unanswered_pings: Counter[bytes] = Counter()
         """The number of unanswered pings for each neighbour's key."""
-        self.progress_ms = 0
+        self.last_progress_ms = 0
         """The last time that a neighbour with an unanswered ping reported that it is still reading."""
         self.faults: list[PeerFault] = []
         """The faults that ended sessions. The owner empties the list."""
-        self.unconfirmed: list[bytes] = []
+        self.unconfirmed_peers: list[bytes] = []
         """The neighbours that were sent payloads, and left without answering a ping. The owner empties the list."""
-        self._served: set[int] = set()
+        self._sessions_sent_to: set[int] = set()
         self._keys: dict[int, bytes] = {}
-        self._reported_ms: dict[int, int] = {}
+        self._last_keepalive_ms: dict[int, int] = {}
         self._effects: list[Effect] = []
 
     def handle(self, event: Event, now_ms: int) -> list[Delivery]:
@@ -41,20 +42,20 @@ class Links:
                 try:
                     return self._receive(number, payload, now_ms)
                 except PeerFault as fault:
-                    self.blame(self._keys[number], fault)
+                    self.disconnect_for_fault(self._keys[number], fault)
             case SessionOpened(number, identity, is_dialled):
                 self.sessions[identity.node_key], self._keys[number] = number, identity.node_key
-                self.relay.opened(identity.node_key, is_dialled=is_dialled)
+                self.relay.on_connect(identity.node_key, is_dialled=is_dialled)
             case SessionClosed(number):
-                self._forget(number)
+                self._remove_session(number)
         return []
 
     def ping(self, key: bytes) -> None:
         """Ask a neighbour to confirm that it has handled everything sent to it so far."""
-        self.unanswered[key] += 1
+        self.unanswered_pings[key] += 1
         self._effects += [*self._relay_effects(), Send(self.sessions[key], Ping(0).encode())]
 
-    def blame(self, key: bytes, fault: PeerFault) -> None:
+    def disconnect_for_fault(self, key: bytes, fault: PeerFault) -> None:
         """Disconnect a neighbour that broke the protocol."""
         self.faults.append(fault)
         self.disconnect(key, fault.code, str(fault))
@@ -63,7 +64,7 @@ class Links:
         number = self.sessions.get(key)
         if number is not None:
             self._effects += [*self._relay_effects(), Disconnect(number, code, sentence)]
-            self._forget(number)
+            self._remove_session(number)
 
     def take_effects(self) -> list[Effect]:
         effects, self._effects = self._effects + self._relay_effects(), []
@@ -74,25 +75,25 @@ class Links:
         if isinstance(message, Ping):
             self._effects.append(Send(number, Pong(message.sent_ms).encode()))
         elif not isinstance(message, Pong):
-            if now_ms >= self._reported_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
-                self._reported_ms[number] = now_ms
-                self._effects.append(Send(number, _STILL_READING.encode()))
+            if now_ms >= self._last_keepalive_ms.setdefault(number, now_ms) + HEARTBEAT_MS:
+                self._last_keepalive_ms[number] = now_ms
+                self._effects.append(Send(number, _KEEPALIVE_PONG.encode()))
             return self.relay.receive(key, message, now_ms)
-        elif message != _STILL_READING:
-            self.unanswered -= Counter([key])
-        elif key in self.unanswered:
-            self.progress_ms = now_ms
+        elif message != _KEEPALIVE_PONG:
+            self.unanswered_pings -= Counter([key])
+        elif key in self.unanswered_pings:
+            self.last_progress_ms = now_ms
         return []
 
-    def _forget(self, number: int) -> None:
+    def _remove_session(self, number: int) -> None:
         key = self._keys.pop(number, None)
         if key is not None:
             del self.sessions[key]
-            self._reported_ms.pop(number, None)
-            if self.unanswered.pop(key, 0) and number in self._served:
-                self.unconfirmed.append(key)
-            self._served.discard(number)
-            self.relay.closed(key)
+            self._last_keepalive_ms.pop(number, None)
+            if self.unanswered_pings.pop(key, 0) and number in self._sessions_sent_to:
+                self.unconfirmed_peers.append(key)
+            self._sessions_sent_to.discard(number)
+            self.relay.on_disconnect(key)
 
     def _relay_effects(self) -> list[Effect]:
         """Empty the relay's output. A message for several neighbours is encoded once."""
@@ -106,6 +107,9 @@ class Links:
                     payload = encoded[id(outgoing.message)] = outgoing.message.encode()
                 effects.append(Send(number, payload, outgoing.bulk))
                 if outgoing.bulk:
-                    self._served.add(number)
+                    self._sessions_sent_to.add(number)
         self.relay.out.clear()
         return effects
+
+
+add_released_names(__name__)

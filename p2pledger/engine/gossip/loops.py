@@ -16,6 +16,7 @@ from typing import TypeVar
 import trio
 from anyio.from_thread import start_blocking_portal
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.transport.opening import HANDSHAKE_TIMEOUT_S
 from p2pledger.engine.rpc.background import background_tasks
 
@@ -26,7 +27,7 @@ class TrioLoop:
     """The event loop of a Trio application."""
 
     @asynccontextmanager
-    async def running(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+    async def run_transport(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         """Run the transport during the block, and cancel it at the end."""
         async with background_tasks() as nursery:
             nursery.start_soon(transport)
@@ -58,7 +59,7 @@ class AsyncioLoop:
         self._context = copy_context()
 
     @asynccontextmanager
-    async def running(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
+    async def run_transport(self, transport: Callable[[], Awaitable[None]]) -> AsyncIterator[None]:
         scope = trio.CancelScope()
 
         async def run() -> None:
@@ -106,3 +107,6 @@ def current_loop() -> TrioLoop | AsyncioLoop:
     except RuntimeError:
         return AsyncioLoop()
     return TrioLoop()
+
+
+add_released_names(__name__)

@@ -1,7 +1,7 @@
 """The gossip protocol of one node, without I/O: events and times come in, messages and effects go out.
 
-Published messages wait in a queue until ``seal`` packs them into envelopes, so a burst shares its signatures. Each
-envelope is one payload of the relay. A receiver checks it in this order:
+Published messages wait in a queue until ``sign_and_send`` packs them into envelopes, so a burst shares its signatures.
+Each envelope is one payload of the relay. A receiver checks it in this order:
 
     format and signature    a failure disconnects the neighbour, since an honest one relays only what it has checked
     time                    an expired envelope is dropped
@@ -24,7 +24,8 @@ from math import inf
 from typing import Final
 
 from p2pledger import core
-from p2pledger.engine.gossip.duplicates import MAX_RUNS, Runs
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.gossip.duplicates import MAX_RUNS, DuplicateFilter
 from p2pledger.engine.gossip.envelope import KEY_PREFIX_BYTES, MAX_ENTRIES, MAX_RECIPIENTS, Envelope
 from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.network.effects import Dial, DialFailed, Effect, Event, SessionOpened
@@ -37,10 +38,10 @@ _ENVELOPE_BYTES: Final = 60_000
 """Messages share an envelope up to this size, which fits one piece of the relay."""
 _ENTRY_BYTES: Final = 8
 """The approximate encoding overhead of one message."""
-_PATIENCE_MS: Final = 10_000
+_RELAY_TIMEOUT_MS: Final = 10_000
 """How long a neighbour may take for a payload. Backpressure can delay an honest one by seconds."""
 _BACKOFF_MS: Final = Backoff(100, 3_000)
-_QUIET_FAILURES: Final = 4
+_FAILURES_BEFORE_WARNING: Final = 4
 """The number of consecutive failed dials before a warning. Nodes that start together need a few attempts."""
 
 
@@ -81,7 +82,7 @@ class Counters:
 
 
 @dataclass(slots=True)
-class Target:
+class DialTarget:
     """An address to which the node stays connected. ``failure`` is the error code if the last dial attempt failed."""
 
     key: bytes = b""
@@ -114,14 +115,14 @@ class Mesh:
         self._warn = warn
         # All neighbours may push at once, and a payload refused for lack of shared room would be lost.
         self._relay = Relay(
-            keypair.public_key, relays=False, patience_ms=_PATIENCE_MS, shuns=False, max_incomplete_bytes=inf
+            keypair.public_key, relays=False, patience_ms=_RELAY_TIMEOUT_MS, shuns=False, max_incomplete_bytes=inf
         )
         self._queue: list[tuple[str, bytes]] = []
         self._next_sequence = 0
         self.queued_bytes = 0
         self.links = Links(self._relay)
-        self.runs = Runs()
-        self.targets: dict[tuple[str, int], Target] = {}
+        self.duplicate_filter = DuplicateFilter()
+        self.targets: dict[tuple[str, int], DialTarget] = {}
         self.counters = Counters()
 
     def publish(self, topic: str, data: bytes) -> None:
@@ -130,7 +131,7 @@ class Mesh:
         self.queued_bytes += len(topic) + len(data) + _ENTRY_BYTES
         self.counters.published += 1
 
-    def seal(self, now_ms: int, wall_ms: int) -> None:
+    def sign_and_send(self, now_ms: int, wall_ms: int) -> None:
         """Sign the queued messages, and send them to all neighbours."""
         if not self.links.sessions:
             self.discard_queue("no peer is connected")
@@ -138,7 +139,7 @@ class Mesh:
             return
         origin = self._keypair.public_key
         recipients = tuple([key[:KEY_PREFIX_BYTES] for key in self.links.sessions][:MAX_RECIPIENTS])
-        for entries in _packed(self._queue):
+        for entries in _split_into_envelopes(self._queue):
             envelope = Envelope(origin, self._run_id, self._next_sequence, wall_ms, recipients, entries)
             signature = self._keypair.sign(envelope.signed_bytes(self._network))
             self._relay.publish(0, replace(envelope, signature=signature).encode(), now_ms)
@@ -161,26 +162,26 @@ class Mesh:
                 try:
                     opened.append((delivery, Envelope.decode(delivery.data)))
                 except PeerFault as fault:
-                    self._blame(delivery, fault)
+                    self._disconnect_sender(delivery, fault)
             if isinstance(event, SessionOpened):
                 self.links.ping(event.identity.node_key)  # The answer shows that the other end is ready too.
                 if event.called is not None:
-                    self._connected(event.called, event.identity.node_key, now_ms)
+                    self._on_connected(event.called, event.identity.node_key, now_ms)
             elif isinstance(event, DialFailed):
-                self._dial_failed(event, now_ms)
+                self._on_dial_failed(event, now_ms)
         messages: list[Message] = []
         for (delivery, envelope), is_valid in zip(opened, self._verify([each for _, each in opened]), strict=True):
             if is_valid:
                 messages += self._accept(delivery, envelope, now_ms, wall_ms)
             else:
-                self._blame(
+                self._disconnect_sender(
                     delivery, PeerFault("the signature of a gossip envelope is not valid", code="bad_signature")
                 )
         while self.links.faults:
             self.counters.peer_faults += 1
             self._warn("peer_faults", f"a peer was disconnected: {self.links.faults.pop()}")
-        while self.links.unconfirmed:
-            key = self.links.unconfirmed.pop().hex()
+        while self.links.unconfirmed_peers:
+            key = self.links.unconfirmed_peers.pop().hex()
             self._warn("unconfirmed", f"peer {key} disconnected before confirming its messages, and may have lost some")
         self.counters.received += len(messages)
         return messages
@@ -213,18 +214,18 @@ class Mesh:
 
     def _accept(self, delivery: Delivery, envelope: Envelope, now_ms: int, wall_ms: int) -> list[Message]:
         """Relay and return the messages of a verified envelope that are new and valid."""
-        messages = self._select(envelope, wall_ms)
+        messages = self._select_new_valid(envelope, wall_ms)
         if messages and len(messages) == sum(not isinstance(entry, bytes) for entry in envelope.entries):
             served = {envelope.origin[:KEY_PREFIX_BYTES], *envelope.recipients}
             self._relay.push(delivery, [key for key in self.links.sessions if key[:KEY_PREFIX_BYTES] not in served])
         else:
             self._relay.reject(delivery)
             if messages:
-                rest = envelope.keeping({message.sequence - envelope.first for message in messages})
+                rest = envelope.redact_except({message.sequence - envelope.first for message in messages})
                 self._relay.publish(0, rest.encode(), now_ms)
         return messages
 
-    def _select(self, envelope: Envelope, wall_ms: int) -> list[Message]:
+    def _select_new_valid(self, envelope: Envelope, wall_ms: int) -> list[Message]:
         origin, run_id, counters = envelope.origin, envelope.run_id, self.counters
         if run_id == self._run_id and origin == self._keypair.public_key:
             return []
@@ -233,12 +234,12 @@ class Mesh:
             for sequence, entry in enumerate(envelope.entries, envelope.first)
             if not isinstance(entry, bytes)
         ]
-        if self.runs.is_expired(envelope, wall_ms):
+        if self.duplicate_filter.is_expired(envelope, wall_ms):
             counters.expired += len(present)
             offset_s = abs(envelope.time_ms - wall_ms) // 1_000
             self._warn("expired", f"messages of {origin.hex()} were dropped: their time is {offset_s} s off this clock")
             return []
-        run = self.runs.find(envelope, wall_ms)
+        run = self.duplicate_filter.find(envelope, wall_ms)
         if run is None:
             counters.refused += len(present)
             self._warn("refused", f"messages of {origin.hex()} were dropped: {MAX_RUNS} other origins are active")
@@ -248,14 +249,14 @@ class Mesh:
         counters.duplicates += len(present) - len(new)
         counters.rejected += len(new) - len(valid)
         if valid or run.newest_ms:  # Origins whose messages are all rejected take no room.
-            self.runs.keep(envelope, run)
+            self.duplicate_filter.store_run(envelope, run)
         return valid
 
-    def _blame(self, delivery: Delivery, fault: PeerFault) -> None:
+    def _disconnect_sender(self, delivery: Delivery, fault: PeerFault) -> None:
         self._relay.reject(delivery)
-        self.links.blame(delivery.source, fault)
+        self.links.disconnect_for_fault(delivery.source, fault)
 
-    def _connected(self, address: tuple[str, int], key: bytes, now_ms: int) -> None:
+    def _on_connected(self, address: tuple[str, int], key: bytes, now_ms: int) -> None:
         target = self.targets.get(address)
         if target is None:
             self.links.disconnect(key, "stopped", "this node has dropped the connection to the peer")
@@ -263,7 +264,7 @@ class Mesh:
         target.key, target.failure, target.is_dialling = key, "", False
         target.due_ms, target.failures = now_ms + _BACKOFF_MS.first, 0
 
-    def _dial_failed(self, event: DialFailed, now_ms: int) -> None:
+    def _on_dial_failed(self, event: DialFailed, now_ms: int) -> None:
         target = self.targets.get((event.host, event.port))
         if target is None:
             return
@@ -277,11 +278,11 @@ class Mesh:
         elif event.code == "own_key" and not target.key:
             del self.targets[event.host, event.port]
             self._warn("", f"the node at {event.host}:{event.port} has this node's key, and will not be dialled again")
-        elif target.failures == _QUIET_FAILURES:
+        elif target.failures == _FAILURES_BEFORE_WARNING:
             self._warn("", f"cannot connect to {event.host}:{event.port} ({event.code}); still trying")
 
 
-def _packed(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tuple[str, bytes], ...]]:
+def _split_into_envelopes(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tuple[str, bytes], ...]]:
     """Split messages into the entries of envelopes. A large message gets an envelope of its own."""
     start = size_bytes = 0
     for index, (topic, data) in enumerate(queue):
@@ -291,3 +292,6 @@ def _packed(queue: list[tuple[str, bytes]]) -> Iterator[tuple[tuple[str, bytes],
             start, size_bytes = index, 0
         size_bytes += entry_bytes
     yield tuple(queue[start:])
+
+
+add_released_names(__name__)

@@ -16,7 +16,7 @@ import anyio.lowlevel
 from p2pledger.engine.directory.contacts import address_text, host_and_port
 from p2pledger.engine.gossip.driver import Driver
 from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES, MAX_TOPIC_BYTES
-from p2pledger.engine.gossip.mesh import Counters, Message, Target
+from p2pledger.engine.gossip.mesh import Counters, DialTarget, Message
 from p2pledger.engine.gossip.subscription import Inbox, Subscription
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.primitives.errors import InvalidInput, require_type
@@ -24,9 +24,9 @@ from p2pledger.primitives.keys import Keypair
 
 _MAX_QUEUED_BYTES: Final = 262_144
 """The bytes of messages waiting to be signed at which ``publish`` blocks."""
-_TURN_S: Final = 0.01
+_YIELD_INTERVAL_S: Final = 0.01
 """How long a task may keep publishing before it lets the queued messages be signed and sent."""
-_REFUSALS: Final = {
+_REFUSAL_MESSAGES: Final = {
     "not_admitted": "one of the two nodes does not admit the other's key",
     "wrong_network": "the node there belongs to another network",
     "own_key": "the node there has this node's key",
@@ -42,7 +42,7 @@ class Node:
         self._mesh = driver.mesh
         self._host = host
         self._key = key
-        self._turn_ends_s = 0.0
+        self._next_yield_s = 0.0
 
     @property
     def address(self) -> str:
@@ -63,31 +63,33 @@ class Node:
     def counters(self) -> Counters:
         """A copy of the node's counts of messages and losses."""
         dropped_frames = self._driver.transport.dropped_frames
-        return replace(self._mesh.counters, missing=self._mesh.runs.missing, dropped_frames=dropped_frames)
+        return replace(
+            self._mesh.counters, missing=self._mesh.duplicate_filter.missing_count, dropped_frames=dropped_frames
+        )
 
     async def join(self, address: str, *, timeout_s: float = 10.0) -> bytes:
         """Connect to the node at ``HOST:PORT``, and return its key. The node reconnects whenever the session ends.
         Raises CannotConnect if the node there refuses, or nobody answers within ``timeout_s``.
         """
         self._driver.check_open()
-        place, links = _place(address), self._mesh.links
+        place, links = _parse_address(address), self._mesh.links
         is_new = place not in self._mesh.targets
-        target = self._mesh.targets.setdefault(place, Target())
+        target = self._mesh.targets.setdefault(place, DialTarget())
         target.failure = ""
         self._driver.wake_transport()
 
         def is_connected() -> bool:
-            return target.key in links.sessions and target.key not in links.unanswered
+            return target.key in links.sessions and target.key not in links.unanswered_pings
 
         try:
             with anyio.move_on_after(timeout_s):
-                await self._driver.wait_until(lambda: is_connected() or target.failure in _REFUSALS)
+                await self._driver.wait_until(lambda: is_connected() or target.failure in _REFUSAL_MESSAGES)
         finally:
             if is_new and not is_connected():
                 self.leave(address)
         if not is_connected():
             code = target.failure or CannotConnect.code
-            why = _REFUSALS.get(code, f"no session was opened within {timeout_s:g} s ({code})")
+            why = _REFUSAL_MESSAGES.get(code, f"no session was opened within {timeout_s:g} s ({code})")
             raise CannotConnect(f"cannot join {address}", why=why, code=code)
         return target.key
 
@@ -95,7 +97,7 @@ class Node:
         """Disconnect from an address that this node has joined, and stop reconnecting. Messages that were published
         before get one more second to be sent.
         """
-        self._driver.leave(_place(address))
+        self._driver.leave(_parse_address(address))
 
     async def wait_for_peers(self, count: int = 1) -> None:
         """Wait until at least ``count`` nodes are directly connected."""
@@ -107,20 +109,20 @@ class Node:
         waits while the peers cannot keep up. A cancelled call publishes nothing. Raises InvalidInput ``too_large``
         above ``MAX_MESSAGE_BYTES``.
         """
-        topic = _checked_topic(topic)
+        topic = _validate_topic(topic)
         if type(data) is not bytes or len(data) > MAX_MESSAGE_BYTES:
-            data = _checked_data(data)
+            data = _validate_data(data)
         mesh = self._mesh
         if not mesh.queued_bytes:
             await anyio.lowlevel.checkpoint_if_cancelled()
-        elif monotonic() > self._turn_ends_s:
+        elif monotonic() > self._next_yield_s:
             await anyio.lowlevel.checkpoint()
-            self._turn_ends_s = monotonic() + _TURN_S
+            self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
         if mesh.queued_bytes >= _MAX_QUEUED_BYTES:
             await self._driver.wait_until(lambda: mesh.queued_bytes < _MAX_QUEUED_BYTES)
         self._driver.check_open()
         if not mesh.queued_bytes:
-            self._turn_ends_s = monotonic() + _TURN_S
+            self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
             self._driver.wake_transport()
         mesh.publish(topic, data)
 
@@ -129,7 +131,7 @@ class Node:
         64 MiB; beyond that, the oldest are dropped and counted in ``Subscription.missed``.
         """
         self._driver.check_open()
-        topic = _checked_topic(topic)
+        topic = _validate_topic(topic)
         if max_messages < 1:
             raise InvalidInput(f"max_messages must be at least 1, not {max_messages}")
         inbox, inboxes = Inbox(max_messages), self._driver.inboxes
@@ -165,10 +167,10 @@ async def listen(
     At the end of the block the node sends its queued messages and waits until its peers have them, unless the block
     was cancelled. Raises InvalidInput ``cannot_listen`` if the address is not available.
     """
-    host, port = _place(address, allow_any_port=True)
+    host, port = _parse_address(address, allow_any_port=True)
     if isinstance(peers, str):
         raise InvalidInput("peers must be a list of addresses, not one string")
-    places = [_place(peer) for peer in peers]
+    places = [_parse_address(peer) for peer in peers]
     _check_callback("admit", admit)
     _check_callback("validate", validate)
     if keypair is None:
@@ -177,9 +179,9 @@ async def listen(
     require_type("network", network, str)
     driver = Driver(network, keypair, admit, validate)
     try:
-        async with driver.loop.running(partial(driver.transport.run, (host, port))):
+        async with driver.loop.run_transport(partial(driver.transport.run, (host, port))):
             await driver.wait_until(lambda: driver.port)
-            driver.mesh.targets.update({place: Target() for place in places if place != (host, driver.port)})
+            driver.mesh.targets.update({place: DialTarget() for place in places if place != (host, driver.port)})
             driver.wake_transport()
             try:
                 yield Node(driver, host, keypair.public_key)
@@ -188,12 +190,12 @@ async def listen(
                 raise
             await driver.finish()
     finally:
-        driver.stopped(None)
+        driver.on_stopped(None)
     if driver.failure is not None:
         raise driver.failure
 
 
-def _place(address: str, *, allow_any_port: bool = False) -> tuple[str, int]:
+def _parse_address(address: str, *, allow_any_port: bool = False) -> tuple[str, int]:
     require_type("an address", address, str, 'Pass "HOST:PORT", such as the address of a node')
     return host_and_port(address, allow_any_port=allow_any_port)
 
@@ -203,14 +205,14 @@ def _check_callback(name: str, callback: object) -> None:
         raise InvalidInput(f"{name} must be a plain function that returns True or False")
 
 
-def _checked_topic(topic: object) -> str:
+def _validate_topic(topic: object) -> str:
     """Return the topic as a plain ``str``: the codec refuses subclasses, such as the members of an enum."""
     if not (isinstance(topic, str) and topic.isprintable() and 0 < len(topic.encode()) <= MAX_TOPIC_BYTES):
         raise InvalidInput(f"a topic must be printable text of 1 to {MAX_TOPIC_BYTES} bytes", code="bad_topic")
     return str.__str__(topic)
 
 
-def _checked_data(data: object) -> bytes:
+def _validate_data(data: object) -> bytes:
     """Return a copy of a buffer, which the caller might change before it is sent."""
     if not isinstance(data, bytes | bytearray | memoryview):
         raise InvalidInput(f"the data of a message must be bytes, not {type(data).__name__}", hint="Encode it first")

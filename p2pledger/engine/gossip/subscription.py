@@ -14,7 +14,7 @@ from p2pledger.engine.gossip.mesh import Message
 from p2pledger.primitives.errors import InvalidInput
 
 MAX_QUEUE_BYTES: Final = 64 * 1_048_576
-_TURN_S: Final = 0.1
+_YIELD_INTERVAL_S: Final = 0.1
 """How long a subscriber may take queued messages without yielding to other tasks.
 
 If it yielded after each one, the sockets, which deliver many at a time, would overrun it.
@@ -46,7 +46,7 @@ class Inbox:
         self._messages: deque[Message] = deque()
         self._size_bytes = 0
         self._changed = Signal()
-        self._turn_ends_s = 0.0
+        self._next_yield_s = 0.0
         self._is_closed = False
         self._failure: Exception | None = None
         self.missed = 0
@@ -65,16 +65,16 @@ class Inbox:
 
     async def get(self) -> Message | None:
         """Return the next message, or None once the inbox is closed and empty."""
-        if self._messages and monotonic() > self._turn_ends_s:
+        if self._messages and monotonic() > self._next_yield_s:
             await anyio.lowlevel.checkpoint()
-            self._turn_ends_s = monotonic() + _TURN_S
+            self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
         while not self._messages:
             if self._failure is not None:
                 raise self._failure
             if self._is_closed:
                 return None
             await self._changed.wait()
-            self._turn_ends_s = monotonic() + _TURN_S
+            self._next_yield_s = monotonic() + _YIELD_INTERVAL_S
         message = self._messages.popleft()
         self._size_bytes -= len(message.data)
         return message

@@ -21,6 +21,7 @@ from typing import Final, Protocol
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.gossip.envelope import MAX_MESSAGE_BYTES
 from p2pledger.engine.gossip.loops import AsyncioLoop, TrioLoop
 from p2pledger.engine.network.certificates import NodeCertificate
@@ -36,7 +37,7 @@ from p2pledger.engine.network.effects import (
     TimerFired,
 )
 from p2pledger.engine.network.relay import HEARTBEAT_MS
-from p2pledger.engine.network.transport import CLIENT, Address, Identity, LocalEnd, Sessions
+from p2pledger.engine.network.transport import CLIENT, Address, Identity, LocalIdentity, Sessions
 from p2pledger.engine.network.transport.session import Session
 from p2pledger.engine.rpc.background import background_tasks
 
@@ -44,29 +45,29 @@ LOG: Final = logging.getLogger("p2pledger.gossip")
 _PUSH_LIMIT_BYTES: Final = 48 * 1_048_576
 _PUBLISHER_LIMIT_BYTES: Final = 262_144
 _READER_LIMIT_BYTES: Final = 2 * MAX_MESSAGE_BYTES
-_READER_PATIENCE_S: Final = 5.0
-_PUBLISHER_PATIENCE_S: Final = 10.0
+_READER_TIMEOUT_S: Final = 5.0
+_PUBLISHER_TIMEOUT_S: Final = 10.0
 """How long a publisher waits for a session.
 
 It exceeds a reader's wait, so that a neighbour that waits for a stalled peer does not count as stalled itself.
 """
 
 
-class Program(Protocol):
+class TransportCallbacks(Protocol):
     """The callbacks through which the transport reaches its gossip node. They run on the application's event loop."""
 
-    def listening(self, port: int) -> None: ...
+    def on_listening(self, port: int) -> None: ...
     def admits(self, key: bytes) -> bool: ...
     def handle(self, events: Sequence[Event]) -> list[Effect]: ...
     def flush(self, is_last: bool) -> list[Effect]: ...
-    def stopped(self, error: Exception | None) -> None: ...
+    def on_stopped(self, error: Exception | None) -> None: ...
 
 
 class Transport:
-    """The sessions of one node. The application calls ``wake``, ``finish`` and ``confirmed`` through its loop."""
+    """The sessions of one node. The application calls ``wake``, ``finish`` and ``mark_confirmed`` through its loop."""
 
-    def __init__(self, local: LocalEnd, program: Program, loop: TrioLoop | AsyncioLoop) -> None:
-        self._program = program
+    def __init__(self, local: LocalIdentity, program: TransportCallbacks, loop: TrioLoop | AsyncioLoop) -> None:
+        self._callbacks = program
         self._loop = loop
         self._sessions = Sessions(
             local,
@@ -81,26 +82,26 @@ class Transport:
 
         They are queued on the application's loop, so they keep their order and survive a cancelled reader.
         """
-        self._stalled: dict[int, int] = {}
+        self._stalled_sessions: dict[int, int] = {}
         """For each stalled session, the number of bytes that had been written to it when it stalled."""
-        self._overflowed: set[int] = set()
+        self._overflowed_sessions: set[int] = set()
         self._last_pushed: dict[int, tuple[Session, int]] = {}
         """By number, each session that was sent payloads, and the value of its ``frames_out`` once all are written."""
-        self._woken = trio.Event()
+        self._wake_event = trio.Event()
         self._confirmed = trio.Event()
         self._is_finishing = False
         self.dropped_frames = 0
 
     def wake(self) -> None:
         """Signal that the application has messages to send."""
-        self._woken.set()
+        self._wake_event.set()
 
     def finish(self) -> None:
-        """Send the remaining messages, wait for ``confirmed``, and stop."""
+        """Send the remaining messages, wait for ``mark_confirmed``, and stop."""
         self._is_finishing = True
         self.wake()
 
-    def confirmed(self) -> None:
+    def mark_confirmed(self) -> None:
         """Signal that all peers have confirmed the last messages, or that the application has stopped waiting."""
         self._confirmed.set()
 
@@ -111,8 +112,8 @@ class Transport:
             port = await self._sessions.listen(*address)
             async with background_tasks() as nursery:
                 await nursery.start(self._sessions.run)
-                await self._loop.call(partial(self._program.listening, port))
-                nursery.start_soon(self._beat)
+                await self._loop.call(partial(self._callbacks.on_listening, port))
+                nursery.start_soon(self._run_heartbeat)
                 await self._send_published()
                 await self._confirmed.wait()
                 await self._sessions.stop()
@@ -121,27 +122,27 @@ class Transport:
         finally:
             for number in list(self._last_pushed):
                 self._count_unwritten(number)
-        await self._loop.call(partial(self._program.stopped, failure))
+        await self._loop.call(partial(self._callbacks.on_stopped, failure))
 
     def _admit(self, identity: Identity) -> tuple[str, str] | None:
         try:
-            if identity.role != CLIENT and self._loop.call_blocking(partial(self._program.admits, identity.node_key)):
+            if identity.role != CLIENT and self._loop.call_blocking(partial(self._callbacks.admits, identity.node_key)):
                 return None
         except TimeoutError:
             return "handshake_timeout", "the application is busy"
         return "not_admitted", "this key is not admitted"
 
     async def _deliver(self, events: Sequence[Event]) -> None:
-        receivers = await self._exchange(partial(self._program.handle, events))
+        receivers = await self._run_protocol_step(partial(self._callbacks.handle, events))
         match events[0]:
             case Received(number):
                 # Two readers that each waited for the session from which they read would deadlock.
-                await self._wait_for_room(receivers - {number}, _READER_LIMIT_BYTES, _READER_PATIENCE_S)
+                await self._wait_for_room(receivers - {number}, _READER_LIMIT_BYTES, _READER_TIMEOUT_S)
             case SessionOpened(number) if session := self._sessions.get(number):
                 session.limit_unsent(_PUBLISHER_LIMIT_BYTES)
             case SessionClosed(number):
-                self._stalled.pop(number, None)
-                self._overflowed.discard(number)
+                self._stalled_sessions.pop(number, None)
+                self._overflowed_sessions.discard(number)
                 self._count_unwritten(number)
 
     def _count_unwritten(self, number: int) -> None:
@@ -151,21 +152,21 @@ class Transport:
             self.dropped_frames += count
             LOG.warning("the session with peer %s ended with %d frames unsent", session.identity.node_key.hex(), count)
 
-    async def _beat(self) -> None:
+    async def _run_heartbeat(self) -> None:
         while True:
             await trio.sleep(HEARTBEAT_MS / 1_000)
-            await self._exchange(partial(self._program.handle, [TimerFired()]))
+            await self._run_protocol_step(partial(self._callbacks.handle, [TimerFired()]))
 
     async def _send_published(self) -> None:
         is_last = False
         while not is_last:
-            await self._woken.wait()
-            self._woken, is_last = trio.Event(), self._is_finishing
-            receivers = await self._exchange(partial(self._program.flush, is_last))
+            await self._wake_event.wait()
+            self._wake_event, is_last = trio.Event(), self._is_finishing
+            receivers = await self._run_protocol_step(partial(self._callbacks.flush, is_last))
             if not is_last:
-                await self._wait_for_room(receivers, _PUBLISHER_LIMIT_BYTES, _PUBLISHER_PATIENCE_S)
+                await self._wait_for_room(receivers, _PUBLISHER_LIMIT_BYTES, _PUBLISHER_TIMEOUT_S)
 
-    async def _exchange(self, step: Callable[[], list[Effect]]) -> set[int]:
+    async def _run_protocol_step(self, step: Callable[[], list[Effect]]) -> set[int]:
         """Run a step of the protocol and apply its effects. Return the sessions to which it has sent."""
 
         def run() -> set[int]:
@@ -194,49 +195,56 @@ class Transport:
         still fit, and the receiver would reserve space for pieces that never come.
         """
         session = self._sessions.get(number)
-        if session is None or session.ending is not None:
+        if session is None or session.close_reason is not None:
             return False
-        if number in self._overflowed and 2 * session.queued_bytes > _PUSH_LIMIT_BYTES:
+        if number in self._overflowed_sessions and 2 * session.queued_bytes > _PUSH_LIMIT_BYTES:
             return False
         if session.send(payload, bulk=True):
-            self._overflowed.discard(number)
+            self._overflowed_sessions.discard(number)
             self._last_pushed[number] = session, session.counters.frames_out + session.queued_frames
             return True
-        self._overflowed.add(number)
+        self._overflowed_sessions.add(number)
         LOG.warning("the queue for peer %s is full, so messages for it are dropped", session.identity.node_key.hex())
         return False
 
-    async def _wait_for_room(self, numbers: set[int], limit_bytes: int, patience_s: float) -> None:
+    async def _wait_for_room(self, numbers: set[int], limit_bytes: int, timeout_s: float) -> None:
         """Wait for all sessions together: several frozen peers must not make this node look frozen too."""
         full: list[tuple[int, Session]] = []
         for number in numbers:
             session = self._sessions.get(number)
             if session is None:
                 continue
-            if number in self._stalled and (
+            if number in self._stalled_sessions and (
                 session.queued_bytes < _PUBLISHER_LIMIT_BYTES
-                or session.counters.bytes_out > self._stalled[number] + _READER_LIMIT_BYTES
+                or session.counters.bytes_out > self._stalled_sessions[number] + _READER_LIMIT_BYTES
             ):
-                del self._stalled[number]
+                del self._stalled_sessions[number]
             if session.queued_bytes >= limit_bytes:
                 full.append((number, session))
         if full:
             async with trio.open_nursery() as nursery:
                 for number, session in full:
-                    nursery.start_soon(self._wait_for_session, number, session, limit_bytes, patience_s)
+                    nursery.start_soon(self._wait_for_session, number, session, limit_bytes, timeout_s)
 
-    async def _wait_for_session(self, number: int, session: Session, limit_bytes: int, patience_s: float) -> None:
-        while session.queued_bytes >= limit_bytes and session.ending is None and number not in self._stalled:
+    async def _wait_for_session(self, number: int, session: Session, limit_bytes: int, timeout_s: float) -> None:
+        while (
+            session.queued_bytes >= limit_bytes
+            and session.close_reason is None
+            and number not in self._stalled_sessions
+        ):
             sent_bytes = session.counters.bytes_out
-            with trio.move_on_after(patience_s) as waiting:
+            with trio.move_on_after(timeout_s) as waiting:
                 await session.wait_queued_below(session.queued_bytes)
             is_idle = waiting.cancelled_caught and session.counters.bytes_out == sent_bytes
-            if is_idle and number not in self._stalled:
-                self._stalled[number] = sent_bytes
+            if is_idle and number not in self._stalled_sessions:
+                self._stalled_sessions[number] = sent_bytes
                 key = session.identity.node_key.hex()
-                LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, patience_s)
+                LOG.warning("peer %s has read nothing for %g s; it may lose messages", key, timeout_s)
 
 
 def _log(level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
     """Log a transport event. Warnings are lowered to INFO, since peers often come and go in a mesh."""
     LOG.log(logging.ERROR if level == "error" else logging.INFO, "%s %s", event, dict(fields))
+
+
+add_released_names(__name__)

@@ -38,6 +38,6 @@ class Attested(PartRow):
     latency_ms: int
 
 
-def period_of(books: Books) -> Period:
+def current_period(books: Books) -> Period:
     """Return the current period of elastic capacity. Its fields are all zero unless capacity is elastic."""
     return books.row(Period, Period.key()) or Period()

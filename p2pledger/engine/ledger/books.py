@@ -16,6 +16,7 @@ from types import MappingProxyType
 from typing import Any, ClassVar, Final, Protocol, Self, TypeVar
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.tables import (
     KEY_WIDTHS,
     Account,
@@ -41,10 +42,10 @@ from p2pledger.engine.ledger.tables import (
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.validators import Validators
 
-__all__ = ["Books", "Mark", "Readable", "Row", "Written", "is_reported", "read_row", "validators_in_force"]
+__all__ = ["Books", "Readable", "Row", "read_row", "validators_in_force"]
 
-_PAGE: Final = 256
-_FIRST_PAGE: Final = 16
+_PAGE_ROWS: Final = 256
+_FIRST_PAGE_ROWS: Final = 16
 _MAX_ROW_BYTES: Final = 16 * 2**20
 """The largest row that both cores accept."""
 
@@ -71,18 +72,18 @@ class Row(Protocol):
 
 
 RowT = TypeVar("RowT", bound=Row)
-_DEALINGS: Final = frozenset({Table.INSTRUCTIONS, Table.OFFERS, Table.PAYMENTS, Table.ORDERS, Table.ESCROWS})
+_REPORTED_TABLES: Final = frozenset({Table.INSTRUCTIONS, Table.OFFERS, Table.PAYMENTS, Table.ORDERS, Table.ESCROWS})
 
 
 @dataclass(frozen=True, slots=True)
-class Written:
+class RowWritten:
     """A report entry that records the writer of an instruction, offer, payment, order or escrow row."""
 
     table: Table
     key: bytes
 
 
-Noted = Row | bytes | None
+JournalEntry = Row | bytes | None
 """A journal entry: a row, its encoding, or None for a deletion."""
 
 _DECODERS: Final[Mapping[type[Row], Callable[[bytes], Any]]] = MappingProxyType(
@@ -93,32 +94,32 @@ _DECODERS: Final[Mapping[type[Row], Callable[[bytes], Any]]] = MappingProxyType(
     }
 )
 """Caching decoders for the tables whose few rows are read by one transaction after another."""
-_NOT_NOTED: Final = b"not noted"
+_NOT_IN_JOURNAL: Final = b"not noted"
 
 
-class Mark(dict[Table, dict[bytes, Noted]]):
+class Savepoint(dict[Table, dict[bytes, JournalEntry]]):
     """A savepoint: a copy of the journal, and the number of report entries."""
 
-    told_count = 0
+    report_entry_count = 0
 
 
-def _with_later_pages(
+def _iterate_pages(
     page: Sequence[tuple[bytes, bytes]], state: Readable, table: Table, prefix: bytes
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield the rows of a first page, and then of the following pages. The first is small: most callers need few."""
     yield from page
-    limit = _FIRST_PAGE
+    limit = _FIRST_PAGE_ROWS
     while len(page) == limit:
-        page, limit = state.scan(table, prefix, page[-1][0], _PAGE), _PAGE
+        page, limit = state.scan(table, prefix, page[-1][0], _PAGE_ROWS), _PAGE_ROWS
         yield from page
 
 
 def validators_in_force(state: Readable, epoch: int) -> Validators:
     """Return an epoch's validators, from the last row of VALIDATORS at or before that epoch."""
-    rows = [each for each in state.scan(Table.VALIDATORS, limit=_FIRST_PAGE) if each[0] <= validators_key(epoch)]
+    rows = [each for each in state.scan(Table.VALIDATORS, limit=_FIRST_PAGE_ROWS) if each[0] <= validators_key(epoch)]
     assert rows, "the state is broken: no validators were ever set"
     key, newest = rows[-1]
-    last = epoch if len(rows) == _FIRST_PAGE else 0
+    last = epoch if len(rows) == _FIRST_PAGE_ROWS else 0
     while (found := int.from_bytes(key, "big")) < last:  # A table can only be read forwards, so bisect.
         middle = (found + last) // 2
         page = state.scan(Table.VALIDATORS, after=validators_key(middle), limit=1)
@@ -136,23 +137,23 @@ def read_row(state: Readable, table: Table, key: bytes, count: int) -> tuple[Any
     return fields_of(row, table.name, count)
 
 
-def is_reported(state: Readable, key: bytes) -> bool:
+def has_evidence_against(state: Readable, key: bytes) -> bool:
     """Return whether table EVIDENCE has a report against a public key."""
     return bool(state.scan(Table.EVIDENCE, key, limit=1))
 
 
-def _bytes_of(noted: Row | bytes) -> bytes:
-    return noted if isinstance(noted, bytes) else noted.encode()
+def _encode_entry(entry: Row | bytes) -> bytes:
+    return entry if isinstance(entry, bytes) else entry.encode()
 
 
-def _row_of(kind: type[RowT], noted: Noted) -> RowT | None:
+def _entry_as_row(kind: type[RowT], entry: JournalEntry) -> RowT | None:
     """Convert a row to this class. A table may be read with a different row class than it was written with."""
-    if noted is None or isinstance(noted, kind):
-        return noted
-    return decoded_row(kind, _bytes_of(noted))
+    if entry is None or isinstance(entry, kind):
+        return entry
+    return decode_row(kind, _encode_entry(entry))
 
 
-def decoded_row(kind: type[RowT], stored: bytes) -> RowT:
+def decode_row(kind: type[RowT], stored: bytes) -> RowT:
     """Decode a row of the state. Raise BrokenState if it is invalid."""
     decode: Callable[[bytes], RowT] = _DECODERS.get(kind, kind.decode)
     try:
@@ -163,7 +164,7 @@ def decoded_row(kind: type[RowT], stored: bytes) -> RowT:
         raise BrokenState(f"the state is broken: a row of {kind.table.name} is invalid: {error}") from error
 
 
-def _checked(table: Table, key: bytes) -> bytes:
+def _check_key(table: Table, key: bytes) -> bytes:
     """Validate a key. A wrong one is a rule's bug, and must not reach a core, whose errors stop the node."""
     if len(key) != KEY_WIDTHS[table]:
         raise ValueError(f"a key of table {table.name} must have {KEY_WIDTHS[table]} bytes, not {len(key)}")
@@ -178,21 +179,21 @@ class Books:
 
     __slots__ = (
         "_journal",
-        "_seen",
+        "_row_cache",
         "_state",
         "is_closing_cycle",
         "is_deferred",
         "is_reorganising",
         "notes_made",
+        "report_entries",
         "signed",
-        "told",
     )
 
     def __init__(self, state: Readable) -> None:
         self._state = state
-        self._journal: dict[Table, dict[bytes, Noted]] = {}
-        self._seen: dict[type[Row], dict[bytes, Any]] = {}
-        self.told: list[object] = []
+        self._journal: dict[Table, dict[bytes, JournalEntry]] = {}
+        self._row_cache: dict[type[Row], dict[bytes, Any]] = {}
+        self.report_entries: list[object] = []
         """The entries that rules add for the block report (``report.py``). They are not part of the state."""
         self.is_deferred = False
         """Whether the transaction is deferred to a later block. It stays set even if a rule catches the refusal."""
@@ -216,14 +217,14 @@ class Books:
         journal = self._journal.get(table)
         if journal is not None and key in journal:
             noted = journal[key]
-            return None if noted is None else _bytes_of(noted)
-        return self._state.get(table, _checked(table, key))
+            return None if noted is None else _encode_entry(noted)
+        return self._state.get(table, _check_key(table, key))
 
     def write(self, table: Table, key: bytes, row: bytes | None) -> None:
         """Write an encoded row to the journal. None deletes the row."""
-        self._note(table, key, row)
+        self._write_journal(table, key, row)
 
-    def _note(self, table: Table, key: bytes, row: Noted) -> None:
+    def _write_journal(self, table: Table, key: bytes, row: JournalEntry) -> None:
         journal = self._journal.get(table)
         if journal is None:
             journal = self._journal[table] = {}
@@ -233,21 +234,21 @@ class Books:
         """Return the decoded row with this key in the table of ``kind``, or None. Own writes are visible."""
         journal = self._journal.get(kind.table)
         if journal is not None:
-            noted = journal.get(key, _NOT_NOTED)
-            if noted is not _NOT_NOTED:
-                return _row_of(kind, noted)
-        seen: dict[bytes, RowT | None] | None = self._seen.get(kind)
+            noted = journal.get(key, _NOT_IN_JOURNAL)
+            if noted is not _NOT_IN_JOURNAL:
+                return _entry_as_row(kind, noted)
+        seen: dict[bytes, RowT | None] | None = self._row_cache.get(kind)
         if seen is None:
-            seen = self._seen[kind] = {}
+            seen = self._row_cache[kind] = {}
         elif key in seen:
             return seen[key]
-        stored = self._state.get(kind.table, _checked(kind.table, key))
-        row = seen[key] = None if stored is None else decoded_row(kind, stored)
+        stored = self._state.get(kind.table, _check_key(kind.table, key))
+        row = seen[key] = None if stored is None else decode_row(kind, stored)
         return row
 
     def put(self, kind: type[RowT], key: bytes, row: RowT | None) -> None:
         """Write a typed row to the journal. None deletes the row."""
-        self._note(kind.table, key, row)
+        self._write_journal(kind.table, key, row)
 
     def rows(self, kind: type[RowT], prefix: bytes = b"", after: bytes | None = None) -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) of a kind with this prefix and after ``after``, in key order, including own writes.
@@ -258,30 +259,30 @@ class Books:
         if not prefix and issubclass(kind, PartRow):
             prefix = kind.prefix()  # Other kinds stand in the same table.
         journal = self._journal.setdefault(kind.table, {})
-        page = self._state.scan(kind.table, prefix, after, _FIRST_PAGE)
+        page = self._state.scan(kind.table, prefix, after, _FIRST_PAGE_ROWS)
         if not page and not journal:
             return  # Most searches find nothing.
         ahead = [key for key in journal if key.startswith(prefix) and (after is None or key > after)]
         written = sorted(ahead, reverse=True)
-        for key, stored in _with_later_pages(page, self._state, kind.table, prefix):
+        for key, stored in _iterate_pages(page, self._state, kind.table, prefix):
             while written and written[-1] <= key:
                 earlier = written.pop()
-                if earlier != key and (row := _row_of(kind, journal[earlier])) is not None:
+                if earlier != key and (row := _entry_as_row(kind, journal[earlier])) is not None:
                     yield earlier, row
-            if (row := _row_of(kind, journal.get(key, stored))) is not None:
+            if (row := _entry_as_row(kind, journal.get(key, stored))) is not None:
                 yield key, row
         for key in reversed(written):
-            if (row := _row_of(kind, journal[key])) is not None:
+            if (row := _entry_as_row(kind, journal[key])) is not None:
                 yield key, row
 
     def encoded_rows(self, table: Table, limit: int) -> tuple[tuple[bytes, bytes], ...]:
         """Return (key, bytes) of all rows of a small table, in key order. ``limit`` is its usual bound."""
         stored = self._state.scan(table, b"", None, limit + 1)
         if len(stored) > limit:
-            stored = list(_with_later_pages(self._state.scan(table, b"", None, _FIRST_PAGE), self._state, table, b""))
+            stored = list(_iterate_pages(self._state.scan(table, b"", None, _FIRST_PAGE_ROWS), self._state, table, b""))
         if journal := self._journal.get(table):
-            merged: dict[bytes, Noted] = {**dict(stored), **journal}
-            stored = sorted((key, _bytes_of(row)) for key, row in merged.items() if row is not None)
+            merged: dict[bytes, JournalEntry] = {**dict(stored), **journal}
+            stored = sorted((key, _encode_entry(row)) for key, row in merged.items() if row is not None)
         return tuple(stored)
 
     def is_empty(self, table: Table, prefix: bytes = b"") -> bool:
@@ -291,62 +292,62 @@ class Books:
         """
         return not self._journal.get(table) and not self._state.scan(table, prefix, None, 1)
 
-    def written(self) -> Iterator[tuple[Table, bytes]]:
+    def written_keys(self) -> Iterator[tuple[Table, bytes]]:
         """Yield the table and key of each row that these books have written or deleted."""
         return ((table, key) for table, journal in self._journal.items() for key in journal)
 
     def rows_written(self) -> int:
         return sum(map(len, self._journal.values()))
 
-    def stored(self, table: Table, prefix: bytes, after: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
+    def scan_stored(self, table: Table, prefix: bytes, after: bytes | None, limit: int) -> list[tuple[bytes, bytes]]:
         """Return a page of encoded rows as these books found them, without their own writes."""
         return self._state.scan(table, prefix, after, limit)
 
     def assets_read(self, flag: int) -> list[bytes]:
         """Return the assets that were read through this object, and whose stored rows had this ``AssetFlag``."""
         flag = int(flag)
-        return [asset for asset, row in self._seen.get(Asset, {}).items() if row is not None and row.flags & flag]
+        return [asset for asset, row in self._row_cache.get(Asset, {}).items() if row is not None and row.flags & flag]
 
-    def mark(self) -> Mark:
-        """Return a savepoint for ``back_to``, with which a scheduled task undoes a failed attempt."""
-        mark = Mark({table: dict(journal) for table, journal in self._journal.items()})
-        mark.told_count = len(self.told)
+    def savepoint(self) -> Savepoint:
+        """Return a savepoint for ``roll_back_to``, with which a scheduled task undoes a failed attempt."""
+        mark = Savepoint({table: dict(journal) for table, journal in self._journal.items()})
+        mark.report_entry_count = len(self.report_entries)
         return mark
 
-    def back_to(self, mark: Mark) -> None:
+    def roll_back_to(self, mark: Savepoint) -> None:
         """Roll back the writes and report entries since a savepoint. A savepoint can be used once."""
         self._journal = mark
-        del self.told[mark.told_count :]
+        del self.report_entries[mark.report_entry_count :]
 
     def encode_rows(self) -> None:
         """Replace the rows in the journal by their bytes. Raises for any row or key that the state would not take."""
         for table, journal in self._journal.items():
             for key, row in journal.items():
-                _checked(table, key)
+                _check_key(table, key)
                 if row is not None:
-                    journal[key] = data = _bytes_of(row)
+                    journal[key] = data = _encode_entry(row)
                     if len(data) > _MAX_ROW_BYTES:
                         raise ValueError(
                             f"a row of table {table.name} has {len(data)} bytes, over the limit of {_MAX_ROW_BYTES}"
                         )
 
     def post(self, branch: core.Branch) -> None:
-        """Write the journal to the state atomically, and add its ``Written`` report entries.
+        """Write the journal to the state atomically, and add its ``RowWritten`` report entries.
 
         Do not use the books afterwards.
         """
         if self._journal:
             self.encode_rows()
         for table, journal in self._journal.items():
-            if table in _DEALINGS:
-                self.told += [Written(table, key) for key in journal]
+            if table in _REPORTED_TABLES:
+                self.report_entries += [RowWritten(table, key) for key in journal]
             for key, row in journal.items():
                 if row is None:
                     branch.delete(table, key)
                 else:
-                    branch.put(table, key, _bytes_of(row))
+                    branch.put(table, key, _encode_entry(row))
         self._journal.clear()
-        self._seen.clear()
+        self._row_cache.clear()
 
     def account(self, account: bytes) -> Account | None:
         return self.row(Account, account)
@@ -375,11 +376,11 @@ class Books:
     def put_lock(self, asset: bytes, account: bytes, controller: bytes, row: Lock) -> None:
         self.put(Lock, lock_key(asset, account, controller), row if row.amount else None)
 
-    def native(self, account: bytes) -> int:
+    def native_balance(self, account: bytes) -> int:
         row = self.row(Native, account)
         return 0 if row is None else row.free
 
-    def put_native(self, account: bytes, free: int) -> None:
+    def put_native_balance(self, account: bytes, free: int) -> None:
         self.put(Native, account, Native(free) if free else None)
 
     def stake(self, identifier: bytes) -> Stake | None:
@@ -418,7 +419,10 @@ class Books:
     def put_evidence(self, key: bytes, epoch: int, row: EvidenceRow) -> None:
         self.put(EvidenceRow, evidence_key(key, epoch), row)
 
-    def is_reported(self, key: bytes) -> bool:
+    def has_evidence_against(self, key: bytes) -> bool:
         """Return whether there is evidence against a public key, from any epoch."""
         noted = any(place[:32] == key for place in self._journal.get(Table.EVIDENCE, ()))
-        return noted or is_reported(self._state, key)
+        return noted or has_evidence_against(self._state, key)
+
+
+add_released_names(__name__)

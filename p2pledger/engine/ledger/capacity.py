@@ -22,7 +22,7 @@ from typing import TYPE_CHECKING
 
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Readable
-from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, in_force
+from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_and_terms
 from p2pledger.primitives.chain.parameters import Parameters
 
 __all__ = ["BlockLimits", "block_limits"]
@@ -66,10 +66,10 @@ def block_limits(state: Readable) -> BlockLimits:
 
     Elastic capacity scales the work limit with the byte limit.
     """
-    return limits_under(*in_force(state))
+    return compute_block_limits(*parameters_and_terms(state))
 
 
-def limits_under(parameters: Parameters, terms: CapacityTerms) -> BlockLimits:
+def compute_block_limits(parameters: Parameters, terms: CapacityTerms) -> BlockLimits:
     """Return the block limits that follow from these parameters and capacity terms."""
     work = terms.block_work
     if terms.elastic:

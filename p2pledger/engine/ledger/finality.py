@@ -25,8 +25,8 @@ Nothing can be left out either: an epoch without such a proof has no validators,
 pretend that it was not.
 
 A restart that the genesis holds (``primitives/chain/restarts.py``) replaces the validators from its restart block on,
-for the rest of that epoch and all of the next. ``NO_TURN`` may stand for an epoch whose set it fixes. Headers that it
-has abandoned are refused.
+for the rest of that epoch and all of the next. ``NO_VALIDATOR_PROOF`` may stand for an epoch whose set it fixes.
+Headers that it has abandoned are refused.
 
 The proof cannot show that old validators' keys were not stolen later. More than two thirds of a past epoch's keys can
 forge a different history from that epoch on. After a long time offline, compare one recent block with a trusted source.
@@ -39,6 +39,7 @@ from collections.abc import Iterator, Sequence
 from typing import Final, Protocol, TypeAlias
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.tables import Table, validators_key
 from p2pledger.primitives.chain.blocks import Header
@@ -54,31 +55,26 @@ from p2pledger.primitives.schema.forms import ListOf, Record
 
 __all__ = [
     "MAX_FINALITY_BYTES",
-    "NO_TURN",
     "Finality",
     "FinalityProof",
-    "Trusted",
-    "Turn",
     "ValidatorSets",
     "check_finality",
     "check_headers",
-    "check_turn",
     "require_trusted",
     "restarted_epochs",
     "trusted_hash",
-    "turn_of",
     "validators_of",
 ]
 
 MAX_FINALITY_BYTES: Final = 64 * 1024 * 1024
-_MAX_TURNS: Final = 100_000
-_MAX_TURN_BYTES: Final = 393_216
+_MAX_VALIDATOR_PROOFS: Final = 100_000
+_MAX_VALIDATOR_PROOF_BYTES: Final = 393_216
 _MAX_HEADERS: Final = 100_000
 _MAX_HEADER_BYTES: Final = 1_024
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
 _MAX_CERTIFICATE_BYTES: Final = 98_304
 
-Trusted: TypeAlias = bytes | str | Genesis | None
+TrustedGenesis: TypeAlias = bytes | str | Genesis | None
 """The genesis that a verifier trusts: its hash, as bytes or in hexadecimal, or the genesis itself.
 
 The genesis itself also lets the verifier accept files from before a restart of the network.
@@ -108,7 +104,7 @@ class ValidatorSets(Protocol):
 
 
 @dataclass(frozen=True, slots=True)
-class Turn:
+class ValidatorSetProof:
     """A validator-set proof: the Merkle proof of an epoch's VALIDATORS row, and the finality proof of its state."""
 
     proof: bytes
@@ -122,7 +118,7 @@ class Turn:
         return encode(self.values())
 
     @classmethod
-    def of(cls, values: object) -> Turn:
+    def of(cls, values: object) -> ValidatorSetProof:
         """Build the proof from decoded values. Raises PeerFault ``malformed``."""
         fields = Fields(values, what="turn", count=3)
         return cls(
@@ -132,12 +128,12 @@ class Turn:
         )
 
     @classmethod
-    def decode(cls, data: bytes) -> Turn:
+    def decode(cls, data: bytes) -> ValidatorSetProof:
         """Decode a validator-set proof. Raises PeerFault ``malformed`` or ``too_large``."""
-        return cls.of(decode(data, limit_bytes=_MAX_TURN_BYTES, what="turn"))
+        return cls.of(decode(data, limit_bytes=_MAX_VALIDATOR_PROOF_BYTES, what="turn"))
 
 
-NO_TURN: Final = Turn(b"", (), b"")
+NO_VALIDATOR_PROOF: Final = ValidatorSetProof(b"", (), b"")
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +141,7 @@ class FinalityProof:
     """The proof file with its parts still encoded. ``check_finality`` verifies it."""
 
     genesis: bytes
-    turns: tuple[Turn, ...]
+    turns: tuple[ValidatorSetProof, ...]
     headers: tuple[bytes, ...]
     certificate: bytes
 
@@ -159,7 +155,7 @@ class FinalityProof:
         values = decode(data, limit_bytes=MAX_FINALITY_BYTES, what="finality proof")
         fields = Fields(values, what="finality proof", count=5, version=1)
         genesis = fields.binary("genesis", most=_MAX_GENESIS_BYTES)
-        turns = [Turn.of(row) for row in fields.array("turns", most=_MAX_TURNS)]
+        turns = [ValidatorSetProof.of(row) for row in fields.array("turns", most=_MAX_VALIDATOR_PROOFS)]
         headers = fields.binaries("headers", most=_MAX_HEADERS)
         return cls(genesis, tuple(turns), headers, fields.binary("certificate", most=_MAX_CERTIFICATE_BYTES))
 
@@ -178,13 +174,15 @@ class Finality:
     """The validators of the certificate's epoch."""
 
 
-def turn_of(version: core.Version, headers: Sequence[Header], certificate: Certificate) -> Turn:
+def build_validator_proof(
+    version: core.Version, headers: Sequence[Header], certificate: Certificate
+) -> ValidatorSetProof:
     """Return the validator-set proof for the epoch after that of ``headers[0]``.
 
     ``version`` is the state after the parent of that block.
     """
     proof = proofs.prove(version, Table.VALIDATORS, validators_key(headers[0].epoch + 1))
-    return Turn(proof, tuple(header.encode() for header in headers), certificate.encode())
+    return ValidatorSetProof(proof, tuple(header.encode() for header in headers), certificate.encode())
 
 
 def restarted_epochs(restart: Restart, genesis: Chain) -> range:
@@ -194,7 +192,7 @@ def restarted_epochs(restart: Restart, genesis: Chain) -> range:
     return range(header.epoch + (not begins_epoch), header.epoch + 2)
 
 
-def trusted_hash(trusted: Trusted) -> bytes | None:
+def trusted_hash(trusted: TrustedGenesis) -> bytes | None:
     """Return the hash of a trusted genesis. Raises InvalidInput for a text that is no hash."""
     if isinstance(trusted, str):
         if not re.fullmatch("[0-9a-fA-F]{64}", trusted):
@@ -205,7 +203,7 @@ def trusted_hash(trusted: Trusted) -> bytes | None:
     return trusted.hash if isinstance(trusted, Genesis) else trusted
 
 
-def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> Genesis:
+def require_trusted(genesis: Genesis, trusted: TrustedGenesis, kind: str = "file") -> Genesis:
     """Return the genesis against which to verify a file that holds ``genesis``. Raises PeerFault ``wrong_genesis``."""
     if isinstance(trusted, Genesis) and genesis.hash in trusted.hashes:
         return trusted
@@ -229,7 +227,7 @@ def require_trusted(genesis: Genesis, trusted: Trusted, kind: str = "file") -> G
     raise PeerFault(what, why=why, hint=hint, code="wrong_genesis")
 
 
-def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
+def check_finality(data: bytes, genesis_hash: TrustedGenesis = None) -> Finality:
     """Verify a proof file and return its result. ``genesis_hash`` is the trusted genesis; None trusts the file's.
 
     An invalid proof raises PeerFault, with one of the codes ``malformed``, ``too_large``, ``unknown_version``,
@@ -248,24 +246,24 @@ def check_finality(data: bytes, genesis_hash: Trusted = None) -> Finality:
         raise PeerFault(f"the {genesis.engine} engine has no finality certificates", code="wrong_engine")
     sets = [genesis.validator_set, Validators(1, genesis.validator_set.members)]
     for turn in proof.turns:
-        sets.append(check_turn(turn, genesis, sets))
+        sets.append(check_validator_proof(turn, genesis, sets))
     return check_headers(proof.headers, proof.certificate, genesis, sets)
 
 
-def check_turn(turn: Turn, genesis: Chain, sets: ValidatorSets) -> Validators:
+def check_validator_proof(turn: ValidatorSetProof, genesis: Chain, sets: ValidatorSets) -> Validators:
     """Verify a validator-set proof, and return the next epoch's validators. Raises as ``check_finality`` does."""
     epoch = len(sets)
     fixed = [restart.validators for restart in genesis.restarts if epoch in restarted_epochs(restart, genesis)]
-    if fixed and turn == NO_TURN:
+    if fixed and turn == NO_VALIDATOR_PROOF:
         return Validators(epoch, fixed[-1].members)
-    headers = _chain(turn.headers, genesis, sets)
+    headers = _check_header_chain(turn.headers, genesis, sets)
     if headers[0].epoch != epoch - 1:
         raise PeerFault(
             f"the validator-set proof for epoch {epoch} uses a block of epoch {headers[0].epoch}, not of the epoch "
             "before",
             code="wrong_epoch",
         )
-    certificate = _certificate(turn.certificate, headers[-1], genesis, sets)
+    certificate = _check_certificate(turn.certificate, headers[-1], genesis, sets)
     if certificate.epoch != epoch - 1:
         raise PeerFault(
             f"the validator-set proof for epoch {epoch} is signed by the validators of epoch {certificate.epoch}, not "
@@ -278,13 +276,15 @@ def check_turn(turn: Turn, genesis: Chain, sets: ValidatorSets) -> Validators:
             f"the validator-set proof for epoch {epoch} proves a row other than that epoch's validator set",
             code="bad_proof",
         )
-    members = (validators_of(headers[0], genesis, sets) if row is None else _validators_in(row, epoch)).members
+    members = (validators_of(headers[0], genesis, sets) if row is None else _decode_validators(row, epoch)).members
     return Validators(epoch, fixed[-1].members if fixed else members)
 
 
-def _validators_in(row: bytes, epoch: int) -> Validators:
+def _decode_validators(row: bytes, epoch: int) -> Validators:
     """Decode and validate a proved VALIDATORS row, since a faulty quorum can certify any bytes."""
-    fields = Fields(decode(row, limit_bytes=_MAX_TURN_BYTES, what="validators"), what="validators", count=2, version=1)
+    fields = Fields(
+        decode(row, limit_bytes=_MAX_VALIDATOR_PROOF_BYTES, what="validators"), what="validators", count=2, version=1
+    )
     try:
         return Validators(epoch, ListOf("members", Record("validator", Validator), 1, 1_024).read(fields))
     except BadConfiguration as error:
@@ -293,13 +293,13 @@ def _validators_in(row: bytes, epoch: int) -> Validators:
 
 def check_headers(encoded: tuple[bytes, ...], signed: bytes, genesis: Chain, sets: ValidatorSets) -> Finality:
     """Verify that the last header's certificate makes the first header final. Raises as ``check_finality`` does."""
-    headers = _chain(encoded, genesis, sets)
+    headers = _check_header_chain(encoded, genesis, sets)
     if headers[0].height > _last_height(headers[0].epoch, genesis):
         raise PeerFault(
             "the header is of a closing block, which only ends its epoch and is not part of the chain",
             code="closing_block",
         )
-    certificate = _certificate(signed, headers[-1], genesis, sets)
+    certificate = _check_certificate(signed, headers[-1], genesis, sets)
     validators = validators_of(headers[-1], genesis, sets)
     names = tuple(validators.members[signer].name for signer in certificate.signers)
     return Finality(genesis.hash, headers[0], headers[-1], names, validators)
@@ -317,7 +317,7 @@ def validators_of(header: Header, genesis: Chain, sets: ValidatorSets) -> Valida
     return sets[header.epoch]
 
 
-def _chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> tuple[Header, ...]:
+def _check_header_chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> tuple[Header, ...]:
     """Check that the headers are of this network, are linked, and each names the epoch of its height."""
     if not encoded:
         raise PeerFault("the finality proof contains no block header", code="broken_chain")
@@ -357,7 +357,7 @@ def _chain(encoded: tuple[bytes, ...], genesis: Chain, sets: ValidatorSets) -> t
     return headers
 
 
-def _certificate(data: bytes, header: Header, genesis: Chain, sets: ValidatorSets) -> Certificate:
+def _check_certificate(data: bytes, header: Header, genesis: Chain, sets: ValidatorSets) -> Certificate:
     """Verify that a certificate finalises exactly this block, with a quorum of its epoch's validators."""
     _refuse_repeated_signers(data)
     certificate = Certificate.decode(data)
@@ -386,7 +386,7 @@ def _certificate(data: bytes, header: Header, genesis: Chain, sets: ValidatorSet
     flags = core.verify_batch(keys, signatures, [message] * len(certificate.signatures))
     bad = [entry for entry, flag in zip(certificate.signatures, flags, strict=True) if flag != 1]
     if bad:
-        _refuse_removed(bad, message, validators, sets)
+        _refuse_former_validators(bad, message, validators, sets)
         raise PeerFault(f"the signature of validator {bad[0][0]} is not valid", code="bad_signature")
     return certificate
 
@@ -401,11 +401,11 @@ def _refuse_repeated_signers(data: bytes) -> None:
         raise PeerFault("a validator signs the certificate twice", code="duplicate_signer")
 
 
-def _refuse_removed(
+def _refuse_former_validators(
     bad: Sequence[tuple[int, bytes]], message: bytes, validators: Validators, sets: ValidatorSets
 ) -> None:
     """Give a signature by a former validator its own error code."""
-    former = {seat.key for past in sets for seat in past.members if validators.signer_of(seat.key) is None}
+    former = {seat.key for past in sets for seat in past.members if validators.signer_index(seat.key) is None}
     for key in sorted(former):
         flags = core.verify_batch(key * len(bad), b"".join(signature for _, signature in bad), [message] * len(bad))
         if 1 in flags:
@@ -413,3 +413,6 @@ def _refuse_removed(
                 f"the certificate is signed by {key.hex()}, which is not a validator in epoch {validators.epoch}",
                 code="removed_validator",
             )
+
+
+add_released_names(__name__)

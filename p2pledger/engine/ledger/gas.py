@@ -16,6 +16,7 @@ from struct import Struct
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.parameters import CALL_WORK, MAX_GAS, WAKE_UP_GAS
 from p2pledger.primitives.codec import U64_MAX
 
@@ -29,7 +30,7 @@ PREPAID_GAS: Final = CALL_WORK * GAS_PER_WORK
 MAX_EVENT_BYTES_PER_PARTY: Final = 262_144
 """The event bytes that one party's programs may emit in a block, before further calls to them are deferred."""
 
-_EMITTED: Final = Struct(">32sQ")
+_EMITTED_BYTES_RECORD: Final = Struct(">32sQ")
 
 Observer = Callable[[core.evm.Step], None]
 
@@ -62,9 +63,9 @@ class GasBudget:
         self.work_limit += PREPAID_GAS
         return True
 
-    def for_core(self, chain_id: int) -> tuple[int, int, int, int, int, int, bytes]:
+    def to_core_tuple(self, chain_id: int) -> tuple[int, int, int, int, int, int, bytes]:
         """Return this budget as the tuple that the core takes as the argument ``gas`` of ``Branch.execute_plain``."""
-        emitted = b"".join([_EMITTED.pack(*each) for each in self.event_bytes.items()])
+        emitted = b"".join([_EMITTED_BYTES_RECORD.pack(*each) for each in self.event_bytes.items()])
         spent = self.spent, self.by_maker.get(self.maker, 0)
         return chain_id, self.limit, self.makers, *spent, min(self.work_limit, self.limit), emitted
 
@@ -72,10 +73,10 @@ class GasBudget:
         """Count the calls that the core has admitted and run (``Branch.calls_run``)."""
         self.work_limit += count * PREPAID_GAS
         self.charge(gas)
-        for party, size in _EMITTED.iter_unpack(emitted):
+        for party, size in _EMITTED_BYTES_RECORD.iter_unpack(emitted):
             self.event_bytes[party] += size
 
-    def fit_into(self, work: int) -> None:
+    def limit_to_work(self, work: int) -> None:
         """Limit the gas of transactions to the block's remaining work. One transaction of any size always fits."""
         self.work_limit = self.spent + max(work * GAS_PER_WORK, MAX_GAS)
 
@@ -87,3 +88,6 @@ class GasBudget:
         """Charge gas to the block and to the current batch maker. A negative amount is a refund."""
         self.spent += gas
         self.by_maker[self.maker] += gas
+
+
+add_released_names(__name__)

@@ -25,7 +25,7 @@ from p2pledger.engine.ledger.tables import (
     validators_key,
 )
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.names import account_named, register_code, stake_id
+from p2pledger.primitives.names import genesis_account_id, register_code, stake_id
 from p2pledger.primitives.policies import Policy
 
 
@@ -44,7 +44,7 @@ def genesis_branch(genesis: Genesis) -> core.Branch:
         branch.put(Table.ACCOUNTS, member.account, Account(member.policy).encode())
         branch.put(Table.PARTIES, member.account, Party(member.name, member.roles).encode())
     for register in genesis.registers:
-        row = Register(account_named(register.depository), register.title)
+        row = Register(genesis_account_id(register.depository), register.title)
         branch.put(Table.REGISTERS, register_code(register.code), row.encode())
     branch.put(Table.VALIDATORS, validators_key(0), ValidatorsRow(genesis.validator_set.members).encode())
     for entry in genesis.money:
@@ -58,5 +58,5 @@ def genesis_branch(genesis: Genesis) -> core.Branch:
     for key, total in behind.items():
         branch.put(Table.STAKED, key, total.encode())
     branch.put(Table.ENGINE, engine_key(0), Issued(genesis.issued).encode())
-    elections.found(branch, genesis)
+    elections.write_genesis_rows(branch, genesis)
     return branch

@@ -9,11 +9,12 @@ from types import MappingProxyType
 from typing import Final, Protocol
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.primitives.deferred import dataclass
 
 NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
-_NOTHING_TOLD: Final[Mapping[int, tuple[object, ...]]] = MappingProxyType({})
+_NO_REPORT_ENTRIES: Final[Mapping[int, tuple[object, ...]]] = MappingProxyType({})
 
 
 class Task(Protocol):
@@ -38,7 +39,7 @@ class Fault:
 
 
 @dataclass(frozen=True, slots=True)
-class Swept:
+class SweepResult:
     """The result of a block's sweep, which removes retired rows from the state.
 
     ``retired`` has the sorted Merkle leaves of those rows. ``in_python`` is the number of rows that were read in Python
@@ -51,11 +52,11 @@ class Swept:
     in_python: int = 0
 
 
-NOT_SWEPT: Final = Swept()
+NOT_SWEPT: Final = SweepResult()
 
 
 @dataclass(frozen=True, slots=True)
-class DueDone:
+class ScheduledTasksResult:
     """The cost of a block's scheduled tasks, and the tasks that failed because of a bug.
 
     ``dropped`` lists the tasks that refused before rules version 5, and ``faults`` the faults contained since.
@@ -66,18 +67,18 @@ class DueDone:
     told: tuple[object, ...] = ()
     """The entries that task handlers added for the block report."""
     faults: tuple[Fault, ...] = ()
-    swept: Swept = NOT_SWEPT
+    swept: SweepResult = NOT_SWEPT
     defers_transactions: bool = False
     """Whether a record date is overdue, so that no units may move in this block."""
 
     @property
-    def has_worked(self) -> bool:
+    def has_changed_state(self) -> bool:
         """Whether tasks or the sweep have changed the state."""
         return bool(self.cost or self.swept.cost)
 
 
-NOTHING_DUE: Final = DueDone(0)
-PERHAPS_DUE: Final = DueDone(1)
+NO_TASKS_RUN: Final = ScheduledTasksResult(0)
+TASKS_POSSIBLY_RUN: Final = ScheduledTasksResult(1)
 """For a snapshot's block that is empty and changed the state, either by tasks or only by routine bookkeeping."""
 
 
@@ -97,8 +98,8 @@ class Outcome:
     state_root: bytes
     receipts_root: bytes
     rules: Mapping[int, str] = field(default_factory=lambda: NO_RULES)
-    due: DueDone = NOTHING_DUE
-    told: Mapping[int, tuple[object, ...]] = field(default_factory=lambda: _NOTHING_TOLD)
+    due: ScheduledTasksResult = NO_TASKS_RUN
+    told: Mapping[int, tuple[object, ...]] = field(default_factory=lambda: _NO_REPORT_ENTRIES)
     """The report entries of each transaction that ran in Python rather than in bulk, by index. ``report.py`` builds the
     block report from them.
     """
@@ -131,7 +132,7 @@ class Outcome:
             self.ids[32 * index : 32 * index + 32], int.from_bytes(code, "big"), int.from_bytes(operation, "big")
         )
 
-    def rules_of(self, start: int, count: int) -> Mapping[int, str]:
+    def refusing_rules(self, start: int, count: int) -> Mapping[int, str]:
         """Return the names of the refusing rules for ``count`` transactions from ``start``, indexed from ``start``."""
         if not self.rules:
             return NO_RULES
@@ -139,3 +140,6 @@ class Outcome:
 
     def receipts(self) -> Iterator[Receipt]:
         return (self.receipt(index) for index in range(len(self)))
+
+
+add_released_names(__name__)

@@ -19,6 +19,7 @@ from types import MappingProxyType
 from typing import TYPE_CHECKING, Annotated, Final, cast
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -26,21 +27,13 @@ from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.engine.ledger.gas import GAS_PER_MS, MIN_BLOCK_GAS
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import ParameterRow, Table, parameter_key
-from p2pledger.primitives.chain.parameters import MAX_RETENTION_DAYS, MOST_BLOCK_BATCHES, Parameters
+from p2pledger.primitives.chain.parameters import MAX_BLOCK_BATCHES, MAX_RETENTION_DAYS, Parameters
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
-from p2pledger.primitives.chain.work import DUE_WORK, LEAST_BLOCK_WORK
+from p2pledger.primitives.chain.work import MIN_BLOCK_WORK, SCHEDULED_TASK_WORK
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import form_of, since
+from p2pledger.primitives.schema.forms import schema_of, since
 
-__all__ = [
-    "CHANGEABLE",
-    "KEYS",
-    "CapacityTerms",
-    "capacity_terms",
-    "parameters_in_force",
-    "settings",
-    "spec_in_force",
-]
+__all__ = ["CHANGEABLE", "KEYS", "CapacityTerms", "capacity_terms", "parameters_in_force", "spec_in_force"]
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
@@ -77,27 +70,27 @@ KEYS: Final[Mapping[str, bytes]] = MappingProxyType(
 """Name of a parameter -> its key in table PARAMETERS."""
 
 _MAX_CACHED: Final = 16
-_BY_ROOT: Final[dict[bytes, tuple[Parameters, CapacityTerms]]] = {}
-_MOST_BLOCK_BYTES: Final = 64 * 1_048_576
+_CACHE_BY_ROOT: Final[dict[bytes, tuple[Parameters, CapacityTerms]]] = {}
+_MAX_BLOCK_BYTES: Final = 64 * 1_048_576
 _BYTES_PER_MS: Final = 49_152
 """The bytes of plain trades that the core executes per millisecond, in a state with a million accounts."""
-_LARGEST: Final = 2**40
+_MAX_VALUE: Final = 2**40
 _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
     {
-        "block_bytes": (1, _MOST_BLOCK_BYTES),
-        "max_block_batches": (16, MOST_BLOCK_BATCHES),
-        "lane_bytes": (1, 4 * _MOST_BLOCK_BYTES),
+        "block_bytes": (1, _MAX_BLOCK_BYTES),
+        "max_block_batches": (16, MAX_BLOCK_BATCHES),
+        "lane_bytes": (1, 4 * _MAX_BLOCK_BYTES),
         "view_timeout_ms": (200, 60_000),
         "view_timeout_cap_ms": (3_000, 600_000),
         "batch_delay_ms": (1, 1_000),
         "block_interval_ms": (1, 1_000),
-        "least_fee": (0, _LARGEST),
-        "due_per_block": (1, _LARGEST),
-        "block_work": (0, _LARGEST),
+        "least_fee": (0, _MAX_VALUE),
+        "due_per_block": (1, _MAX_VALUE),
+        "block_work": (0, _MAX_VALUE),
         "elastic": (0, 1),
-        "elastic_min_bytes": (1, _MOST_BLOCK_BYTES),
-        "elastic_max_bytes": (1, _MOST_BLOCK_BYTES),
-        "elastic_step_bytes": (1, _MOST_BLOCK_BYTES),
+        "elastic_min_bytes": (1, _MAX_BLOCK_BYTES),
+        "elastic_max_bytes": (1, _MAX_BLOCK_BYTES),
+        "elastic_step_bytes": (1, _MAX_BLOCK_BYTES),
         "elastic_lower_percent": (25, 99),
         "latency_objective_ms": (2, 600_000),
         "latency_band_ms": (1, 600_000),
@@ -105,39 +98,39 @@ _RANGES: Final[Mapping[str, tuple[int, int]]] = MappingProxyType(
         "duplicate_window_days": (0, MAX_RETENTION_DAYS),
         "voted_powers": (0, 1),
         "accredited_issuers": (0, 1),
-        "program_gas": (0, _LARGEST),
+        "program_gas": (0, _MAX_VALUE),
     }
 )
 CHANGEABLE: Final = tuple(_RANGES)
 """The names of the parameters that a vote may change."""
-_OF_BATCHES: Final = ("max_operations", "max_signatures", "max_transaction_bytes", "max_batch_bytes",
+_BATCH_PARAMETERS: Final = ("max_operations", "max_signatures", "max_transaction_bytes", "max_batch_bytes",
                       "max_batch_signatures")  # fmt: skip
-_OF_ELASTIC: Final = ("block_work", "elastic_min_bytes", "elastic_max_bytes", "elastic_step_bytes",
+_ELASTIC_PARAMETERS: Final = ("block_work", "elastic_min_bytes", "elastic_max_bytes", "elastic_step_bytes",
                       "elastic_lower_percent", "latency_objective_ms", "latency_band_ms")  # fmt: skip
-_OF_SIMPLEX: Final = ("view_timeout_ms", "view_timeout_cap_ms", "block_interval_ms")
+_SIMPLEX_PARAMETERS: Final = ("view_timeout_ms", "view_timeout_cap_ms", "block_interval_ms")
 
 
 def parameters_in_force(state: Readable) -> Parameters:
     """Return the parameters that govern the next block after this state."""
-    return in_force(state)[0]
+    return parameters_and_terms(state)[0]
 
 
 def capacity_terms(state: Readable) -> CapacityTerms:
     """Return the capacity terms that govern the next block after this state."""
-    return in_force(state)[1]
+    return parameters_and_terms(state)[1]
 
 
-def in_force(state: Readable) -> tuple[Parameters, CapacityTerms]:
+def parameters_and_terms(state: Readable) -> tuple[Parameters, CapacityTerms]:
     """Return the next block's parameters and capacity terms. They are cached, as a node asks several times a block."""
     # The root of a branch would have to be computed first.
     root = cast("core.Version", state).table_root(Table.PARAMETERS) if isinstance(state, core.Version) else None
-    if root is not None and (known := _BY_ROOT.get(root)):
+    if root is not None and (known := _CACHE_BY_ROOT.get(root)):
         return known
-    known = _decoded(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))
+    known = _decode_parameters(tuple(state.scan(Table.PARAMETERS, limit=len(KEYS))))
     if root is not None:
-        if len(_BY_ROOT) >= _MAX_CACHED:
-            _BY_ROOT.clear()
-        _BY_ROOT[root] = known
+        if len(_CACHE_BY_ROOT) >= _MAX_CACHED:
+            _CACHE_BY_ROOT.clear()
+        _CACHE_BY_ROOT[root] = known
     return known
 
 
@@ -145,7 +138,7 @@ def spec_in_force(spec: Chainspec, state: Readable, rules_version: int) -> Chain
     """Return the chainspec with its parameters replaced by those that govern the next block after this state."""
     if not Gate.VOTED_PARAMETERS.applies(rules_version):
         return spec
-    parameters = in_force(state)[0]
+    parameters = parameters_and_terms(state)[0]
     constants = spec.engine, spec.genesis_time_ms, parameters, spec.network_id
     return Chainspec(*constants, spec.faults, spec.profile, spec.restarted, spec.genesis_hash, spec.founders)
 
@@ -161,54 +154,56 @@ def _view_ms(parameters: Parameters, engine: str) -> int:
     return parameters.slot_ms * (SLOTS_PER_BLOCK if engine == "pos" else 1)
 
 
-def settings(books: Books) -> dict[str, int]:
+def parameters_by_name(books: Books) -> dict[str, int]:
     """Return every parameter by name, including the changes in these books."""
-    parameters, terms = _decoded(tuple((key, row.encode()) for key, row in books.rows(ParameterRow)))
+    parameters, terms = _decode_parameters(tuple((key, row.encode()) for key, row in books.rows(ParameterRow)))
     voted = {name: value for name, value in asdict(terms).items() if value or name != "program_gas"}
-    return parameters.stated() | voted
+    return parameters.values_by_name() | voted
 
 
 @lru_cache(maxsize=_MAX_CACHED)
-def _decoded(rows: tuple[tuple[bytes, bytes], ...]) -> tuple[Parameters, CapacityTerms]:
+def _decode_parameters(rows: tuple[tuple[bytes, bytes], ...]) -> tuple[Parameters, CapacityTerms]:
     stored = dict(rows)
-    return _split({name: ParameterRow.decode(stored[key]).value for name, key in KEYS.items() if key in stored})
+    return _split_parameters_and_terms(
+        {name: ParameterRow.decode(stored[key]).value for name, key in KEYS.items() if key in stored}
+    )
 
 
-def _split(values: Mapping[str, int]) -> tuple[Parameters, CapacityTerms]:
+def _split_parameters_and_terms(values: Mapping[str, int]) -> tuple[Parameters, CapacityTerms]:
     stated = {item.name: values[item.name] for item in fields(Parameters) if item.name in values}
     voted = {item.name: values[item.name] for item in fields(CapacityTerms) if item.name in values}
     return Parameters(**stated), CapacityTerms(**voted)
 
 
-def require_safe(books: Books, place: BlockContext, changes: Mapping[str, int]) -> None:
+def require_safe_changes(books: Books, context: BlockContext, changes: Mapping[str, int]) -> None:
     """Refuse ``bad_parameter`` for an unknown or fixed parameter, and for values that could halt the chain."""
     for name, value in sorted(changes.items()):
-        if why := _objection(name, value, place):
+        if why := _change_refusal_reason(name, value, context):
             raise Refused(Reason.BAD_PARAMETER, why)
-    parameters, terms = _split({**settings(books), **changes})
-    for names, holds, why in _conditions(parameters, terms, place.spec):
+    parameters, terms = _split_parameters_and_terms({**parameters_by_name(books), **changes})
+    for names, holds, why in _constraints(parameters, terms, context.spec):
         if not holds and not changes.keys().isdisjoint(names):
             raise Refused(Reason.BAD_PARAMETER, why)
 
 
-def objection_to_vote(parameters: Parameters, name: str) -> str:
+def vote_refusal_reason(parameters: Parameters, name: str) -> str:
     """Return why a vote in a simplex consortium could not set ``name`` to its value in ``parameters``, or ""."""
     place = BlockContext(1, 0, Chainspec("simplex", 0, parameters, bytes(8)), NEWEST_RULES)
-    conditions = _conditions(parameters, CapacityTerms(), place.spec)
+    conditions = _constraints(parameters, CapacityTerms(), place.spec)
     broken = (why for names, holds, why in conditions if not holds and name in names)
-    return _objection(name, getattr(parameters, name), place) or next(broken, "")
+    return _change_refusal_reason(name, getattr(parameters, name), place) or next(broken, "")
 
 
-def _objection(name: str, value: int, place: BlockContext) -> str:
+def _change_refusal_reason(name: str, value: int, context: BlockContext) -> str:
     """Return why a single change is invalid by itself, or ""."""
-    engine, known = place.spec.engine, (*form_of(Parameters), *form_of(CapacityTerms))
-    if not any(field.name == name and field.since <= place.rules_version for field in known):
+    engine, known = context.spec.engine, (*schema_of(Parameters), *schema_of(CapacityTerms))
+    if not any(field.name == name and field.since <= context.rules_version for field in known):
         return f"no parameter is called {name}"
-    if name in _OF_BATCHES:
+    if name in _BATCH_PARAMETERS:
         return f"{name} is fixed: batches are judged by it"
     if name not in _RANGES:
         return f"{name} is fixed by the genesis"
-    if name in _OF_SIMPLEX and engine != "simplex":
+    if name in _SIMPLEX_PARAMETERS and engine != "simplex":
         return f"{name} means nothing under {engine}"
     least, most = _RANGES[name]
     if value < least:
@@ -216,11 +211,11 @@ def _objection(name: str, value: int, place: BlockContext) -> str:
     return f"{name} must be at most {most}" if value > most else ""
 
 
-def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Iterator[tuple[tuple[str, ...], bool, str]]:
+def _constraints(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Iterator[tuple[tuple[str, ...], bool, str]]:
     """Return the constraints between parameters: for each, the names involved, whether it holds, and a message."""
     batch, view_ms = new.max_batch_bytes, _view_ms(new, spec.engine)
-    most_bytes, most_due = view_ms * _BYTES_PER_MS, view_ms * 1_000 // DUE_WORK
-    most_work = max(0, view_ms * 1_000 - new.due_per_block * DUE_WORK)
+    most_bytes, most_due = view_ms * _BYTES_PER_MS, view_ms * 1_000 // SCHEDULED_TASK_WORK
+    most_work = max(0, view_ms * 1_000 - new.due_per_block * SCHEDULED_TASK_WORK)
     yield ("block_bytes",), new.block_bytes >= batch, f"block_bytes is below one batch of {batch}"
     yield ("lane_bytes",), new.lane_bytes >= 2 * batch, f"lane_bytes is below two batches of {batch}"
     yield ("least_fee",), new.least_fee > 0 or spec.profile != "public", "least_fee: a public network needs a fee"
@@ -229,7 +224,7 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
         new.retention_days > 0 or new.duplicate_window_days == 0,
         "duplicate_window_days needs retention_days",
     )
-    yield _OF_SIMPLEX[:2], new.view_timeout_cap_ms >= view_ms, "view_timeout_cap_ms is below view_timeout_ms"
+    yield _SIMPLEX_PARAMETERS[:2], new.view_timeout_cap_ms >= view_ms, "view_timeout_cap_ms is below view_timeout_ms"
     yield (
         ("block_interval_ms", "view_timeout_ms"),
         4 * new.block_interval_ms <= view_ms,
@@ -245,8 +240,8 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
         yield (name, "view_timeout_ms", *others), value <= most, f"{name} above {most} could outlast a view"
     yield (
         ("block_work",),
-        not 0 < terms.block_work < LEAST_BLOCK_WORK,
-        f"block_work below {LEAST_BLOCK_WORK} would shut out an operation",
+        not 0 < terms.block_work < MIN_BLOCK_WORK,
+        f"block_work below {MIN_BLOCK_WORK} would shut out an operation",
     )
     yield (
         ("program_gas",),
@@ -254,7 +249,7 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
         f"program_gas below {MIN_BLOCK_GAS} would shut out a call",
     )
     if terms.elastic:
-        for name in _OF_ELASTIC:
+        for name in _ELASTIC_PARAMETERS:
             yield CHANGEABLE, getattr(terms, name) > 0, f"elastic capacity needs {name}"
         yield CHANGEABLE, terms.elastic_min_bytes >= batch, f"elastic_min_bytes is below one batch of {batch}"
         yield (
@@ -267,3 +262,6 @@ def _conditions(new: Parameters, terms: CapacityTerms, spec: Chainspec) -> Itera
             terms.latency_band_ms < terms.latency_objective_ms,
             "latency_band_ms must be below latency_objective_ms",
         )
+
+
+add_released_names(__name__)

@@ -19,7 +19,7 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["MAX_PROOF_BYTES", "prove", "verify"]
 
 MAX_PROOF_BYTES: Final = 1_048_576
-_PATH_MOST: Final = 8 * max(KEY_WIDTHS.values())
+_MAX_PATH_LENGTH: Final = 8 * max(KEY_WIDTHS.values())
 _TABLE_HASHES: Final = 6
 
 
@@ -32,7 +32,7 @@ def prove(version: core.Version, table: int, key: bytes) -> bytes:
     return encode((1, int(table), key, proof.leaf, proof.path, proof.tables))
 
 
-def shown_by(data: bytes) -> tuple[int, bytes, bytes]:
+def proved_keys(data: bytes) -> tuple[int, bytes, bytes]:
     """Return the table and key of a proof that is known to be valid, and the key of the row that it shows.
 
     For a proof of absence that is another key, unless the table is empty.
@@ -69,9 +69,9 @@ def parse(data: bytes) -> tuple[int, bytes, core.Proof]:
         leaf = entry.binary("key", KEY_WIDTHS[table]), entry.binary("row")
     rest = Fields(values[4:], what="proof", count=2)
     path = []
-    for row in rest.array("path", most=_PATH_MOST):
+    for row in rest.array("path", most=_MAX_PATH_LENGTH):
         entry = Fields(row, what="proof path", count=2)
-        path.append((entry.integer("bit", most=_PATH_MOST), entry.binary("sibling", 32)))
+        path.append((entry.integer("bit", most=_MAX_PATH_LENGTH), entry.binary("sibling", 32)))
     tables = rest.binaries("tables", 32, most=_TABLE_HASHES)
     if len(tables) != _TABLE_HASHES:
         raise PeerFault(f"a state proof must have exactly {_TABLE_HASHES} table hashes", code="malformed")

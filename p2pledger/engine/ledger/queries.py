@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from heapq import heapreplace
 from typing import TYPE_CHECKING, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import (
@@ -46,18 +47,14 @@ __all__ = [
     "accounts_named",
     "asset_row",
     "assets",
-    "check_native",
-    "finality_of",
     "holders_of",
     "holding_of",
     "holdings_of",
     "locks_of",
-    "native_of",
     "parameters_of",
     "parties",
     "party_of",
     "registers",
-    "remembered",
     "rows",
     "stakes_owned_by",
     "validators_of",
@@ -67,7 +64,7 @@ if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 _FEW_ACCOUNTS: Final = 16
-_PAGE: Final = 1_000
+_PAGE_ROWS: Final = 1_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,9 +91,9 @@ def rows(
 ) -> Iterator[tuple[bytes, bytes]]:
     """Yield a table's stored rows with a prefix and after ``after``, in key order, reading page by page."""
     while True:
-        page = version.scan(table, prefix, after, _PAGE)
+        page = version.scan(table, prefix, after, _PAGE_ROWS)
         yield from page
-        if len(page) < _PAGE:
+        if len(page) < _PAGE_ROWS:
             return
         after = page[-1][0]
 
@@ -152,7 +149,7 @@ def validators_of(version: Readable, epoch: int) -> Validators | None:
     return None if row is None else ValidatorsRow.decode(row).validators(epoch)
 
 
-def remembered(version: Readable, valid_until: int, transaction_id: bytes) -> ReplayRow | None:
+def read_replay_row(version: Readable, valid_until: int, transaction_id: bytes) -> ReplayRow | None:
     """Return a transaction's stored outcome. The state keeps it until its ``valid_until`` has passed."""
     row = version.get(Table.REPLAY, replay_key(valid_until, transaction_id))
     return None if row is None else ReplayRow.decode(row)
@@ -191,7 +188,9 @@ def holdings_of_all(version: Readable, accounts: Sequence[bytes]) -> Iterator[Ho
         heapreplace(waiting, (bisect_left(accounts, found[0][0][16:], at + 1) if found else len(accounts), asset))
 
 
-def holders_of(version: Readable, asset: bytes, *, after: bytes | None = None, limit: int = _PAGE) -> list[HoldingLine]:
+def holders_of(
+    version: Readable, asset: bytes, *, after: bytes | None = None, limit: int = _PAGE_ROWS
+) -> list[HoldingLine]:
     """Return up to ``limit`` holders of one asset after the account ``after``, ordered by account."""
     last = None if after is None else holding_key(asset, after)
     page = version.scan(Table.HOLDINGS, asset, last, limit)
@@ -204,7 +203,7 @@ def locks_of(version: Readable, asset: bytes, account: bytes) -> Iterator[LockLi
         yield LockLine(asset, account, key[48:], Lock.decode(row).amount)
 
 
-def native_of(version: Readable, account: bytes) -> int:
+def native_balance(version: Readable, account: bytes) -> int:
     """Return an account's free native money, which excludes its stakes."""
     row = version.get(Table.NATIVE, account)
     return 0 if row is None else Native.decode(row).free
@@ -218,13 +217,13 @@ def stakes_owned_by(version: Readable, account: bytes) -> Iterator[tuple[bytes, 
             yield identifier, stake
 
 
-def finality_of(version: Readable, asset: bytes) -> int:
+def confirmation_depth(version: Readable, asset: bytes) -> int:
     """Return the confirmation depth that an asset's holders require; 0 means waiting for the engine's finality."""
     row = version.get(Table.FINALITY, asset)
     return 0 if row is None else FinalityRow.decode(row).confirmations
 
 
-def check_native(version: Readable) -> list[str]:
+def check_native_supply(version: Readable) -> list[str]:
     """Return a message for each inconsistency in the native money; an empty list if there is none.
 
     Free plus staked money must equal the amount issued, and each key's total must equal the sum of its stakes.
@@ -244,3 +243,6 @@ def check_native(version: Readable) -> list[str]:
     if {key: Staked.decode(data) for key, data in rows(version, Table.STAKED)} != behind:
         findings.append("the total stake of a key differs from the sum of its stakes")
     return findings
+
+
+add_released_names(__name__)

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2pledger.primitives.codec import Fields, decode, encode
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 
 __all__ = ["Receipt"]
 
@@ -35,7 +35,7 @@ class Receipt:
     @property
     def sentence(self) -> str:
         """Return a readable description of the outcome, with the failing operation counted from 1."""
-        sentence = sentence_of(self.code)
+        sentence = reason_message(self.code)
         if self.succeeded or self.operation == WHOLE_TRANSACTION:
             return sentence
         return f"Operation {self.operation + 1}: {sentence}"

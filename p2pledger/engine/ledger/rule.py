@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Final, Protocol, TypeVar
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -17,19 +18,9 @@ from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.reasons import MOST_RULE_BYTES, Reason, sentence_of
+from p2pledger.primitives.reasons import MAX_RULE_BYTES, Reason, reason_message
 
-__all__ = [
-    "BlockContext",
-    "Refused",
-    "Rule",
-    "require_account",
-    "require_amount",
-    "require_asset",
-    "require_native",
-    "require_room",
-    "shortened",
-]
+__all__ = ["BlockContext", "Refused", "Rule", "require_account", "require_amount", "require_asset"]
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
@@ -58,7 +49,7 @@ class MatchBudget:
 
 
 @dataclass(slots=True)
-class Effort:
+class WorkMeter:
     """The current transaction's cost as reported by the rules, for its surcharge (``surcharges.py``).
 
     ``is_counted`` is set only while surcharges apply, from rules version 6 on. A rule sets ``is_unusual`` exactly where
@@ -76,7 +67,7 @@ class Effort:
         self.is_counted, self.is_simple, self.is_unusual, self.work, self.limit = True, is_simple, False, 0, limit
 
     @property
-    def is_watching(self) -> bool:
+    def is_still_simple(self) -> bool:
         """Whether rules still need to check for cases that set ``is_unusual``.
 
         It is true for a simple transaction until such a case is found.
@@ -111,7 +102,7 @@ class BlockContext:
     """The cut-off time that this settlement task has missed because of a backlog; 0 if it has missed none."""
     matches: MatchBudget = field(default_factory=MatchBudget, compare=False, repr=False)
     gas: GasBudget = field(default_factory=GasBudget, compare=False, repr=False)
-    effort: Effort = field(default_factory=Effort, compare=False, repr=False)
+    effort: WorkMeter = field(default_factory=WorkMeter, compare=False, repr=False)
     parent: core.Version | None = field(default=None, compare=False, repr=False)
     """The state before the block, while a block is executed."""
 
@@ -135,16 +126,16 @@ class Refused(InvalidInput):
     """
 
     def __init__(self, reason: Reason, rule: str = "", missing: tuple[bytes, bytes, int, int] | None = None) -> None:
-        super().__init__(sentence_of(reason), code=reason.title, why=rule)
+        super().__init__(reason_message(reason), code=reason.title, why=rule)
         self.missing = missing
         self.reason = reason
-        self.rule = shortened(rule)
+        self.rule = truncate_rule_name(rule)
 
 
-def shortened(rule: str) -> str:
+def truncate_rule_name(rule: str) -> str:
     """Truncate a rule's name to 64 bytes of UTF-8."""
     data = rule.encode()
-    return rule if len(data) <= MOST_RULE_BYTES else data[:MOST_RULE_BYTES].decode("utf-8", "ignore")
+    return rule if len(data) <= MAX_RULE_BYTES else data[:MAX_RULE_BYTES].decode("utf-8", "ignore")
 
 
 class Rule(Protocol[OperationT]):
@@ -152,7 +143,7 @@ class Rule(Protocol[OperationT]):
 
     def must_sign(self, books: Books, operation: OperationT, /) -> Iterator[bytes]: ...
 
-    def execute(self, books: Books, operation: OperationT, place: BlockContext, /) -> None: ...
+    def execute(self, books: Books, operation: OperationT, context: BlockContext, /) -> None: ...
 
 
 def require_account(books: Books, account: bytes) -> Account:
@@ -176,14 +167,17 @@ def require_amount(amount: int) -> None:
         raise Refused(Reason.ZERO_AMOUNT)
 
 
-def require_room(total: int, amount: int) -> None:
+def require_no_overflow(total: int, amount: int) -> None:
     if total + amount > U64_MAX:
         raise Refused(Reason.OVERFLOW)
 
 
-def require_native(books: Books, account: bytes, amount: int) -> int:
+def require_native_balance(books: Books, account: bytes, amount: int) -> int:
     """Return the account's native money, or refuse if it is less than the amount."""
-    free = books.native(account)
+    free = books.native_balance(account)
     if free < amount:
         raise Refused(Reason.INSUFFICIENT_NATIVE)
     return free
+
+
+add_released_names(__name__)

@@ -19,6 +19,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD, approving_weight
 from p2pledger.engine.ledger.books import Books, Readable, validators_in_force
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -35,17 +36,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.errors import NodeStopped
 from p2pledger.primitives.reasons import Reason
 
-__all__ = [
-    "ActivateRulesRule",
-    "RulesRow",
-    "activations",
-    "is_approved",
-    "may_follow",
-    "newest_and_earliest",
-    "next_activation",
-    "require_known",
-    "rules_after",
-]
+__all__ = ["ActivateRulesRule", "RulesRow", "activations", "is_approved", "next_activation"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,7 +60,7 @@ def is_approved(signed: ActivateRules, state: Readable, epoch: int, spec: Chains
     return approving_weight(signed.approvals, message, validators) >= validators.quorum
 
 
-def rules_after(
+def rules_version_after(
     parent: Header, state: Readable, spec: Chainspec, *, epoch: int | None = None, signed: ActivateRules | None = None
 ) -> int:
     """Return the rules version of a child of ``parent``. ``state`` is the state after ``parent``.
@@ -89,19 +80,19 @@ def rules_after(
     return version
 
 
-def may_follow(header: Header, parent: Header, state: Readable, spec: Chainspec) -> bool:
+def has_valid_rules_version(header: Header, parent: Header, state: Readable, spec: Chainspec) -> bool:
     """Return whether a block's rules version is valid after its parent.
 
     Version 1 is ended by a signed file that this function cannot see. So after a parent of version 1, any version is
     accepted in the first block of an epoch.
     """
-    if header.protocol_version == rules_after(parent, state, spec):
+    if header.protocol_version == rules_version_after(parent, state, spec):
         return True
     begins_epoch = spec.epoch_of(header.height) > spec.epoch_of(parent.height)
     return begins_epoch and not Gate.ACTIVATION_BY_OPERATION.applies(parent.protocol_version)
 
 
-def require_known(version: int, height: int) -> None:
+def require_known_version(version: int, height: int) -> None:
     """Raise NodeStopped ``unknown_rules`` if this release cannot execute the block at this height."""
     if version not in RULES_VERSIONS:
         raise NodeStopped(
@@ -120,7 +111,7 @@ def next_activation(state: Readable, present: int, signed: ActivateRules | None 
     return min(((version, epoch) for version, epoch in known.items() if version > present), default=None)
 
 
-def newest_and_earliest(books: Books, place: BlockContext) -> tuple[int, int]:
+def activation_bounds(books: Books, place: BlockContext) -> tuple[int, int]:
     """Return the newest rules version in force or activated, and the earliest epoch for a later version."""
     known = {int.from_bytes(key, "big"): row.epoch for key, row in books.rows(RulesRow)}
     newest = max([place.rules_version, *known])
@@ -143,7 +134,7 @@ class ActivateRulesRule:
 
     def execute(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
         present = place.spec.epoch_of(place.height)
-        newest, earliest = newest_and_earliest(books, place)
+        newest, earliest = activation_bounds(books, place)
         if operation.version <= newest or operation.epoch < earliest:
             raise Refused(Reason.BAD_ACTIVATION)
         message = rules_message(place.spec.network_id, operation.version, operation.epoch)
@@ -155,3 +146,6 @@ class ActivateRulesRule:
     def apply(self, books: Books, operation: ActivateRules, place: BlockContext) -> None:
         """Record the approved activation in the table RULES."""
         books.put(RulesRow, operation.version.to_bytes(4, "big"), RulesRow(operation.epoch))
+
+
+add_released_names(__name__)

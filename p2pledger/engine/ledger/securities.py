@@ -26,10 +26,10 @@ SECURITIES_TABLES: Final = (
     *(table for table in Table if Table.ENCUMBRANCES <= table <= Table.ESCROWS),
 )
 """The tables that are always hashed. Later tables count only while they have rows, so older roots are unchanged."""
-_LATER: Final = tuple(table for table in Table if table > Table.RULES)
+_LATER_TABLES: Final = tuple(table for table in Table if table > Table.RULES)
 
 
-def securities_root(version: core.Version, *, later: Iterable[int] = _LATER) -> bytes:
+def securities_root(version: core.Version, *, later: Iterable[int] = _LATER_TABLES) -> bytes:
     """Return the Merkle root (RFC 9162, 32 bytes) over the roots of the securities tables, in order."""
     filled = [table for table in later if version.count(table)]
     return core.merkle_root([version.table_root(table) for table in (*SECURITIES_TABLES, *filled)])

@@ -41,7 +41,7 @@ def export_chunks(version: core.Version, *, chunk_bytes: int = CHUNK_BYTES) -> I
             yield chunk
 
 
-def _add(branch: core.Branch, data: bytes, *, keeps_rows: bool) -> None:
+def _import_chunk(branch: core.Branch, data: bytes, *, keeps_rows: bool) -> None:
     if len(data) > MAX_CHUNK_BYTES:
         raise PeerFault(
             f"a snapshot chunk of {len(data)} bytes exceeds the limit of {MAX_CHUNK_BYTES}", code="too_large"
@@ -69,7 +69,7 @@ def verified_chunks(chunks: Iterable[bytes], *, root: bytes) -> Iterator[bytes]:
     """
     with core.empty_state(KEY_WIDTHS).branch() as branch:
         for chunk in chunks:
-            _add(branch, chunk, keeps_rows=False)
+            _import_chunk(branch, chunk, keeps_rows=False)
             yield chunk
         _require_root(branch, root)
 
@@ -84,7 +84,7 @@ class Importer:
 
     def add(self, data: bytes) -> None:
         """Import one chunk. Raises PeerFault ``malformed`` or ``too_large`` if it is invalid."""
-        _add(self._branch, data, keeps_rows=True)
+        _import_chunk(self._branch, data, keeps_rows=True)
 
     def finish(self, root: bytes) -> core.Version:
         """Return the imported version. Raises PeerFault ``wrong_root`` unless ``root`` is its state root."""

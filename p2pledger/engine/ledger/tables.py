@@ -13,12 +13,18 @@ from types import MappingProxyType
 from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
 from p2pledger.primitives.chain.validators import Validator, Validators
-from p2pledger.primitives.codec import U64_MAX, Value, decode_own, encode
+from p2pledger.primitives.codec import U64_MAX, Value, decode_trusted, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.schema.forms import Formed, function_of, growth_of, restorer_of, since
+from p2pledger.primitives.schema.forms import (
+    SchemaRecord,
+    generate_function,
+    schema_history_of,
+    since,
+    trusted_decoder_of,
+)
 
 __all__ = [
     "KEY_WIDTHS",
@@ -210,9 +216,9 @@ class AssetFlag(IntFlag):
     """Certificates represent the asset's units."""
 
 
-_NAMED_HEAD: Final = b"\x95\x02"
+_REPLAY_WITH_RULE_PREFIX: Final = b"\x95\x02"
 """The first bytes of a REPLAY row that has a rule's name."""
-_RUNS_HEAD: Final = b"\x96\x03"
+_REPLAY_WITH_RUNS_PREFIX: Final = b"\x96\x03"
 StoredRun: TypeAlias = tuple[str, int, int, bytes, int, bytes]
 """The fields of a ``RunReceipt``."""
 
@@ -271,7 +277,7 @@ def asset_of(key: bytes) -> bytes:
 
 def fields_of(row: bytes, what: str, count: int, version: int = 1) -> tuple[Value, ...]:
     """Return the ``count`` fields that follow a row's version. Raises BrokenState if the row is invalid."""
-    values = _values_of(row, what)
+    values = _decode_values(row, what)
     if len(values) != count + 1:
         raise BrokenState(f"the state is broken: a row of {what} has {len(values)} fields")
     if values[0] != version:
@@ -279,9 +285,9 @@ def fields_of(row: bytes, what: str, count: int, version: int = 1) -> tuple[Valu
     return values[1:]
 
 
-def _values_of(row: bytes, what: str) -> tuple[Value, ...]:
+def _decode_values(row: bytes, what: str) -> tuple[Value, ...]:
     try:
-        values = decode_own(row, what=what)
+        values = decode_trusted(row, what=what)
     except PeerFault as fault:
         raise BrokenState(f"the state is broken: a row of {what} cannot be read") from fault
     if type(values) is not tuple:
@@ -289,7 +295,7 @@ def _values_of(row: bytes, what: str) -> tuple[Value, ...]:
     return values
 
 
-class TableRow(Formed):
+class TableRow(SchemaRecord):
     """Base of the rows that are encoded as a row version and their fields (``schema/forms.py``).
 
     Each rules version that adds fields (`since(5)`) makes the next row version. A row is written in the first one that
@@ -303,16 +309,16 @@ class TableRow(Formed):
     table: ClassVar[Table]
 
     @classmethod
-    def _made_names(cls) -> tuple[str, ...]:
+    def _generated_names(cls) -> tuple[str, ...]:
         return ("encode", "decode")
 
     @classmethod
-    def methods(cls) -> Mapping[str, Any]:
-        restore, what, counts = restorer_of(cls), cls.table.name, growth_of(cls).counts
+    def generate_methods(cls) -> Mapping[str, Any]:
+        restore, what, counts = trusted_decoder_of(cls), cls.table.name, schema_history_of(cls).counts
         count_of: dict[Value, int] = dict(enumerate(counts, 1))
 
         def decode(row: bytes) -> Any:
-            values = _values_of(row, what)
+            values = _decode_values(row, what)
             count = count_of.get(values[0]) if values else 0
             if count is None:
                 raise BrokenState(f"the state is broken: a row of {what} has version {values[0]!r}")
@@ -321,9 +327,9 @@ class TableRow(Formed):
             return restore(*values[1:])
 
         if cls.form:
-            write = function_of(cls, "lambda self: _encode({numbered})", _encode=encode)
+            write = generate_function(cls, "lambda self: _encode({numbered})", _encode=encode)
         else:  # Its key says all, and the row is always the same.
-            write = function_of(cls, "lambda self: _row", _row=encode((1,)))
+            write = generate_function(cls, "lambda self: _row", _row=encode((1,)))
         return {"encode": write, "decode": staticmethod(decode)}
 
     def encode(self) -> bytes:
@@ -542,9 +548,9 @@ class ReplayRow:
 
     @classmethod
     def decode(cls, row: bytes) -> Self:
-        if row[:2] == _RUNS_HEAD:
+        if row[:2] == _REPLAY_WITH_RUNS_PREFIX:
             return cls(*fields_of(row, "REPLAY", 5, version=3))
-        if row[:2] == _NAMED_HEAD:
+        if row[:2] == _REPLAY_WITH_RULE_PREFIX:
             return cls(*fields_of(row, "REPLAY", 4, version=2))
         return cls(*fields_of(row, "REPLAY", 3))
 

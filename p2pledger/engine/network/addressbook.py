@@ -33,34 +33,35 @@ from hashlib import sha256
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 
-__all__ = ["MOST_NEW", "MOST_TRIED", "AddressBook", "Endpoint", "Entry"]
+__all__ = ["AddressBook", "Endpoint", "Entry"]
 
 NEW_BUCKETS: Final = 256
-NEW_BUCKETS_OF_SOURCE: Final = 32
+NEW_BUCKETS_PER_SOURCE: Final = 32
 TRIED_BUCKETS: Final = 64
-TRIED_BUCKETS_OF_GROUP: Final = 8
+TRIED_BUCKETS_PER_GROUP: Final = 8
 BUCKET_SIZE: Final = 64
-MOST_NEW: Final = NEW_BUCKETS * BUCKET_SIZE
-MOST_TRIED: Final = TRIED_BUCKETS * BUCKET_SIZE
-_MOST_PLACES: Final = 4
+MAX_NEW: Final = NEW_BUCKETS * BUCKET_SIZE
+MAX_TRIED: Final = TRIED_BUCKETS * BUCKET_SIZE
+_MAX_BUCKETS_PER_ADDRESS: Final = 4
 """The maximum number of *new* buckets for one address. Each source group that reports it may add one."""
-_MOST_COLLISIONS: Final = 16
-_MOST_ANCHORS: Final = 2
+_MAX_COLLISIONS: Final = 16
+_MAX_ANCHORS: Final = 2
 _MINUTE_MS: Final = 60_000
 _DAY_MS: Final = 24 * 60 * _MINUTE_MS
-_HORIZON_MS: Final = 30 * _DAY_MS
-_FAILURES_OF_STRANGER: Final = 3
-_FAILURES_OF_FRIEND: Final = 10
-_FRIEND_FOR_MS: Final = 7 * _DAY_MS
+_MAX_ADDRESS_AGE_MS: Final = 30 * _DAY_MS
+_MAX_UNTRIED_FAILURES: Final = 3
+_MAX_TRIED_FAILURES: Final = 10
+_RECENT_SUCCESS_MS: Final = 7 * _DAY_MS
 _BACKOFF_MS: Final = Backoff(10_000, 60 * _MINUTE_MS)
-_CHOICES: Final = 64
+_MAX_DRAWS: Final = 64
 """The maximum number of random draws in search of a suitable address."""
 _VERSION: Final = 1
-_MOST_BYTES: Final = 8 * 1_048_576
+_MAX_BYTES: Final = 8 * 1_048_576
 _LOOPBACK, _PRIVATE, _GLOBAL = range(3)
 
 
@@ -79,19 +80,19 @@ class Endpoint:
         except ValueError:
             return None
         mapped = address.ipv4_mapped if isinstance(address, IPv6Address) else None
-        return cls((mapped or address).packed, port).checked()
+        return cls((mapped or address).packed, port).dialable_or_none()
 
     @classmethod
     def decode(cls, data: bytes) -> Endpoint | None:
         """Decode ``ip || port (2)``; None if it cannot be dialled. Raises PeerFault for other lengths or port 0."""
         if len(data) not in (6, 18) or data[-2:] == b"\x00\x00":
             raise PeerFault("an address is not an IP address with a port", code="malformed")
-        return cls(data[:-2], int.from_bytes(data[-2:], "big")).checked()
+        return cls(data[:-2], int.from_bytes(data[-2:], "big")).dialable_or_none()
 
     def encode(self) -> bytes:
         return self.ip + self.port.to_bytes(2, "big")
 
-    def checked(self) -> Endpoint | None:
+    def dialable_or_none(self) -> Endpoint | None:
         address = self._address
         if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
             return None  # it has a shorter form
@@ -109,12 +110,12 @@ class Endpoint:
         return str(self._address)
 
     @property
-    def group(self) -> bytes:
+    def network_group(self) -> bytes:
         """The address's network group. An attacker controls few groups."""
         return b"\x04" + self.ip[:2] if len(self.ip) == 4 else b"\x06" + self.ip[:4]
 
     @property
-    def reach(self) -> int:
+    def scope(self) -> int:
         """The address's scope: 0 for this machine, 1 for a private network, 2 for the internet.
 
         Not private does not mean internet: providers share 100.64.0.0/10 among their customers (RFC 6598).
@@ -146,16 +147,16 @@ class Entry:
     places: set[tuple[int, int]] = field(default_factory=set)
     """The endpoint's positions in the table *new*, as (bucket, index in the bucket)."""
 
-    def is_worthless(self, now_ms: int) -> bool:
+    def is_evictable(self, now_ms: int) -> bool:
         if 0 <= now_ms - self.called_ms < _MINUTE_MS and self.called_ms:
             return False
-        if now_ms - max(self.heard_ms, self.met_ms) > _HORIZON_MS:
+        if now_ms - max(self.heard_ms, self.met_ms) > _MAX_ADDRESS_AGE_MS:
             return True
         if not self.met_ms:
-            return self.failures >= _FAILURES_OF_STRANGER
-        return self.failures >= _FAILURES_OF_FRIEND and now_ms - self.met_ms > _FRIEND_FOR_MS
+            return self.failures >= _MAX_UNTRIED_FAILURES
+        return self.failures >= _MAX_TRIED_FAILURES and now_ms - self.met_ms > _RECENT_SUCCESS_MS
 
-    def may_be_called(self, now_ms: int) -> bool:
+    def may_dial(self, now_ms: int) -> bool:
         """Return whether the backoff has passed. It doubles with each failed dial, from ten seconds up to an hour."""
         if not self.failures:
             return True
@@ -174,7 +175,7 @@ class AddressBook:
         if len(secret) != 32:
             raise InvalidInput("the secret of an address book must have 32 bytes", code="usage")
         self._secret = secret
-        self._choices = 0
+        self._draw_count = 0
         self._entries: dict[Endpoint, Entry] = {}
         self._new: _Table = {}
         self._tried: _Table = {}
@@ -206,40 +207,44 @@ class AddressBook:
 
     # --- what is heard and met --------------------------------------------------------------------------------------
 
-    def hear(self, endpoint: Endpoint, source: Endpoint, now_ms: int) -> bool:
+    def add_reported(self, endpoint: Endpoint, source: Endpoint, now_ms: int) -> bool:
         """Add an endpoint that a peer reported. Return whether it is in the book now."""
-        if endpoint.reach < source.reach:
+        if endpoint.scope < source.scope:
             self.refused += 1
             return False
         entry = self._entries.get(endpoint)
         if entry is not None:
             entry.heard_ms = now_ms
             # A further place is the less likely the more there are: being told of often must not be worth much.
-            if entry.is_tried or len(entry.places) >= _MOST_PLACES or self.chance(1 << len(entry.places)):
+            if (
+                entry.is_tried
+                or len(entry.places) >= _MAX_BUCKETS_PER_ADDRESS
+                or self.random_below(1 << len(entry.places))
+            ):
                 return True
-        place = self._new_place(endpoint, source)
+        place = self._new_table_position(endpoint, source)
         holder = self._new.get(place[0], {}).get(place[1])
         if holder == endpoint:
             return True
         if holder is not None:
             standing = self._entries[holder]
-            gives_way = standing.is_worthless(now_ms) or (entry is None and len(standing.places) > 1)
+            gives_way = standing.is_evictable(now_ms) or (entry is None and len(standing.places) > 1)
             if not gives_way:
                 self.refused += entry is None
                 return entry is not None
-            self._leave_new(standing, place)
+            self._remove_from_new(standing, place)
         if entry is None:
             entry = self._entries[endpoint] = Entry(endpoint, source, now_ms)
-        self._enter_new(entry, place)
+        self._add_to_new(entry, place)
         return True
 
-    def called(self, endpoint: Endpoint, now_ms: int) -> None:
+    def record_attempt(self, endpoint: Endpoint, now_ms: int) -> None:
         """Record a dial attempt."""
         entry = self._entries.get(endpoint)
         if entry is not None:
             entry.called_ms = now_ms
 
-    def failed(self, endpoint: Endpoint, now_ms: int) -> None:
+    def record_failure(self, endpoint: Endpoint, now_ms: int) -> None:
         """Record a failed dial. An endpoint in *tried* is evicted if another one is waiting for its position."""
         entry = self._entries.get(endpoint)
         if entry is None:
@@ -251,12 +256,12 @@ class AddressBook:
                 del self._collisions[newcomer]
                 waiting = self._entries.get(newcomer)
                 if waiting is not None and entry.is_tried:
-                    self._remove(self._tried, *self._tried_place(endpoint))
+                    self._remove(self._tried, *self._tried_table_position(endpoint))
                     entry.is_tried = False
-                    self._enter_tried(waiting)
-                    self._push_new(entry)
+                    self._move_to_tried(waiting)
+                    self._force_into_new(entry)
 
-    def met(self, endpoint: Endpoint, key: bytes, now_ms: int) -> None:
+    def record_success(self, endpoint: Endpoint, key: bytes, now_ms: int) -> None:
         """Record a successful handshake. The endpoint moves to *tried*, or waits for a position there."""
         entry = self._entries.get(endpoint)
         if entry is None:
@@ -269,15 +274,15 @@ class AddressBook:
                 del self._collisions[newcomer]  # it was tested, and stays
         if entry.is_tried:
             return
-        bucket, place = self._tried_place(endpoint)
+        bucket, place = self._tried_table_position(endpoint)
         standing = self._tried.get(bucket, {}).get(place)
         if standing is None:
-            self._enter_tried(entry)
+            self._move_to_tried(entry)
             return
-        if len(self._collisions) < _MOST_COLLISIONS:
+        if len(self._collisions) < _MAX_COLLISIONS:
             self._collisions[endpoint] = standing
         if not entry.places:
-            self._push_new(entry)
+            self._force_into_new(entry)
 
     def forget(self, endpoint: Endpoint) -> None:
         """Remove an endpoint that is of another network, is this node itself, or has misbehaved."""
@@ -285,7 +290,7 @@ class AddressBook:
         if entry is None:
             return
         if entry.is_tried:
-            bucket, place = self._tried_place(endpoint)
+            bucket, place = self._tried_table_position(endpoint)
             self._remove(self._tried, bucket, place)
         for bucket, place in entry.places:
             self._remove(self._new, bucket, place)
@@ -299,40 +304,40 @@ class AddressBook:
 
     def choose(self, now_ms: int, is_fit: Callable[[Entry], bool], *, only_new: bool = False) -> Endpoint | None:
         """Return a random suitable endpoint that is not in backoff; None if several draws find none."""
-        for _ in range(_CHOICES):
+        for _ in range(_MAX_DRAWS):
             tables = [table for table in ((self._new,) if only_new else (self._new, self._tried)) if table]
             if not tables:
                 return None
-            table = tables[self.chance(len(tables))]
-            bucket = table[sorted(table)[self.chance(len(table))]]
-            endpoint = bucket[sorted(bucket)[self.chance(len(bucket))]]
+            table = tables[self.random_below(len(tables))]
+            bucket = table[sorted(table)[self.random_below(len(table))]]
+            endpoint = bucket[sorted(bucket)[self.random_below(len(bucket))]]
             entry = self._entries[endpoint]
-            if entry.may_be_called(now_ms) and is_fit(entry):
+            if entry.may_dial(now_ms) and is_fit(entry):
                 return endpoint
         return None
 
-    def to_test(self, now_ms: int) -> Endpoint | None:
+    def next_collision_to_test(self, now_ms: int) -> Endpoint | None:
         """Return a *tried* endpoint whose position is contested. It must be dialled before it can be evicted."""
         for holder in self._collisions.values():
             entry = self._entries[holder]
-            if entry.may_be_called(now_ms) and not 0 <= now_ms - entry.called_ms < _MINUTE_MS:
+            if entry.may_dial(now_ms) and not 0 <= now_ms - entry.called_ms < _MINUTE_MS:
                 return holder
         return None
 
     def sample(self, most: int, now_ms: int, is_fit: Callable[[Entry], bool]) -> tuple[Endpoint, ...]:
         """Return addresses to share with a peer: up to ``most``, and at most a quarter of a large book."""
         known = [
-            endpoint for endpoint, entry in self._entries.items() if not entry.is_worthless(now_ms) and is_fit(entry)
+            endpoint for endpoint, entry in self._entries.items() if not entry.is_evictable(now_ms) and is_fit(entry)
         ]
         most = min(most, max(32, len(known) // 4))
-        self._choices += 1
-        salt = self._secret + b"sample" + self._choices.to_bytes(8, "big")
+        self._draw_count += 1
+        salt = self._secret + b"sample" + self._draw_count.to_bytes(8, "big")
         return tuple(sorted(known, key=lambda endpoint: sha256(salt + endpoint.encode()).digest())[:most])
 
-    def chance(self, below: int) -> int:
+    def random_below(self, below: int) -> int:
         """Return a number from 0 to ``below - 1`` that peers cannot predict, and that is the same in every replay."""
-        self._choices += 1
-        digest = sha256(self._secret + b"choice" + self._choices.to_bytes(8, "big")).digest()
+        self._draw_count += 1
+        digest = sha256(self._secret + b"choice" + self._draw_count.to_bytes(8, "big")).digest()
         return int.from_bytes(digest[:16], "big") % below
 
     # --- buckets ----------------------------------------------------------------------------------------------------
@@ -342,27 +347,27 @@ class AddressBook:
         data = b"".join(len(part).to_bytes(1, "big") + part for part in (what, *parts))
         return int.from_bytes(sha256(self._secret + data).digest()[:8], "big")
 
-    def _new_place(self, endpoint: Endpoint, source: Endpoint) -> tuple[int, int]:
-        one = self._hash(b"new group", endpoint.group, source.group) % NEW_BUCKETS_OF_SOURCE
-        bucket = self._hash(b"new", source.group, bytes((one,))) % NEW_BUCKETS
+    def _new_table_position(self, endpoint: Endpoint, source: Endpoint) -> tuple[int, int]:
+        one = self._hash(b"new group", endpoint.network_group, source.network_group) % NEW_BUCKETS_PER_SOURCE
+        bucket = self._hash(b"new", source.network_group, bytes((one,))) % NEW_BUCKETS
         return bucket, self._hash(b"new place", bucket.to_bytes(2, "big"), endpoint.encode()) % BUCKET_SIZE
 
-    def _tried_place(self, endpoint: Endpoint) -> tuple[int, int]:
-        one = self._hash(b"tried group", endpoint.encode()) % TRIED_BUCKETS_OF_GROUP
-        bucket = self._hash(b"tried", endpoint.group, bytes((one,))) % TRIED_BUCKETS
+    def _tried_table_position(self, endpoint: Endpoint) -> tuple[int, int]:
+        one = self._hash(b"tried group", endpoint.encode()) % TRIED_BUCKETS_PER_GROUP
+        bucket = self._hash(b"tried", endpoint.network_group, bytes((one,))) % TRIED_BUCKETS
         return bucket, self._hash(b"tried place", bucket.to_bytes(2, "big"), endpoint.encode()) % BUCKET_SIZE
 
     @staticmethod
-    def _remove(table: _Table, bucket: int, place: int) -> None:
-        del table[bucket][place]
+    def _remove(table: _Table, bucket: int, position: int) -> None:
+        del table[bucket][position]
         if not table[bucket]:
             del table[bucket]
 
-    def _enter_new(self, entry: Entry, at: tuple[int, int]) -> None:
+    def _add_to_new(self, entry: Entry, at: tuple[int, int]) -> None:
         self._new.setdefault(at[0], {})[at[1]] = entry.endpoint
         entry.places.add(at)
 
-    def _leave_new(self, entry: Entry, at: tuple[int, int]) -> None:
+    def _remove_from_new(self, entry: Entry, at: tuple[int, int]) -> None:
         """Remove an entry from one position in *new*, and forget it if that was its last."""
         if len(entry.places) == 1:
             self.forget(entry.endpoint)
@@ -370,27 +375,27 @@ class AddressBook:
         entry.places.remove(at)
         self._remove(self._new, *at)
 
-    def _enter_tried(self, entry: Entry) -> None:
+    def _move_to_tried(self, entry: Entry) -> None:
         for at in entry.places:
             self._remove(self._new, *at)
         entry.places.clear()
-        bucket, place = self._tried_place(entry.endpoint)
+        bucket, place = self._tried_table_position(entry.endpoint)
         self._tried.setdefault(bucket, {})[place] = entry.endpoint
         entry.is_tried = True
 
-    def _push_new(self, entry: Entry) -> None:
+    def _force_into_new(self, entry: Entry) -> None:
         """Put an endpoint that has completed a handshake into *new*, evicting the occupant of its position."""
-        at = self._new_place(entry.endpoint, entry.source)
+        at = self._new_table_position(entry.endpoint, entry.source)
         holder = self._new.get(at[0], {}).get(at[1])
         if holder is not None:
-            self._leave_new(self._entries[holder], at)
-        self._enter_new(entry, at)
+            self._remove_from_new(self._entries[holder], at)
+        self._add_to_new(entry, at)
 
     # --- bytes ------------------------------------------------------------------------------------------------------
 
     def keep_anchors(self, endpoints: Iterable[Endpoint]) -> None:
         """Keep the first two of these endpoints as anchors."""
-        self.anchors = tuple(endpoints)[:_MOST_ANCHORS]
+        self.anchors = tuple(endpoints)[:_MAX_ANCHORS]
 
     def encode(self) -> bytes:
         """Encode the book as ``[1, secret, choices, [anchor, ...], [[endpoint, source, heard, called, met, failures,
@@ -401,31 +406,31 @@ class AddressBook:
             places = tuple(sorted(bucket * BUCKET_SIZE + place for bucket, place in entry.places))
             rows.append((endpoint.encode(), entry.source.encode(), *times, entry.key, entry.is_tried, places))
         anchors = tuple(anchor.encode() for anchor in self.anchors)
-        return encode((_VERSION, self._secret, self._choices, anchors, tuple(rows)))
+        return encode((_VERSION, self._secret, self._draw_count, anchors, tuple(rows)))
 
     @classmethod
     def decode(cls, data: bytes) -> AddressBook:
         """Decode the output of ``encode``. Raises PeerFault ``malformed`` otherwise, and the shell starts a new
         book.
         """
-        values = decode(data, limit_bytes=_MOST_BYTES, what="address book")
+        values = decode(data, limit_bytes=_MAX_BYTES, what="address book")
         fields = Fields(values, what="address book", count=5, version=_VERSION)
         book = cls(fields.binary("secret", 32))
-        book._choices = fields.integer("choices")
-        anchors = fields.binaries("anchors", most=_MOST_ANCHORS)
-        for row in fields.array("entries", most=MOST_NEW + MOST_TRIED):
-            book._restore(Fields(row, what="entry of an address book", count=9))
-        book.anchors = tuple(_endpoint(anchor) for anchor in anchors)
+        book._draw_count = fields.integer("choices")
+        anchors = fields.binaries("anchors", most=_MAX_ANCHORS)
+        for row in fields.array("entries", most=MAX_NEW + MAX_TRIED):
+            book._restore_entry(Fields(row, what="entry of an address book", count=9))
+        book.anchors = tuple(_decode_endpoint(anchor) for anchor in anchors)
         if book.encode() != data:
             raise PeerFault("an address book is not canonically encoded", code="malformed")
         return book
 
-    def _restore(self, fields: Fields) -> None:
-        endpoint, source = _endpoint(fields.binary("endpoint")), _endpoint(fields.binary("source"))
+    def _restore_entry(self, fields: Fields) -> None:
+        endpoint, source = _decode_endpoint(fields.binary("endpoint")), _decode_endpoint(fields.binary("source"))
         heard_ms, called_ms, met_ms = (fields.integer(name) for name in ("heard", "called", "met"))
         entry = Entry(endpoint, source, heard_ms, called_ms, met_ms, fields.integer("failures"))
         entry.key = fields.binary("key", most=32)
-        is_tried, places = fields.boolean("is_tried"), fields.array("places", most=_MOST_PLACES)
+        is_tried, places = fields.boolean("is_tried"), fields.array("places", most=_MAX_BUCKETS_PER_ADDRESS)
         if endpoint in self._entries or is_tried == bool(places):
             raise PeerFault(
                 "an entry of an address book must be in either the tried table or the new table, not both or neither",
@@ -433,21 +438,24 @@ class AddressBook:
             )
         self._entries[endpoint] = entry
         if is_tried:
-            bucket, place = self._tried_place(endpoint)
+            bucket, place = self._tried_table_position(endpoint)
             if place in self._tried.get(bucket, {}):
                 raise PeerFault("two entries of an address book share a slot", code="malformed")
-            self._enter_tried(entry)
+            self._move_to_tried(entry)
         for number in places:
-            if not isinstance(number, int) or isinstance(number, bool) or not 0 <= number < MOST_NEW:
+            if not isinstance(number, int) or isinstance(number, bool) or not 0 <= number < MAX_NEW:
                 raise PeerFault("an entry of an address book names a slot that does not exist", code="malformed")
             at = divmod(number, BUCKET_SIZE)
             if at[1] in self._new.get(at[0], {}):
                 raise PeerFault("two entries of an address book share a slot", code="malformed")
-            self._enter_new(entry, at)
+            self._add_to_new(entry, at)
 
 
-def _endpoint(data: bytes) -> Endpoint:
+def _decode_endpoint(data: bytes) -> Endpoint:
     endpoint = Endpoint.decode(data)
     if endpoint is None:
         raise PeerFault("an address book has an address that cannot be dialled", code="malformed")
     return endpoint
+
+
+add_released_names(__name__)

@@ -17,7 +17,8 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Any, Final
 
-from p2pledger.engine.application import Application, or_default
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.network.effects import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.primitives.chain.genesis import Genesis
@@ -25,8 +26,8 @@ from p2pledger.primitives.chain.genesis import Genesis
 __all__ = ["Admission"]
 
 
-STRANGER: Final = "stranger", "this key belongs to no member of the network"
-_MAX_CALLERS: Final = 1_024
+NON_MEMBER_REFUSAL: Final = "stranger", "this key belongs to no member of the network"
+_MAX_REFUSED_KEYS: Final = 1_024
 
 
 class Admission:
@@ -49,10 +50,12 @@ class Admission:
         self._own_key = own_key
         self._is_validator = is_validator
         self._state = state
-        self._gatekeeper = or_default(application).gatekeeper(genesis, serves_parties=serves_parties)
-        self._first_keys = {key for member in genesis.members for key, _ in member.policy.keys}
+        self._gatekeeper = application_or_default(application).gatekeeper(genesis, serves_parties=serves_parties)
+        self._genesis_keys = {key for member in genesis.members for key, _ in member.policy.keys}
         if genesis.profile == "private":
-            self._first_keys.update([stake.key for stake in genesis.stakes], [seat.key for seat in genesis.validators])
+            self._genesis_keys.update(
+                [stake.key for stake in genesis.stakes], [seat.key for seat in genesis.validators]
+            )
         self._refused: dict[bytes, None] = {}
         """The keys that were refused last, oldest first."""
 
@@ -61,13 +64,13 @@ class Admission:
         """Whether the network admits any key."""
         return self._profile == "public"
 
-    def judge(self, identity: Identity) -> tuple[str, str] | None:
+    def check_identity(self, identity: Identity) -> tuple[str, str] | None:
         """Return None if this identity is admitted, else the code and the message of the refusal."""
-        refusal = self._refusal(identity)
+        refusal = self._find_refusal(identity)
         if refusal is not None:
             self._refused.pop(identity.node_key, None)
             self._refused[identity.node_key] = None
-            if len(self._refused) > _MAX_CALLERS:
+            if len(self._refused) > _MAX_REFUSED_KEYS:
                 del self._refused[next(iter(self._refused))]
         return refusal
 
@@ -75,7 +78,7 @@ class Admission:
         """Return whether this key was refused recently, for example because its node is not a validator yet."""
         return key in self._refused
 
-    def _refusal(self, identity: Identity) -> tuple[str, str] | None:
+    def _find_refusal(self, identity: Identity) -> tuple[str, str] | None:
         key, role = identity.node_key, identity.role
         if key == self._own_key and role != CLIENT:
             return "self", "a node cannot connect to itself"
@@ -86,5 +89,8 @@ class Admission:
         if role == VALIDATOR:
             return "not_a_validator", "this key does not belong to a validator"
         if self._state is None:
-            return None if key in self._first_keys else STRANGER
+            return None if key in self._genesis_keys else NON_MEMBER_REFUSAL
         return self._gatekeeper(self._state(), key, identity.name, is_client=role == CLIENT)
+
+
+add_released_names(__name__)

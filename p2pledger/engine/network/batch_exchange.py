@@ -6,7 +6,7 @@ from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
-from p2pledger.engine.node.archive import if_intact
+from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.primitives.chain.messages import BatchMessage, MissingBatches, WantBatches
 
 
@@ -24,20 +24,20 @@ class BatchExchange(PeerProtocol):
         if self._fetcher:
             host = self._host
             # A node in doubt stops unless it gains on the clock, so one slow peer must not set its pace.
-            max_wait_ms = host.genesis.parameters.slot_ms // 4 + 1 if host.node.is_in_doubt else None
-            for request in self._fetcher.requests(sorted(host.nodes), host.now_ms, max_wait_ms):
+            max_wait_ms = host.genesis.parameters.slot_ms // 4 + 1 if host.node.has_heavier_rival else None
+            for request in self._fetcher.due_requests(sorted(host.nodes), host.now_ms, max_wait_ms):
                 host.send(host.nodes[request.peer], WantBatches(request.items))
 
     def on_disconnect(self, session: PeerSession) -> None:
-        self._fetcher.lost(session.key)
+        self._fetcher.on_disconnect(session.key)
 
     def serve_batches(self, session: PeerSession, digests: tuple[bytes, ...]) -> None:
         host = self._host
-        if not host.may_ask(session, len(digests)):
+        if not host.allow_request(session, len(digests)):
             return
         missing = []
         for digest in digests:
-            data = if_intact(host.node.batch, digest)
+            data = read_if_intact(host.node.batch, digest)
             if data is None:
                 missing.append(digest)
             else:

@@ -1,7 +1,7 @@
 """The interface for exchanging blocks between nodes, implemented once for each family of consensus.
 
-The implementations are ``voting.py`` and ``heaviest.py``. A ``Talk`` handles consensus messages, tracks the progress of
-other nodes, serves requests for parts of the chain, and chooses what to request next.
+The implementations are ``voting.py`` and ``heaviest.py``. A ``BlockExchange`` handles consensus messages, tracks the
+progress of other nodes, serves requests for parts of the chain, and chooses what to request next.
 """
 
 from __future__ import annotations
@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Protocol
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
@@ -19,13 +20,13 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Message, Status
 
-__all__ = ["Host", "Talk"]
+__all__ = ["Host"]
 
 
 class Host(Protocol):
     """The part of a ``Peer`` that its protocols may use."""
 
-    has_news: bool
+    is_dirty: bool
     now_ms: int
 
     @property
@@ -48,31 +49,31 @@ class Host(Protocol):
         """Send a message to all connected nodes except the one with the key ``but``."""
         ...
 
-    def spread(self, message: Message) -> None:
+    def broadcast(self, message: Message) -> None:
         """Send a message to all nodes of the network."""
         ...
 
-    def put(self, *effects: Effect) -> None:
+    def emit(self, *effects: Effect) -> None:
         """Queue an effect for the shell."""
         ...
 
-    def obey(self, effects: list[NodeEffect]) -> None:
+    def apply_effects(self, effects: list[NodeEffect]) -> None:
         """Carry out the effects that the node has returned."""
         ...
 
-    def may_ask(self, session: PeerSession, items: int) -> bool:
+    def allow_request(self, session: PeerSession, items: int) -> bool:
         """Return whether this session's request is within its rate limit."""
         ...
 
-    def standing(self) -> Status:
+    def chain_status(self) -> Status:
         """Return this node's chain position, to be sent to peers."""
         ...
 
 
-class Talk(PeerProtocol, Protocol):
+class BlockExchange(PeerProtocol, Protocol):
     """One node's side of the block exchange."""
 
-    is_lenient: bool
+    tolerates_offences: bool
     """Whether offences may be accidental, and are scored. If false, the first one ends the session."""
 
     @property
@@ -80,19 +81,19 @@ class Talk(PeerProtocol, Protocol):
         return min([time_ms for time_ms in self.timers_ms() if time_ms is not None], default=None)
 
     def poll(self) -> None:
-        self.ask()
+        self.request_missing_blocks()
 
     def on_disconnect(self, session: PeerSession) -> None:
-        self.lost(session.key)
+        self.forget_peer(session.key)
 
-    def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
+    def on_message(self, session: PeerSession, message: Message, sender: bytes) -> None:
         """Handle a message about blocks. Raises PeerFault if this consensus family has no such message.
 
         ``sender`` is the key that is blamed for a fault. For a relayed message it is not the session's key.
         """
         ...
 
-    def show(self, session: PeerSession, block: Block) -> None:
+    def on_block(self, session: PeerSession, block: Block) -> None:
         """Handle a single received block."""
         ...
 
@@ -101,11 +102,11 @@ class Talk(PeerProtocol, Protocol):
         """Return this node's height, for comparison with the final heights that peers claim."""
         ...
 
-    def believed_height(self) -> int:
+    def credible_height(self) -> int:
         """Return the greatest final height that peers have credibly claimed."""
         ...
 
-    def ask(self) -> None:
+    def request_missing_blocks(self) -> None:
         """Request missing blocks, and the next piece of the chain while a peer is ahead."""
         ...
 
@@ -113,15 +114,18 @@ class Talk(PeerProtocol, Protocol):
         """Yield the times at which requests are due to be repeated."""
         ...
 
-    def lost(self, key: bytes) -> None:
+    def forget_peer(self, key: bytes) -> None:
         """Handle the end of the session with the node that has this key."""
         ...
 
     @property
-    def given_up(self) -> int:
+    def abandoned_fetches(self) -> int:
         """The number of blocks and branches that were abandoned because no peer sent them."""
         ...
 
-    def obey(self, effect: consensus.Effect | Effect) -> None:
+    def apply_effect(self, effect: consensus.Effect | Effect) -> None:
         """Carry out an engine effect that concerns other nodes."""
         ...
+
+
+add_released_names(__name__)

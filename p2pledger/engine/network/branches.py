@@ -12,17 +12,18 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["BRANCH_BLOCKS", "Branches"]
+__all__: list[str] = []
 
-BRANCH_BLOCKS: Final = 128
+MAX_BRANCH_PIECE_BLOCKS: Final = 128
 """The maximum number of blocks in one piece of a branch."""
-_MOST_BLOCKS: Final = 2_048
-_MOST_BYTES: Final = 8 * 1_048_576
-_PATIENCE_MS: Final = 2_000
-_MOST_QUESTIONS: Final = 256
+_MAX_BLOCKS: Final = 2_048
+_MAX_BYTES: Final = 8 * 1_048_576
+_TIMEOUT_MS: Final = 2_000
+_MAX_REQUESTS_PER_PEER: Final = 256
 """The requests remembered for each peer. A late or repeated answer to one of them is not an offence."""
 
 
@@ -32,56 +33,56 @@ class _Download:
     due_ms: int
     blocks: list[Block] = field(default_factory=list)
     size_bytes: int = 0
-    then: bytes | None = None
+    next_block_id: bytes | None = None
     """The id of the block whose branch is to be downloaded from this peer next. Only the latest request is kept."""
 
 
-class Branches:
+class BranchDownloads:
     """The branch downloads, by peer. It does no I/O: it returns the requests for the peer to send."""
 
     def __init__(self) -> None:
         self._downloads: dict[bytes, _Download] = {}
         self._overdue: dict[bytes, _Download] = {}
         """By peer, the last download that timed out. A slow peer may still complete it."""
-        self._asked: dict[bytes, list[bytes]] = {}
+        self._requested: dict[bytes, list[bytes]] = {}
         """By peer, the blocks that were requested from it, oldest first."""
-        self.given_up = 0
+        self.abandoned_fetches = 0
         """The number of branches abandoned because they were too long or did not arrive."""
 
     @property
     def next_due_ms(self) -> int | None:
         return min((download.due_ms for download in self._downloads.values()), default=None)
 
-    def want(self, key: bytes, block_id: bytes, now_ms: int) -> bytes | None:
+    def request_branch(self, key: bytes, block_id: bytes, now_ms: int) -> bytes | None:
         """Start or queue a branch download from a peer. Return the block id to request now, or None if it is queued."""
         download = self._downloads.get(key)
         if download is not None:
             if block_id != download.wanted:
-                download.then = block_id
+                download.next_block_id = block_id
             return None
-        self._downloads[key] = _Download(block_id, now_ms + _PATIENCE_MS)
-        return self._ask(key, block_id)
+        self._downloads[key] = _Download(block_id, now_ms + _TIMEOUT_MS)
+        return self._record_request(key, block_id)
 
-    def _ask(self, key: bytes, block_id: bytes) -> bytes:
-        questions = self._asked.setdefault(key, [])
+    def _record_request(self, key: bytes, block_id: bytes) -> bytes:
+        questions = self._requested.setdefault(key, [])
         questions.append(block_id)
-        del questions[:-_MOST_QUESTIONS]
+        del questions[:-_MAX_REQUESTS_PER_PEER]
         return block_id
 
-    def lost(self, key: bytes) -> None:
+    def on_disconnect(self, key: bytes) -> None:
         """Forget a peer's downloads, because its session has ended."""
-        self._asked.pop(key, None)
+        self._requested.pop(key, None)
         self._downloads.pop(key, None)
         self._overdue.pop(key, None)
 
-    def late(self, now_ms: int) -> None:
+    def expire_overdue(self, now_ms: int) -> None:
         """Abandon the downloads that have timed out."""
         for key, download in list(self._downloads.items()):
             if now_ms >= download.due_ms:
                 self._overdue[key] = self._downloads.pop(key)
-                self.given_up += 1
+                self.abandoned_fetches += 1
 
-    def came(
+    def on_piece(
         self, key: bytes, datas: tuple[bytes, ...], now_ms: int, is_known: Callable[[bytes], bool]
     ) -> tuple[list[Block], bytes | None]:
         """Handle a piece. Return the whole branch, oldest first, if it is complete, and the next block to request.
@@ -94,14 +95,14 @@ class Branches:
             raise PeerFault(
                 "the peer sent a branch in which a block is not the parent of the previous one", code="bad_branch"
             )
-        if blocks and blocks[0].id not in self._asked.get(key, ()):
+        if blocks and blocks[0].id not in self._requested.get(key, ()):
             raise PeerFault("the peer sent a branch that does not begin with a requested block", code="bad_branch")
         download, overdue = self._downloads.get(key), self._overdue.get(key)
         if blocks and (download is None or blocks[0].id != download.wanted):
             if overdue is None or blocks[0].id != overdue.wanted:
                 return [], None  # The answer to a question that nobody asks any more.
             if download is not None:
-                overdue.then = download.wanted
+                overdue.next_block_id = download.wanted
             download = self._downloads[key] = overdue
             del self._overdue[key]
         if download is None:
@@ -114,13 +115,18 @@ class Branches:
             download.size_bytes += len(data)
             wanted = block.header.parent
         is_complete = is_known(wanted)
-        is_too_long = len(download.blocks) > _MOST_BLOCKS or download.size_bytes > _MOST_BYTES
+        is_too_long = len(download.blocks) > _MAX_BLOCKS or download.size_bytes > _MAX_BYTES
         if datas and not is_complete and not is_too_long:
-            download.wanted, download.due_ms = wanted, now_ms + _PATIENCE_MS
-            return [], self._ask(key, wanted)
+            download.wanted, download.due_ms = wanted, now_ms + _TIMEOUT_MS
+            return [], self._record_request(key, wanted)
         del self._downloads[key]
         if not is_complete:
-            self.given_up += 1
-        then = download.then
+            self.abandoned_fetches += 1
+        then = download.next_block_id
         follows = then is not None and not is_known(then) and all(block.id != then for block in download.blocks)
-        return download.blocks[::-1] if is_complete else [], self.want(key, then, now_ms) if follows and then else None
+        return download.blocks[::-1] if is_complete else [], self.request_branch(
+            key, then, now_ms
+        ) if follows and then else None
+
+
+add_released_names(__name__)

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterator
 from typing import TYPE_CHECKING, Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.application import Access
 from p2pledger.engine.node.node import Node
@@ -22,25 +23,27 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.queries import TransactionLine, TransactionsAnswer
 from p2pledger.primitives.responses.storage import Pruned
 
-__all__ = ["transactions_told"]
+__all__: list[str] = []
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
-_MOST_NAMED: Final = 4_096
+_MAX_REQUESTED_IDS: Final = 4_096
 _PAGE_BYTES: Final = 524_288
 """The size limit of one page of transactions."""
-_LINE_BYTES: Final = 64
+_LINE_OVERHEAD_BYTES: Final = 64
 """The size of an entry without its transaction."""
-_BYTES_A_US: Final = 2
+_BYTES_PER_US: Final = 2
 """The bytes of transactions scanned per microsecond, for estimating an answer's cost."""
 
 
-def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], TransactionsAnswer], int]:
+def prepare_transactions_answer(
+    query: Query, node: Node, reader: Access
+) -> tuple[Callable[[], TransactionsAnswer], int]:
     """Return the function that computes the answer, and its cost in microseconds. PeerFault for an invalid query."""
     fields = Fields(query.arguments, what="query transactions", count=3)
     height, first = fields.integer("height"), fields.integer("from")
-    named = frozenset(fields.binaries("ids", 32, most=_MOST_NAMED))
+    named = frozenset(fields.binaries("ids", 32, most=_MAX_REQUESTED_IDS))
     data = node.archive.final_block(height) if 0 < height <= node.final_height else None
     if 0 < height < node.retention.first_height:
         raise Pruned(f"block {height}", node.retention.first_height)
@@ -51,7 +54,7 @@ def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callabl
     codes = node.archive.receipts(height) or b""
     limits = limits_of(node.genesis.parameters)
 
-    def scanned() -> Iterator[tuple[core.Columns, int]]:
+    def scan_transactions() -> Iterator[tuple[core.Columns, int]]:
         for batch in batches:
             if batch is None:
                 raise PeerFault(f"this node no longer stores a batch of block {height}", code="unknown_batch")
@@ -61,7 +64,7 @@ def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callabl
     def run() -> TransactionsAnswer:
         lines: list[TransactionLine] = []
         size = 0
-        for index, (columns, at) in enumerate(scanned()):
+        for index, (columns, at) in enumerate(scan_transactions()):
             identifier = columns.ids[32 * at : 32 * at + 32]
             if index < first or (named and identifier not in named):
                 continue
@@ -77,7 +80,10 @@ def transactions_told(query: Query, node: Node, reader: Access) -> tuple[Callabl
                 raise PeerFault(f"this node does not store the receipts of block {height}", code="unknown_receipts")
             code, operation = int.from_bytes(receipt[:2], "big"), int.from_bytes(receipt[2:], "big")
             lines.append(TransactionLine(index, identifier, code, operation, signed))
-            size += len(signed) + _LINE_BYTES
+            size += len(signed) + _LINE_OVERHEAD_BYTES
         return TransactionsAnswer(height, block.header.time_ms, tuple(lines), 0)
 
-    return run, 1 + sum(len(batch or b"") for batch in batches) // _BYTES_A_US
+    return run, 1 + sum(len(batch or b"") for batch in batches) // _BYTES_PER_US
+
+
+add_released_names(__name__)

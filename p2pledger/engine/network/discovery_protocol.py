@@ -24,12 +24,12 @@ class DiscoveryProtocol(PeerProtocol):
         host = self._host
         if host.now_ms < self._discovery.due_ms:
             return
-        dials, requests, introduced = self._discovery.look(host.now_ms)
-        host.put(*dials)
+        dials, requests, introduced = self._discovery.poll(host.now_ms)
+        host.emit(*dials)
         for key, message in requests:
             host.send(host.nodes[key], message)
         for key in introduced:
             self._disconnect(host.nodes[key], "introduced", "this node has enough peers")
 
     def on_disconnect(self, session: PeerSession) -> None:
-        self._discovery.closed(session.key, self._host.now_ms)
+        self._discovery.on_disconnect(session.key, self._host.now_ms)

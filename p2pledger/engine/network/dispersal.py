@@ -38,8 +38,8 @@ from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.effects import Log, Send
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
-from p2pledger.engine.node.archive import if_intact
-from p2pledger.engine.node.batches import likely_digest
+from p2pledger.engine.node.archive import read_if_intact
+from p2pledger.engine.node.batches import peek_digest
 from p2pledger.primitives.chain.messages import (
     PIECE_BYTES,
     RELAY_NAME_BYTES,
@@ -67,7 +67,7 @@ _MAX_DIRECT_FACTOR: Final = 3
 
 In that case the makers already share the load between their uplinks.
 """
-_COPIES_BYTES: Final = 262_144
+_PIECE_FANOUT_BYTES: Final = 262_144
 """The total size of all copies of one piece: 21 ms at 100 Mbit/s.
 
 Smaller pieces would arrive sooner, but cost more CPU.
@@ -79,24 +79,24 @@ _SUSPENSION_MS: Final = 30_000
 _MAX_SUSPENSION_MS: Final = 32 * _SUSPENSION_MS
 _GIVE_UP_TIMEOUTS: Final = 4
 """How many view timeouts to wait for the maker's answer, which may be in a long queue."""
-_MAX_SENT: Final = 1_024
-_MAX_QUEUED: Final = 512
+_MAX_SENT_BATCHES: Final = 1_024
+_MAX_QUEUED_BATCHES: Final = 512
 """The maximum number of queued batches per maker, incomplete or waiting for an earlier one.
 
 Their total size is limited to ``lane_bytes``.
 """
-_MAX_EARLY: Final = 32
+_MAX_EARLY_PIECES: Final = 32
 """The maximum number of pieces kept per relay while their heads have not arrived."""
 
 
 @dataclass(slots=True)
-class _Sent:
-    """A batch whose head this node has sent. ``askers``: by piece, the validators that have requested it."""
+class _SentBatch:
+    """A batch whose head this node has sent. ``requesters``: by piece, the validators that have requested it."""
 
     head: BatchHead
     relays: list[bytes]
     sent_ms: int
-    askers: dict[int, set[bytes]] = field(default_factory=dict)
+    requesters: dict[int, set[bytes]] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +120,7 @@ class _Assembly:
     pieces: dict[int, bytes] = field(default_factory=dict)
     requested: set[int] = field(default_factory=set)
 
-    def matches(self, index: int, data: bytes) -> bool:
+    def is_valid_piece(self, index: int, data: bytes) -> bool:
         head, piece_bytes = self.head, self.head.piece_bytes
         return (
             len(data) == min(piece_bytes, head.size_bytes - index * piece_bytes)
@@ -128,17 +128,17 @@ class _Assembly:
         )
 
 
-_Whole = BatchMessage | BatchForLeader
+_WholeBatch = BatchMessage | BatchForLeader
 
 
 @dataclass(slots=True)
-class _Queue:
+class _MakerQueue:
     """One maker's undelivered batches by digest, in sending order.
 
     The first one is incomplete, and holds up the rest.
     """
 
-    batches: dict[bytes, _Assembly | _Whole] = field(default_factory=dict)
+    batches: dict[bytes, _Assembly | _WholeBatch] = field(default_factory=dict)
     size_bytes: int = 0
 
 
@@ -147,42 +147,42 @@ class Dispersal(PeerProtocol):
 
     due_ms: int | None = None
 
-    def __init__(self, host: Host, deliver: Callable[[_Whole, bytes, bytes], None], *, is_enabled: bool) -> None:
+    def __init__(self, host: Host, deliver: Callable[[_WholeBatch, bytes, bytes], None], *, is_enabled: bool) -> None:
         self._host = host
         self._node = host.node
         self._key = host.node.keypair.public_key
         self._deliver = deliver
         self._is_enabled = is_enabled
-        self._turn = 0
-        self._sent: dict[bytes, _Sent] = {}
+        self._relay_rotation = 0
+        self._sent: dict[bytes, _SentBatch] = {}
         self._suspensions: dict[bytes, _Suspension] = {}
-        self._queues: dict[bytes, _Queue] = {}
+        self._queues: dict[bytes, _MakerQueue] = {}
         self._assemblies: dict[bytes, _Assembly] = {}
-        self._early: dict[bytes, dict[tuple[bytes, int], bytes]] = {}
+        self._early_pieces: dict[bytes, dict[tuple[bytes, int], bytes]] = {}
         self._dropped = 0
         self.batches_sent = 0
         """New batches that this node has sent in pieces."""
 
-    def speaks(self, session: PeerSession) -> bool:
+    def is_supported_by(self, session: PeerSession) -> bool:
         """Return whether batches may travel in pieces over this session."""
         return self._is_enabled and session.identity.wire_version >= DISPERSING_WIRE_VERSION
 
     def _is_validator(self, key: bytes) -> bool:
-        return self._node.validators.signer_of(key) is not None
+        return self._node.validators.signer_index(key) is not None
 
-    def take(self, session: PeerSession, message: Message) -> None:
+    def on_message(self, session: PeerSession, message: Message) -> None:
         """Handle a head, a piece or a request. Raise PeerFault for one that no honest node sends."""
         match message:
             case Piece():
-                self._take_piece(session, message)
+                self._on_piece(session, message)
             case BatchHead():
-                self._take_head(session, message)
+                self._on_head(session, message)
             case WantPieces():
-                self._serve(session, message)
+                self._serve_pieces(session, message)
 
     # --- the maker --------------------------------------------------------------------------------------------------
 
-    def sends(self, digest: bytes, data: bytes, *, is_new: bool) -> bool:
+    def try_disperse(self, digest: bytes, data: bytes, *, is_new: bool) -> bool:
         """Send a batch to all peers and return True, or return False if it should go whole.
 
         Most peers already have a batch that is resent. So they get only a head without relays, and request any pieces
@@ -191,13 +191,13 @@ class Dispersal(PeerProtocol):
         if len(data) < _MIN_BATCH_BYTES or len(self._node.validators) <= _MIN_RELAYS:
             return False
         host, pool = self._host, self._node.pool
-        receivers = {key: session for key, session in host.nodes.items() if self.speaks(session)}
+        receivers = {key: session for key, session in host.nodes.items() if self.is_supported_by(session)}
         able = [member.key for member in self._node.validators.members if member.key in receivers]
         direct_bytes = pool.lane_bytes(self._key) * len(able)
         is_light = is_new and direct_bytes <= max(_MAX_DIRECT_BYTES, _MAX_DIRECT_FACTOR * pool.open_bytes)
         if is_light or len(able) < _MIN_RELAYS or not self._is_validator(self._key):
             return False
-        count = max(min(ceil(len(data) * len(able) / _COPIES_BYTES), _MAX_PIECES), ceil(len(data) / PIECE_BYTES))
+        count = max(min(ceil(len(data) * len(able) / _PIECE_FANOUT_BYTES), _MAX_PIECES), ceil(len(data) / PIECE_BYTES))
         piece_bytes = ceil(len(data) / count)
         pieces = [data[at : at + piece_bytes] for at in range(0, len(data), piece_bytes)]
         relays = self._choose_relays(able, len(pieces)) if is_new else []
@@ -205,48 +205,50 @@ class Dispersal(PeerProtocol):
         head = BatchHead(digest, len(data), names, b"".join([sha256(piece).digest() for piece in pieces]))
         identifier, announcement = batch_head_id(self._key, head), head.encode()
         self._sent.pop(identifier, None)
-        if len(self._sent) >= _MAX_SENT:
+        if len(self._sent) >= _MAX_SENT_BATCHES:
             del self._sent[next(iter(self._sent))]
-        self._sent[identifier] = _Sent(head, relays, host.now_ms)
+        self._sent[identifier] = _SentBatch(head, relays, host.now_ms)
         self.batches_sent += is_new
         # The relays come first, since their pieces have the longer way.
-        host.put(*[Send(receivers[key].number, announcement, True) for key in dict.fromkeys((*relays, *receivers))])
+        host.emit(*[Send(receivers[key].number, announcement, True) for key in dict.fromkeys((*relays, *receivers))])
         for index, relay in enumerate(relays):
             host.send(receivers[relay], Piece(identifier, index, pieces[index]), bulk=True)
         if older := [session for key, session in host.nodes.items() if key not in receivers]:
             whole = BatchMessage(data).encode()
-            host.put(*[Send(session.number, whole, True) for session in older])
+            host.emit(*[Send(session.number, whole, True) for session in older])
         return True
 
-    def _choose_relays(self, able: list[bytes], count: int) -> list[bytes]:
+    def _choose_relays(self, candidates: list[bytes], count: int) -> list[bytes]:
         """Choose relays in rotation, skipping suspended ones.
 
         At most half are skipped: if more fail, the fault is elsewhere.
         """
         if self._suspensions:
-            until_ms = {key: self._suspensions.get(key, _NEVER_SUSPENDED).until_ms for key in able}
-            bound_ms = max(self._host.now_ms, sorted(until_ms.values())[len(able) // 2])
-            able = [key for key in able if until_ms[key] <= bound_ms]
-        self._turn += count
-        return [able[turn % len(able)] for turn in range(self._turn - count, self._turn)]
+            until_ms = {key: self._suspensions.get(key, _NEVER_SUSPENDED).until_ms for key in candidates}
+            bound_ms = max(self._host.now_ms, sorted(until_ms.values())[len(candidates) // 2])
+            candidates = [key for key in candidates if until_ms[key] <= bound_ms]
+        self._relay_rotation += count
+        return [
+            candidates[turn % len(candidates)] for turn in range(self._relay_rotation - count, self._relay_rotation)
+        ]
 
-    def _serve(self, session: PeerSession, request: WantPieces) -> None:
+    def _serve_pieces(self, session: PeerSession, request: WantPieces) -> None:
         """Answer a request for pieces. If the batch is too old there is no answer, and the requester fetches it
         whole.
         """
         sent, validators = self._sent.get(request.id), self._node.validators
-        if not self._host.may_ask(session, len(request.indexes)) or sent is None:
+        if not self._host.allow_request(session, len(request.indexes)) or sent is None:
             return
         if any(index >= sent.head.pieces_count for index in request.indexes):
             raise PeerFault("the peer requested a piece that the batch's announcement does not list", code="bad_piece")
-        data, piece_bytes = if_intact(self._node.batch, sent.head.digest), sent.head.piece_bytes
+        data, piece_bytes = read_if_intact(self._node.batch, sent.head.digest), sent.head.piece_bytes
         if data is None:
             return
         for index in request.indexes:
             piece = data[index * piece_bytes : (index + 1) * piece_bytes]
             self._host.send(session, Piece(request.id, index, piece), bulk=True)
             if sent.relays and self._is_validator(session.key):
-                askers = sent.askers.setdefault(index, set())
+                askers = sent.requesters.setdefault(index, set())
                 askers.add(session.key)
                 if 3 * len(askers) > len(validators):
                     self._suspend(sent.relays[index], sent.sent_ms)
@@ -261,13 +263,13 @@ class Dispersal(PeerProtocol):
         is_repeated = relay in self._suspensions
         duration_ms = min(2 * (last.until_ms - last.since_ms), _MAX_SUSPENSION_MS) if is_repeated else _SUSPENSION_MS
         self._suspensions[relay] = _Suspension(now_ms, now_ms + duration_ms)
-        self._host.put(
+        self._host.emit(
             Log("warning", "relay_suspended", (("peer", relay.hex()[:16]), ("seconds", duration_ms // 1_000)))
         )
 
     # --- relays and receivers ---------------------------------------------------------------------------------------
 
-    def _take_head(self, session: PeerSession, head: BatchHead) -> None:
+    def _on_head(self, session: PeerSession, head: BatchHead) -> None:
         host, parameters = self._host, self._node.parameters
         if head.size_bytes > parameters.max_batch_bytes:
             raise PeerFault(
@@ -277,9 +279,9 @@ class Dispersal(PeerProtocol):
         if not self._is_validator(session.key):  # It may be one in an epoch that this node has not reached.
             self._report_drop(session.key, "unknown_maker")
             return
-        if head.relay(0) == _NO_RELAY and self._node.pool.data(head.digest) is not None:
+        if head.relay_name(0) == _NO_RELAY and self._node.pool.batch_bytes(head.digest) is not None:
             return
-        queue = self._queues.setdefault(session.key, _Queue())
+        queue = self._queues.setdefault(session.key, _MakerQueue())
         if head.digest in queue.batches:
             return
         due_ms = host.now_ms + parameters.view_timeout_ms // 2
@@ -287,52 +289,55 @@ class Dispersal(PeerProtocol):
         self._assemblies[assembly.id] = queue.batches[head.digest] = assembly
         queue.size_bytes += head.size_bytes
         if self.due_ms is None or due_ms < self.due_ms:
-            self.due_ms, host.has_news = due_ms, True
+            self.due_ms, host.is_dirty = due_ms, True
         connected = {key[:RELAY_NAME_BYTES]: key for key in (*host.nodes, self._key)}
         unreachable, offenders = [], []
         for index in range(head.pieces_count):
-            relay = connected.get(head.relay(index))
+            relay = connected.get(head.relay_name(index))
             if relay is None:
                 unreachable.append(index)
-            elif relay in self._early and (data := self._early[relay].pop((assembly.id, index), None)) is not None:
-                if assembly.matches(index, data):
+            elif (
+                relay in self._early_pieces
+                and (data := self._early_pieces[relay].pop((assembly.id, index), None)) is not None
+            ):
+                if assembly.is_valid_piece(index, data):
                     assembly.pieces[index] = data
                 else:
                     offenders.append(relay)
-        self._request(assembly, unreachable)
+        self._request_pieces(assembly, unreachable)
         self._assemble(assembly)
-        self._release(session.key)
-        host.obey([Offence(relay, "bad_piece") for relay in dict.fromkeys(offenders)])
+        self._deliver_complete_batches(session.key)
+        host.apply_effects([Offence(relay, "bad_piece") for relay in dict.fromkeys(offenders)])
 
-    def _take_piece(self, session: PeerSession, piece: Piece) -> None:
+    def _on_piece(self, session: PeerSession, piece: Piece) -> None:
         assembly, index = self._assemblies.get(piece.id), piece.index
         if assembly is None:
-            self._keep_early(session, piece)
-        elif not assembly.matches(index, piece.data):
+            self._buffer_early_piece(session, piece)
+        elif not assembly.is_valid_piece(index, piece.data):
             raise PeerFault("a piece of a batch does not match the batch's announcement", code="bad_piece")
         elif index not in assembly.pieces:
             assembly.pieces[index] = piece.data
-            if session is assembly.maker and self._key.startswith(assembly.head.relay(index)):
+            if session is assembly.maker and self._key.startswith(assembly.head.relay_name(index)):
                 self._forward(session, piece)
             if self._assemble(assembly):
-                self._release(assembly.maker.key)
+                self._deliver_complete_batches(assembly.maker.key)
 
-    def _keep_early(self, session: PeerSession, piece: Piece) -> None:
+    def _buffer_early_piece(self, session: PeerSession, piece: Piece) -> None:
         """Keep a piece that has no head yet, or is a late copy. If it is evicted too soon, it is requested again."""
         if self._is_validator(session.key):
-            early = self._early.setdefault(session.key, {})
+            early = self._early_pieces.setdefault(session.key, {})
             early[piece.id, piece.index] = piece.data
-            if len(early) > _MAX_EARLY:
+            if len(early) > _MAX_EARLY_PIECES:
                 del early[next(iter(early))]
 
     def _forward(self, maker: PeerSession, piece: Piece) -> None:
         host = self._host
-        numbers = [each.number for each in host.nodes.values() if each is not maker and self.speaks(each)]
-        if host.may_ask(maker, len(numbers) * len(piece.data) // PIECE_BYTES):
+        numbers = [each.number for each in host.nodes.values() if each is not maker and self.is_supported_by(each)]
+        if host.allow_request(maker, len(numbers) * len(piece.data) // PIECE_BYTES):
             payload = piece.encode()
-            host.put(*[Send(number, payload, True) for number in numbers])
+            host.emit(*[Send(number, payload, True) for number in numbers])
 
-    def _request(self, assembly: _Assembly, indexes: Iterable[int]) -> None:
+    def _request_pieces(self, assembly: _Assembly, indexes: Iterable[int]) -> None:
         missing = tuple(index for index in indexes if index not in assembly.pieces and index not in assembly.requested)
         if missing:
             assembly.requested.update(missing)
@@ -346,23 +351,23 @@ class Dispersal(PeerProtocol):
         del self._assemblies[assembly.id]
         data = b"".join([assembly.pieces[index] for index in range(count)])
         self._queues[assembly.maker.key].batches[head.digest] = BatchMessage(data)
-        if likely_digest(data) != head.digest:
-            self._host.obey([Offence(assembly.maker.key, "bad_head")])
+        if peek_digest(data) != head.digest:
+            self._host.apply_effects([Offence(assembly.maker.key, "bad_head")])
         return True
 
     # --- the order of a maker's batches -----------------------------------------------------------------------------
 
-    def holds_back(self, message: _Whole, sender: bytes, digest: bytes) -> bool:
+    def queue_if_blocked(self, message: _WholeBatch, sender: bytes, digest: bytes) -> bool:
         """Return whether a whole batch has to wait for an earlier one of its sender. It is then delivered later."""
         queue = self._queues.get(sender)
         if queue is None or digest in queue.batches:
             return False
         queue.batches[digest] = message
         queue.size_bytes += len(message.data)
-        self._release(sender)
+        self._deliver_complete_batches(sender)
         return True
 
-    def _release(self, maker: bytes) -> None:
+    def _deliver_complete_batches(self, maker: bytes) -> None:
         """Deliver the complete batches at the front of a queue. Drop incomplete ones there while it is too long."""
         while (queue := self._queues.get(maker)) is not None:  # A delivery can end the maker's session.
             if not queue.batches:
@@ -373,7 +378,7 @@ class Dispersal(PeerProtocol):
                 del queue.batches[digest]
                 queue.size_bytes -= len(first.data)
                 self._deliver(first, maker, digest)
-            elif len(queue.batches) > _MAX_QUEUED or queue.size_bytes > self._node.parameters.lane_bytes:
+            elif len(queue.batches) > _MAX_QUEUED_BATCHES or queue.size_bytes > self._node.parameters.lane_bytes:
                 self._drop(first, "lane_full")
             else:
                 return
@@ -388,7 +393,7 @@ class Dispersal(PeerProtocol):
         self._dropped += 1
         if self._dropped & (self._dropped - 1) == 0:
             fields = (("maker", maker.hex()[:16]), ("code", code), ("dropped", self._dropped))
-            self._host.put(Log("warning", "pieces_dropped", fields))
+            self._host.emit(Log("warning", "pieces_dropped", fields))
 
     # --- time and sessions ------------------------------------------------------------------------------------------
 
@@ -416,19 +421,21 @@ class Dispersal(PeerProtocol):
             else:
                 assembly.is_overdue = True
                 assembly.due_ms = now_ms + _GIVE_UP_TIMEOUTS * self._node.parameters.view_timeout_ms
-                self._request(assembly, range(assembly.head.pieces_count))
+                self._request_pieces(assembly, range(assembly.head.pieces_count))
         for maker in list(self._queues):
-            self._release(maker)
+            self._deliver_complete_batches(maker)
         self.due_ms = min((assembly.due_ms for assembly in self._assemblies.values()), default=None)
 
     def on_disconnect(self, session: PeerSession) -> None:
         """Forget a peer's batches, which it sends again in its next session, and request the pieces that it owed."""
         key = session.key
-        self._early.pop(key, None)
+        self._early_pieces.pop(key, None)
         self._queues.pop(key, None)
         for assembly in list(self._assemblies.values()):
             head = assembly.head
             if assembly.maker.key == key:
                 del self._assemblies[assembly.id]
             else:
-                self._request(assembly, (at for at in range(head.pieces_count) if key.startswith(head.relay(at))))
+                self._request_pieces(
+                    assembly, (at for at in range(head.pieces_count) if key.startswith(head.relay_name(at)))
+                )

@@ -1,7 +1,7 @@
 """The interface of a peer: the events that it receives from the shell, and the effects that it returns.
 
 ``Peer.step(event, now_ms) -> effects``. Pass ``more`` for events that arrive together. Effects that depend only on the
-state are then returned once, by the last step or by ``Peer.look_around(now_ms)``. Two shells exist: ``engine.server``
+state are then returned once, by the last step or by ``Peer.poll(now_ms)``. Two shells exist: ``engine.server``
 (Trio, sockets, disk) and ``lab.sim`` (a seeded world); both execute the effects **in order**. In particular an own vote
 in a ``Persist``, and every record before it, must be durable before any later ``Send`` leaves (``chain/records.py``);
 writing earlier than asked is always allowed, so a shell may put the records of many steps into one durable group.
@@ -12,6 +12,7 @@ Settings go to ``Peer.configure`` (``events.py``). Otherwise a shell only reads 
 
 from __future__ import annotations
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.events import (
     CLIENT,
     OBSERVER,
@@ -31,7 +32,8 @@ from p2pledger.engine.network.events import (
     TimedReceived,
     TimerFired,
 )
-from p2pledger.engine.node.effects import Compute, Effect, Halt, Log, Mark, Persist, Stage
+from p2pledger.engine.node.effects import Compute, Effect, Halt, Log, Persist, Stage
+from p2pledger.engine.node.effects import TraceMark as TraceMark
 from p2pledger.primitives.deferred import dataclass
 
 __all__ = [
@@ -50,7 +52,6 @@ __all__ = [
     "Identity",
     "IndexListens",
     "Log",
-    "Mark",
     "Persist",
     "ProbeWanted",
     "Received",
@@ -106,3 +107,6 @@ class SetTimer(Effect):
     """Send ``TimerFired`` at this time (milliseconds of the same clock as ``now_ms``); replaces the one before."""
 
     at_ms: int | None
+
+
+add_released_names(__name__)

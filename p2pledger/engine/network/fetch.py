@@ -1,7 +1,7 @@
 """Fetches missing batches and blocks by hash, from one peer at a time.
 
 The peers known to have an item (the hints) are asked first, then all others. A reply without the item, or silence for
-``_PATIENCE_MS``, moves on to the next peer. After all peers have failed more than once, the fetcher pauses, twice as
+``_TIMEOUT_MS``, moves on to the next peer. After all peers have failed more than once, the fetcher pauses, twice as
 long each time: the node that named the item may be withholding it. An item has at most one open request. It is dropped
 after many attempts, and must then be wanted again. The hash identifies the item, so a wrong answer cannot be mistaken
 for it.
@@ -13,14 +13,16 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
+
 __all__ = ["Fetcher", "Request"]
 
-_PATIENCE_MS: Final = 500
-_MOST_WANTED: Final = 8_192
-_PER_REQUEST: Final = 32
-_EAGER_TURNS: Final = 8
-_MOST_TURNS: Final = 256
-_MOST_DOUBLINGS: Final = 13
+_TIMEOUT_MS: Final = 500
+_MAX_WANTED: Final = 8_192
+_MAX_ITEMS_PER_REQUEST: Final = 32
+_EAGER_ATTEMPTS: Final = 8
+_MAX_ATTEMPTS: Final = 256
+_MAX_DOUBLINGS: Final = 13
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,14 +34,14 @@ class Request:
 
 
 @dataclass(slots=True)
-class _Wanted:
+class _WantedItem:
     hints: tuple[bytes, ...]
-    asked: bytes | None = None
+    requested_from: bytes | None = None
     due_ms: int = 0
-    turn: int = 0
+    attempt: int = 0
     round: int = 0
     """The number of times that all peers were asked without success."""
-    rested: int = 0
+    paused_at_attempt: int = 0
     """The number of the attempt before which the fetcher last paused for this item."""
 
 
@@ -49,8 +51,8 @@ class Fetcher:
     def __init__(self, is_needed: Callable[[bytes], bool] | None = None) -> None:
         """Create a fetcher. It drops an item once all peers have failed to send it and ``is_needed`` returns False."""
         self._is_needed = is_needed
-        self._wanted: dict[bytes, _Wanted] = {}
-        self.given_up = 0
+        self._wanted: dict[bytes, _WantedItem] = {}
+        self.abandoned_fetches = 0
         """The number of items dropped because too many were wanted, or because many attempts failed."""
 
     def __len__(self) -> int:
@@ -64,7 +66,7 @@ class Fetcher:
         """The time of the next request timeout."""
         return min((wanted.due_ms for wanted in self._wanted.values()), default=None)
 
-    def want(
+    def add_wanted(
         self,
         items: Iterable[bytes],
         hints: tuple[bytes, ...],
@@ -77,62 +79,65 @@ class Fetcher:
         for item in items:
             if item in self._wanted:
                 continue
-            if len(self._wanted) >= _MOST_WANTED:
+            if len(self._wanted) >= _MAX_WANTED:
                 # A Byzantine node may have invented the oldest; if not, it will be requested again.
                 del self._wanted[next(iter(self._wanted))]
-                self.given_up += 1
-            self._wanted[item] = _Wanted(hints, due_ms=due_ms(item, hints))
+                self.abandoned_fetches += 1
+            self._wanted[item] = _WantedItem(hints, due_ms=due_ms(item, hints))
 
-    def got(self, item: bytes) -> bool:
+    def mark_received(self, item: bytes) -> bool:
         """Record that an item has arrived. Return whether it was wanted."""
         return self._wanted.pop(item, None) is not None
 
-    def missing_at(self, peer: bytes, items: Iterable[bytes]) -> None:
+    def mark_missing_at(self, peer: bytes, items: Iterable[bytes]) -> None:
         """Record that a peer lacks these items, so that the next peer is asked at once."""
         for item in items:
             wanted = self._wanted.get(item)
-            if wanted is not None and wanted.asked == peer:
+            if wanted is not None and wanted.requested_from == peer:
                 wanted.due_ms = 0
 
-    def lost(self, peer: bytes) -> None:
+    def on_disconnect(self, peer: bytes) -> None:
         """Handle the end of a peer's session: the items requested from it become due for another peer at once."""
         for wanted in self._wanted.values():
-            if wanted.asked == peer:
+            if wanted.requested_from == peer:
                 wanted.due_ms = 0
 
-    def requests(self, peers: list[bytes], now_ms: int, max_wait_ms: int | None = None) -> list[Request]:
+    def due_requests(self, peers: list[bytes], now_ms: int, max_wait_ms: int | None = None) -> list[Request]:
         """Return the requests that are due. ``peers`` are the connected ones, in a fixed order.
 
         ``max_wait_ms`` shortens the wait for an answer.
         """
         if not peers:
             for wanted in self._wanted.values():
-                wanted.due_ms = now_ms + _PATIENCE_MS
+                wanted.due_ms = now_ms + _TIMEOUT_MS
             return []
         by_peer: dict[bytes, list[bytes]] = {}
         for item, wanted in list(self._wanted.items()):
             if wanted.due_ms > now_ms:
                 continue
-            if wanted.turn == _MOST_TURNS:
+            if wanted.attempt == _MAX_ATTEMPTS:
                 del self._wanted[item]
-                self.given_up += 1
+                self.abandoned_fetches += 1
                 continue
             order = [peer for peer in wanted.hints if peer in peers]
             order += [peer for peer in peers if peer not in order]
-            if wanted.turn >= max(_EAGER_TURNS, wanted.rested + len(order)):
+            if wanted.attempt >= max(_EAGER_ATTEMPTS, wanted.paused_at_attempt + len(order)):
                 if self._is_needed is not None and not self._is_needed(item):
                     del self._wanted[item]
                     continue
-                wanted.rested = wanted.turn
-                wanted.due_ms = now_ms + (_PATIENCE_MS << min(wanted.round, _MOST_DOUBLINGS))
+                wanted.paused_at_attempt = wanted.attempt
+                wanted.due_ms = now_ms + (_TIMEOUT_MS << min(wanted.round, _MAX_DOUBLINGS))
                 wanted.round += 1
                 continue
-            wanted.asked = order[wanted.turn % len(order)]
-            wanted.turn += 1
-            wanted.due_ms = now_ms + min(max_wait_ms or _PATIENCE_MS, _PATIENCE_MS)
-            by_peer.setdefault(wanted.asked, []).append(item)
+            wanted.requested_from = order[wanted.attempt % len(order)]
+            wanted.attempt += 1
+            wanted.due_ms = now_ms + min(max_wait_ms or _TIMEOUT_MS, _TIMEOUT_MS)
+            by_peer.setdefault(wanted.requested_from, []).append(item)
         requests = []
         for peer, asked in by_peer.items():
-            for at in range(0, len(asked), _PER_REQUEST):
-                requests.append(Request(peer, tuple(asked[at : at + _PER_REQUEST])))
+            for at in range(0, len(asked), _MAX_ITEMS_PER_REQUEST):
+                requests.append(Request(peer, tuple(asked[at : at + _MAX_ITEMS_PER_REQUEST])))
         return requests
+
+
+add_released_names(__name__)

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.messages import MAX_MESSAGE_BYTES
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["HANDSHAKE_LIMIT_BYTES", "HEADER_BYTES", "MESSAGE_LIMIT_BYTES", "FrameReader", "frame"]
+__all__ = ["HANDSHAKE_LIMIT_BYTES", "HEADER_BYTES", "MESSAGE_LIMIT_BYTES", "FrameReader"]
 
 HEADER_BYTES: Final = 4
 HANDSHAKE_LIMIT_BYTES: Final = 4_096
@@ -20,7 +21,7 @@ MESSAGE_LIMIT_BYTES: Final = MAX_MESSAGE_BYTES
 """The largest payload after the handshake."""
 
 
-def frame(payload: bytes) -> bytes:
+def encode_frame(payload: bytes) -> bytes:
     """Return the frame for a payload. Raises ValueError if the payload is empty or too large."""
     if not 0 < len(payload) <= MESSAGE_LIMIT_BYTES:
         raise ValueError(f"a frame's payload must have 1 to {MESSAGE_LIMIT_BYTES} bytes, not {len(payload)}")
@@ -89,3 +90,6 @@ class FrameReader:
         while (payload := self.next_payload()) is not None:
             payloads.append(payload)
         return payloads
+
+
+add_released_names(__name__)

@@ -18,8 +18,8 @@ node's own clock is used, so a confirmation that waited in a socket while the pr
 A validator with sessions to all others believes each witness about itself only. Any other node may have no session with
 most witnesses. It also believes what its neighbours have heard, and makes them probe in turn.
 
-Nodes probe only on demand: for ``KEEP_MS`` after a read, or once for each ``ProbeWanted``. A peer of wire version 1 is
-sent the query ``status`` instead.
+Nodes probe only on demand: for ``KEEP_ACTIVE_MS`` after a read, or once for each ``ProbeWanted``. A peer of wire
+version 1 is sent the query ``status`` instead.
 """
 
 from __future__ import annotations
@@ -29,10 +29,11 @@ from collections.abc import Mapping
 from math import inf
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
-from p2pledger.engine.node.archive import if_intact
+from p2pledger.engine.node.archive import read_if_intact
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import MAX_WITNESSES, Answer, Confirmation, Probe, Query
 from p2pledger.primitives.codec import U64_MAX
@@ -40,7 +41,7 @@ from p2pledger.primitives.errors import PeerFault
 
 MAX_AGE_MS: Final = 5_000
 """The greatest age of a quorum's confirmation with which a node is current."""
-KEEP_MS: Final = 30_000
+KEEP_ACTIVE_MS: Final = 30_000
 """How long after a read the node keeps confirming that it is up to date, so that the next read need not wait."""
 PROBING_WIRE_VERSION: Final = 2
 _RENEW_MS: Final = 2_000
@@ -49,7 +50,7 @@ _MIN_RETRY_MS: Final = 100
 _MAX_RETRY_MS: Final = 1_000
 _MAX_HOPS: Final = 16
 _RECENT_BLOCKS: Final = 64
-_STATUS_REQUESTS: Final = 2**62
+_STATUS_REQUEST_OFFSET: Final = 2**62
 """The offset added to a probe's time to form the request number of the ``status`` query that replaces the probe."""
 
 _Claim = tuple[int, dict[bytes, int]]
@@ -72,13 +73,13 @@ class Freshness(PeerProtocol):
 
         It is weaker than ``confirmed_ms``, because it is reliable only if no confirming witness lies.
         """
-        self._levels: dict[bytes, int] = {}
+        self._confirmation_times: dict[bytes, int] = {}
         """For each witness key, the latest time as of which that witness has confirmed this node's final height."""
         self._claims: dict[bytes, list[_Claim]] = {}
         """For each sender, the oldest and the newest of its claims whose heights this node has not reached yet."""
-        self._wanted_until_ms: float = -inf
+        self._active_until_ms: float = -inf
         self._probed_ms: float = -inf
-        self._trying_since_ms = 0
+        self._probing_since_ms = 0
         self._resumed_ms: float = -inf
         founders = [seat.key for seat in host.genesis.validators]
         self._producers = deque((founders[at % len(founders)] for at in range(_RECENT_BLOCKS)), _RECENT_BLOCKS)
@@ -93,57 +94,57 @@ class Freshness(PeerProtocol):
         """Return the age of the newest confirmation by a quorum; None if there was none since the start."""
         return None if self.confirmed_ms == -inf else max(0, now_ms - int(self.confirmed_ms))
 
-    def reason(self, now_ms: int, max_age_ms: int = MAX_AGE_MS) -> str:
+    def stale_reason(self, now_ms: int, max_age_ms: int = MAX_AGE_MS) -> str:
         """Return why the node is not current: ``behind``, ``unseated`` or ``cut_off``. Empty if it is current."""
         if now_ms - self.confirmed_ms <= max_age_ms:
             return ""
-        weights, quorum = self._witnesses()
-        if _time_of(self._heard(), weights, quorum) >= max(now_ms - max_age_ms, self._resumed_ms):
+        weights, quorum = self._witness_weights()
+        if _quorum_time_ms(self._last_response_times(), weights, quorum) >= max(now_ms - max_age_ms, self._resumed_ms):
             return "behind"
         is_unseated = self._has_seats and not self._node.is_read_only and self._own_key not in weights
         return "unseated" if is_unseated else "cut_off"
 
-    def silent(self, now_ms: int, max_age_ms: int = MAX_AGE_MS) -> frozenset[bytes]:
+    def silent_witnesses(self, now_ms: int, max_age_ms: int = MAX_AGE_MS) -> frozenset[bytes]:
         """Return the other witnesses that have answered no probe of the last ``max_age_ms``."""
-        heard = self._heard()
-        others = self._witnesses()[0].keys() - {self._own_key}
+        heard = self._last_response_times()
+        others = self._witness_weights()[0].keys() - {self._own_key}
         return frozenset(key for key in others if now_ms - heard.get(key, -inf) > max_age_ms)
 
-    def failing_ms(self, now_ms: int) -> int:
+    def unconfirmed_for_ms(self, now_ms: int) -> int:
         """Return for how long the node has been probing without a new confirmation."""
-        return now_ms - self._trying_since_ms if self._is_trying(now_ms) else 0
+        return now_ms - self._probing_since_ms if self._is_probing(now_ms) else 0
 
-    def _is_trying(self, now_ms: int) -> bool:
+    def _is_probing(self, now_ms: int) -> bool:
         """Return whether the node has been probing lately. A pause without probes does not count as a failure."""
-        return self.confirmed_ms < self._trying_since_ms and now_ms - self._probed_ms <= 2 * _MAX_RETRY_MS
+        return self.confirmed_ms < self._probing_since_ms and now_ms - self._probed_ms <= 2 * _MAX_RETRY_MS
 
-    def _heard(self) -> dict[bytes, int]:
-        heard = dict(self._levels)
+    def _last_response_times(self) -> dict[bytes, int]:
+        heard = dict(self._confirmation_times)
         for claims in self._claims.values():
             for _, times in claims:
-                _merge(heard, times)
+                _merge_newest_times(heard, times)
         return heard
 
-    def _witnesses(self) -> tuple[Mapping[bytes, int], int]:
+    def _witness_weights(self) -> tuple[Mapping[bytes, int], int]:
         """Return the weight of each witness, and the weight of a quorum."""
         node = self._node
         if self._has_seats:
             return {seat.key: seat.weight for seat in node.validators.members}, node.validators.quorum
         for height in range(max(self._producers_height, node.final_height - _RECENT_BLOCKS), node.final_height):
-            if (data := if_intact(node.archive.final_block, height + 1)) is not None:
+            if (data := read_if_intact(node.archive.final_block, height + 1)) is not None:
                 self._producers.append(Block.decode(data).header.proposer)
         self._producers_height = node.final_height
         return Counter(self._producers), _RECENT_BLOCKS // 2 + 1
 
     # --- probing ------------------------------------------------------------------------------------------------------
 
-    def want(self) -> None:
-        """Keep the node confirmed for ``KEEP_MS`` from now."""
-        self._wanted_until_ms = self._host.now_ms + KEEP_MS
+    def keep_active(self) -> None:
+        """Keep the node confirmed for ``KEEP_ACTIVE_MS`` from now."""
+        self._active_until_ms = self._host.now_ms + KEEP_ACTIVE_MS
         if self.due_ms is None:
-            self._host.has_news = True
+            self._host.is_dirty = True
 
-    def doubt(self) -> None:
+    def invalidate(self) -> None:
         """Require a new confirmation: the machine may have slept, and the steady clock does not count that time."""
         self._resumed_ms = now_ms = self._host.now_ms
         self.confirmed_ms = min(self.confirmed_ms, now_ms - MAX_AGE_MS - 1)
@@ -153,9 +154,9 @@ class Freshness(PeerProtocol):
         """Count the claims that the final height has reached, and probe if that is due."""
         now_ms = self._host.now_ms
         if self._claims:
-            self._count()
+            self._count_reached_claims()
         self.due_ms = None
-        if now_ms >= self._wanted_until_ms:
+        if now_ms >= self._active_until_ms:
             return
         if now_ms >= self._next_probe_ms():
             self.probe()
@@ -163,17 +164,17 @@ class Freshness(PeerProtocol):
 
     def _next_probe_ms(self) -> float:
         # The retries are quick at first, because news travels one hop with each of them.
-        is_new = self._probed_ms - self._trying_since_ms < _RENEW_MS
+        is_new = self._probed_ms - self._probing_since_ms < _RENEW_MS
         return max(self.confirmed_ms + _RENEW_MS, self._probed_ms + (_MIN_RETRY_MS if is_new else _MAX_RETRY_MS))
 
     def probe(self, hops: int = _MAX_HOPS) -> None:
         """Ask the peers once. A peer that owes an answer is asked again after a second."""
         host, now_ms = self._host, self._host.now_ms
-        if not self._is_trying(now_ms):
-            self._trying_since_ms = now_ms
+        if not self._is_probing(now_ms):
+            self._probing_since_ms = now_ms
         self._probed_ms = now_ms
-        weights, is_direct = self._witnesses()[0], self._is_direct
-        self._levels = {key: time_ms for key, time_ms in self._levels.items() if key in weights}
+        weights, is_direct = self._witness_weights()[0], self._expects_full_mesh
+        self._confirmation_times = {key: time_ms for key, time_ms in self._confirmation_times.items() if key in weights}
         for key, session in host.nodes.items():
             if (is_direct and key not in weights) or now_ms < session.probe_due_ms:
                 continue
@@ -181,95 +182,103 @@ class Freshness(PeerProtocol):
             if session.identity.wire_version >= PROBING_WIRE_VERSION:
                 host.send(session, Probe(now_ms, 0 if is_direct else hops))
             else:
-                host.send(session, Query(_STATUS_REQUESTS + now_ms, "status", ()))
-        self._note(self._own_key, self._own_claim(), {self._own_key: now_ms})
+                host.send(session, Query(_STATUS_REQUEST_OFFSET + now_ms, "status", ()))
+        self._record_claim(self._own_key, self._own_claimed_height(), {self._own_key: now_ms})
 
     @property
-    def _is_direct(self) -> bool:
+    def _expects_full_mesh(self) -> bool:
         """Whether this node should have a session with every witness."""
-        is_seated = self._has_seats and self._node.validators.signer_of(self._own_key) is not None
+        is_seated = self._has_seats and self._node.validators.signer_index(self._own_key) is not None
         return is_seated and not self._host.is_relaying
 
-    def _own_claim(self) -> int:
+    def _own_claimed_height(self) -> int:
         node = self._node
         if node.genesis.engine != "simplex":
             return node.final_height
         if node.pending_restart is not None:
             return node.genesis.restarts[-1].header.height
         # A validator votes to finalise a block that it has not seen, and then does not know its height.
-        return U64_MAX if node.simplex.lacks_blocks else max(node.tip.block.height, node.final_height)
+        return U64_MAX if node.simplex.has_missing_blocks else max(node.tip.block.height, node.final_height)
 
     # --- messages -----------------------------------------------------------------------------------------------------
 
-    def probed(self, session: PeerSession, probe: Probe) -> None:
+    def on_probe(self, session: PeerSession, probe: Probe) -> None:
         host, now_ms = self._host, self._host.now_ms
-        if not host.may_ask(session, 1 + len(self._levels) // 16 if probe.hops else 1):
+        if not host.allow_request(session, 1 + len(self._confirmation_times) // 16 if probe.hops else 1):
             return
         others: list[tuple[bytes, int]] = []
         if probe.hops:
-            others = [(key, now_ms - time_ms) for key, time_ms in self._levels.items() if key != self._own_key]
-        claim = self._own_claim()
+            others = [
+                (key, now_ms - time_ms) for key, time_ms in self._confirmation_times.items() if key != self._own_key
+            ]
+        claim = self._own_claimed_height()
         host.send(session, Confirmation(probe.sent_ms, self._node.final_height, claim, tuple(others[:MAX_WITNESSES])))
         if probe.hops and now_ms >= self._probed_ms + _MIN_RETRY_MS // 2:
             self.probe(min(probe.hops, _MAX_HOPS) - 1)
 
-    def confirmed(self, session: PeerSession, message: Confirmation) -> None:
+    def on_confirmation(self, session: PeerSession, message: Confirmation) -> None:
         if message.sent_ms > self._probed_ms:
             raise PeerFault("the peer confirmed a freshness probe that this node never sent", code="unasked")
         session.probe_due_ms = 0
         session.final_height = max(session.final_height, message.final_height)
-        times = {} if self._is_direct else {key: message.sent_ms - age_ms for key, age_ms in message.others}
-        self._note(session.key, message.height, times | {session.key: message.sent_ms})
+        times = {} if self._expects_full_mesh else {key: message.sent_ms - age_ms for key, age_ms in message.others}
+        self._record_claim(session.key, message.height, times | {session.key: message.sent_ms})
 
-    def takes(self, session: PeerSession, answer: Answer) -> bool:
+    def try_handle_answer(self, session: PeerSession, answer: Answer) -> bool:
         """Return whether this answers a ``status`` query sent in place of a probe.
 
         If so, count it as a confirmation.
         """
-        if answer.request < _STATUS_REQUESTS:
+        if answer.request < _STATUS_REQUEST_OFFSET:
             return False
         match answer.code, answer.result:
             case "", (_, int(height), *_) if height >= 0:
-                self.confirmed(session, Confirmation(answer.request - _STATUS_REQUESTS, height, height, ()))
+                self.on_confirmation(session, Confirmation(answer.request - _STATUS_REQUEST_OFFSET, height, height, ()))
         return True
 
     def on_disconnect(self, session: PeerSession) -> None:
         self._claims.pop(session.key, None)
 
-    def _note(self, sender: bytes, height: int, times: dict[bytes, int]) -> None:
+    def _record_claim(self, sender: bytes, height: int, times: dict[bytes, int]) -> None:
         """Record a sender's claim.
 
         Keep its oldest claim too, since under load a node may never reach the newest in time.
         """
         earlier = [claim for claim in self._claims.get(sender, ())[:1] if claim[0] < height]
         self._claims[sender] = [*earlier, (height, times)]
-        self._count()
+        self._count_reached_claims()
 
-    def _count(self) -> None:
+    def _count_reached_claims(self) -> None:
         final_height = self._node.final_height
         reached = [claims for claims in self._claims.values() if claims[0][0] <= final_height]
         if not reached:
             return
-        weights, quorum = self._witnesses()
+        weights, quorum = self._witness_weights()
         for claims in reached:
             while claims and claims[0][0] <= final_height:
-                _merge(self._levels, {key: time_ms for key, time_ms in claims.pop(0)[1].items() if key in weights})
+                _merge_newest_times(
+                    self._confirmation_times,
+                    {key: time_ms for key, time_ms in claims.pop(0)[1].items() if key in weights},
+                )
         self._claims = {sender: claims for sender, claims in self._claims.items() if claims}
-        levels = {key: time_ms for key, time_ms in self._levels.items() if time_ms >= self._resumed_ms}
-        self.confirmed_ms = max(self.confirmed_ms, _time_of(levels, weights, quorum))
+        levels = {key: time_ms for key, time_ms in self._confirmation_times.items() if time_ms >= self._resumed_ms}
+        self.confirmed_ms = max(self.confirmed_ms, _quorum_time_ms(levels, weights, quorum))
         blocking = min(quorum, sum(weights.values()) - quorum + 1) if self._has_seats else quorum
-        self.unopposed_ms = max(self.unopposed_ms, _time_of(levels, weights, blocking))
+        self.unopposed_ms = max(self.unopposed_ms, _quorum_time_ms(levels, weights, blocking))
 
 
-def _merge(newest: dict[bytes, int], times: Mapping[bytes, int]) -> None:
+def _merge_newest_times(newest: dict[bytes, int], times: Mapping[bytes, int]) -> None:
     for key, time_ms in times.items():
         newest[key] = max(time_ms, newest.get(key, time_ms))
 
 
-def _time_of(times: Mapping[bytes, int], weights: Mapping[bytes, int], needed: int) -> float:
+def _quorum_time_ms(times: Mapping[bytes, int], weights: Mapping[bytes, int], needed: int) -> float:
     """Return the latest time such that the witnesses with that time or a later one have the ``needed`` weight."""
     for key in sorted(times, key=times.__getitem__, reverse=True):
         needed -= weights.get(key, 0)
         if needed <= 0:
             return times[key]
     return -inf
+
+
+add_released_names(__name__)

@@ -13,81 +13,82 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.network.block_exchange import Host, Talk
+from p2pledger.engine.network.block_exchange import BlockExchange, Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.sync import credible_height
 from p2pledger.engine.node.effects import Halt, Log, Persist
 from p2pledger.primitives.chain.messages import Answer, Query
-from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.chain.records import ValidatorProofRecord
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.storage import StorageAnswer, TurnsAnswer
 
-__all__ = ["Gaps"]
+__all__: list[str] = []
 
-_LOOK_MS: Final = 1_000
-_LOOKS_TO_STOP: Final = 8
+_POLL_INTERVAL_MS: Final = 1_000
+_POLLS_BEFORE_STOP: Final = 8
 """Consecutive checks that must find the next block pruned everywhere. An archive has that long to connect."""
-_LOOKS_TO_REPEAT: Final = 60
+_POLLS_BETWEEN_WARNINGS: Final = 60
 """The checks after which a node that keeps running repeats the warning."""
-_STORAGE: Final = 1
+_STORAGE_REQUEST_ID: Final = 1
 """The request number of ``storage`` queries. A ``turns`` query uses its epoch as the number, which is at least 2."""
 
 
-class Gaps(PeerProtocol):
+class HistoryGaps(PeerProtocol):
     """Looks for missing blocks and proofs once a second while any are missing, and is idle otherwise."""
 
     due_ms: int | None = None
 
-    def __init__(self, host: Host, talk: Talk) -> None:
-        self._host, self._node, self._talk = host, host.node, talk
+    def __init__(self, host: Host, talk: BlockExchange) -> None:
+        self._host, self._node, self._block_exchange = host, host.node, talk
         self._height = 0
-        self._hopeless = 0
-        self._asked_for_turns: set[tuple[int, int]] = set()
+        self._failed_polls = 0
+        self._proof_requests: set[tuple[int, int]] = set()
         """The requests already sent for the missing validator-set proof, as (session number, epoch)."""
 
     def poll(self) -> None:
         host = self._host
-        if not self._node.retention.keeps_turns or (self.due_ms is not None and host.now_ms < self.due_ms):
+        if not self._node.retention.keeps_validator_proofs or (self.due_ms is not None and host.now_ms < self.due_ms):
             return
-        height = self._talk.own_height
+        height = self._block_exchange.own_height
         ahead = [session for session in host.nodes.values() if session.final_height > height]
         if ahead and self.due_ms is not None and height == self._height:
-            self._look_for_blocks(ahead, height + 1)
+            self._check_block_availability(ahead, height + 1)
         else:
-            self._hopeless = 0
-        is_asking = self._ask_for_turns()
-        self.due_ms = host.now_ms + _LOOK_MS if ahead or is_asking or height != self._height else None
+            self._failed_polls = 0
+        is_asking = self._request_validator_proofs()
+        self.due_ms = host.now_ms + _POLL_INTERVAL_MS if ahead or is_asking or height != self._height else None
         self._height = height
 
     look = poll  # its earlier name
 
-    def take(self, session: PeerSession, answer: Answer) -> None:
+    def on_answer(self, session: PeerSession, answer: Answer) -> None:
         """Handle a peer's answer. Raises PeerFault if it was not requested, or has an invalid validator-set proof."""
         if answer.request not in session.questions:
             raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
         session.questions.remove(answer.request)
         if answer.code:
             return
-        if answer.request == _STORAGE:
+        if answer.request == _STORAGE_REQUEST_ID:
             session.first_height = StorageAnswer.read(Fields(answer.result, what="storage", count=3)).first_height
             return
         turns = TurnsAnswer.read(Fields(answer.result, what="turns", count=1)).turns
         node, known = self._node, answer.request - 1
         chain = ValidatorChain(node.genesis, [node.epochs.validators(node.final_version, known)], known)
         for data in turns:
-            chain.add(Turn.decode(data))
-            self._host.put(Persist((TurnRecord(chain.epoch, data),)))
+            chain.add_proof(ValidatorSetProof.decode(data))
+            self._host.emit(Persist((ValidatorProofRecord(chain.epoch, data),)))
 
-    def _ask(self, session: PeerSession, query: Query) -> None:
+    def _send_query(self, session: PeerSession, query: Query) -> None:
         if query.request not in session.questions:
             session.questions.add(query.request)
             self._host.send(session, query)
 
-    def _ask_for_turns(self) -> bool:
+    def _request_validator_proofs(self) -> bool:
         """Request the next missing validator-set proof from a peer that was not asked yet.
 
         Return whether one was asked.
@@ -96,20 +97,20 @@ class Gaps(PeerProtocol):
         if epoch > self._node.final_block.header.epoch:
             return False
         questions = {(session.number, epoch): session for session in self._host.nodes.values()}
-        self._asked_for_turns.intersection_update(questions)
+        self._proof_requests.intersection_update(questions)
         for question, session in questions.items():
-            if question not in self._asked_for_turns:
-                self._asked_for_turns.add(question)
-                self._ask(session, Query(epoch, "turns", (epoch, 0)))
+            if question not in self._proof_requests:
+                self._proof_requests.add(question)
+                self._send_query(session, Query(epoch, "turns", (epoch, 0)))
                 return True
         return False
 
-    def _look_for_blocks(self, ahead: list[PeerSession], wanted: int) -> None:
+    def _check_block_availability(self, ahead: list[PeerSession], wanted: int) -> None:
         host, node = self._host, self._node
         hopeful = [session for session in ahead if session.first_height <= wanted]
         for session in hopeful:
-            self._ask(session, Query(_STORAGE, "storage", ()))
-        self._hopeless = 0 if hopeful else self._hopeless + 1
+            self._send_query(session, Query(_STORAGE_REQUEST_ID, "storage", ()))
+        self._failed_polls = 0 if hopeful else self._failed_polls + 1
         if hopeful:
             return
         kept = ", ".join(f"{each.identity.name} from height {each.first_height}" for each in ahead[:8])
@@ -118,9 +119,12 @@ class Gaps(PeerProtocol):
         )
         if node.genesis.engine == "simplex":
             sentence += ", or move chain.db away (never votes.db) and set from_snapshot in config.json"
-        if self._hopeless % _LOOKS_TO_REPEAT == 1:
-            host.put(Log("error", "blocks_pruned", (("height", wanted), ("sentence", sentence))))
+        if self._failed_polls % _POLLS_BETWEEN_WARNINGS == 1:
+            host.emit(Log("error", "blocks_pruned", (("height", wanted), ("sentence", sentence))))
         is_new = wanted == 1 and len(ahead) == len(host.nodes) and not node.is_validator(node.keypair.public_key)
         is_credible = credible_height(node.validators, host.nodes, is_relaying=False) >= wanted
-        if self._hopeless >= _LOOKS_TO_STOP and (is_new or is_credible):
-            host.put(Halt("blocks_pruned", sentence))
+        if self._failed_polls >= _POLLS_BEFORE_STOP and (is_new or is_credible):
+            host.emit(Halt("blocks_pruned", sentence))
+
+
+add_released_names(__name__)

@@ -30,6 +30,7 @@ from collections.abc import Callable
 from hashlib import sha256
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES
 from p2pledger.primitives.codec import Fields, decode, encode
@@ -44,7 +45,6 @@ __all__ = [
     "Admission",
     "Handshake",
     "Hello",
-    "LocalEnd",
     "Refuse",
     "Refused",
     "decode_handshake",
@@ -55,8 +55,8 @@ WIRE_VERSIONS: Final = (3, 2, 1)
 """The supported wire versions, the preferred one first."""
 _MAX_WIRE_VERSIONS: Final = 32
 _MAX_NAME_BYTES: Final = 64
-_MAX_SENTENCE_BYTES: Final = 512
-_CODE: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
+_MAX_REFUSAL_TEXT_BYTES: Final = 512
+_CODE_PATTERN: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 
 Admission = Callable[[Identity], tuple[str, str] | None]
 """Returns None to admit a peer, else the code and message of a refusal. It is called after the signature check."""
@@ -111,7 +111,7 @@ class Refuse:
     sentence: str
 
     def encode(self) -> bytes:
-        sentence = self.sentence.encode()[:_MAX_SENTENCE_BYTES].decode(errors="ignore")
+        sentence = self.sentence.encode()[:_MAX_REFUSAL_TEXT_BYTES].decode(errors="ignore")
         return encode((3, self.refusal_code, sentence))
 
 
@@ -134,18 +134,18 @@ def decode_handshake(payload: bytes) -> Hello | Accept | Refuse:
             fields.integer("role"),
             fields.text("name", most=_MAX_NAME_BYTES),
             fields.binary("signature", 64),
-            None if kind == 1 else _delegation(network_id, fields),
+            None if kind == 1 else _decode_delegation(network_id, fields),
         )
     if kind == 2:
         return Accept(Fields(values, what="accept", count=2, version=2).integer("wire_version"))
     fields = Fields(values, what="refuse", count=3, version=3)
-    code, sentence = fields.text("code", most=64), fields.text("sentence", most=_MAX_SENTENCE_BYTES)
-    if not _CODE.fullmatch(code):
+    code, sentence = fields.text("code", most=64), fields.text("sentence", most=_MAX_REFUSAL_TEXT_BYTES)
+    if not _CODE_PATTERN.fullmatch(code):
         raise PeerFault("the handshake's refuse message has an invalid code", code="malformed")
     return Refuse(code, sentence)
 
 
-def _delegation(network_id: bytes, fields: Fields) -> Delegation:
+def _decode_delegation(network_id: bytes, fields: Fields) -> Delegation:
     key, expires_ms = fields.binary("session_key", 32), fields.integer("expires_ms")
     return Delegation(network_id, key, expires_ms, fields.binary("delegation", 64))
 
@@ -157,7 +157,7 @@ def hello_message(genesis_hash: bytes, role: int, own_certificate: bytes, peer_c
 
 
 @dataclass(frozen=True, slots=True)
-class LocalEnd:
+class LocalIdentity:
     """The identity that this end sends in every ``hello``. ``role`` is VALIDATOR, OBSERVER or CLIENT."""
 
     genesis_hash: bytes
@@ -174,8 +174,8 @@ class Handshake:
     """One side of a handshake, without I/O.
 
     Send ``hello()``. Pass each incoming payload to ``receive`` and send its result, until ``identity`` is set. On
-    PeerFault this side refuses, and should send ``refusal``. Refused means that the other side refused. ``claimed`` is
-    the other end's unverified identity, for the log.
+    PeerFault this side refuses, and should send ``encode_refusal``. Refused means that the other side refused.
+    ``claimed`` is the other end's unverified identity, for the log.
     """
 
     __slots__ = (
@@ -184,7 +184,7 @@ class Handshake:
         "_expected_key",
         "_local",
         "_peer_certificate",
-        "_proved",
+        "_proved_identity",
         "_session_key",
         "_unix_ms",
         "claimed",
@@ -193,7 +193,7 @@ class Handshake:
 
     def __init__(
         self,
-        local: LocalEnd,
+        local: LocalIdentity,
         *,
         certificate: bytes,
         peer_certificate: bytes,
@@ -213,7 +213,7 @@ class Handshake:
         self._peer_certificate = peer_certificate
         self._admit = admit
         self._expected_key = expected_key
-        self._proved: Identity | None = None
+        self._proved_identity: Identity | None = None
         self.claimed: Hello | None = None
         self.identity: Identity | None = None
 
@@ -236,14 +236,14 @@ class Handshake:
         """Handle a payload, and return the answer to send, if any."""
         assert self.identity is None, "the handshake is over"
         message = decode_handshake(payload)
-        if self._proved is None:
+        if self._proved_identity is None:
             if isinstance(message, Refuse):
                 raise Refused(message.sentence, code=message.refusal_code)
             if not isinstance(message, Hello):
                 raise PeerFault("the handshake must begin with a hello message", code="malformed")
             self.claimed = message
-            version = self._check(message)
-            self._proved = Identity(message.node_key, message.role, message.name, version)
+            version = self._check_hello(message)
+            self._proved_identity = Identity(message.node_key, message.role, message.name, version)
             return Accept(version).encode()
         match message:
             case Refuse(code, sentence):
@@ -254,12 +254,12 @@ class Handshake:
                         f"the accept message of the handshake names the unsupported wire version {version}",
                         code="unknown_wire_version",
                     )
-                self.identity = self._proved
+                self.identity = self._proved_identity
                 return None
             case _:
                 raise PeerFault("the other end sent its hello message twice", code="malformed")
 
-    def _check(self, hello: Hello) -> int:
+    def _check_hello(self, hello: Hello) -> int:
         """Validate the other end's ``hello``, and return the wire version to use."""
         local = self._local
         if hello.role not in (VALIDATOR, OBSERVER, CLIENT):
@@ -313,6 +313,9 @@ class Handshake:
         return delegation.session_key
 
     @staticmethod
-    def refusal(fault: PeerFault) -> bytes:
+    def encode_refusal(fault: PeerFault) -> bytes:
         """Return the handshake message that tells the other end why it is refused."""
         return Refuse(fault.code, fault.what).encode()
+
+
+add_released_names(__name__)

@@ -26,7 +26,7 @@ from p2pledger.primitives.keys import verify
 
 LAST_VOTE: Final = "last_vote"
 """The name of the query for a validator's last vote. It has no arguments: a node may ask only for its own votes."""
-REQUEST: Final = 0
+REQUEST_ID: Final = 0
 """The query's request number, which ``gaps.py`` does not use."""
 LATER_VOTE_KNOWN: Final = "later_vote_known"
 _WAIT_AFTER_QUORUM_MS: Final = 300
@@ -35,7 +35,7 @@ _WAIT_AFTER_ANY_MS: Final = 3_000
 
 Votes may be relayed, so the node need not have sessions with a quorum.
 """
-_MAX_REMEMBERED: Final = 2_048
+_MAX_DEPARTED_VOTES: Final = 2_048
 _MAX_VOTES: Final = 8
 
 
@@ -46,77 +46,79 @@ class LastVotes(PeerProtocol):
 
     def __init__(self, host: Host, recovery: Recovery, voted_view: int | None) -> None:
         self._host, self._node = host, host.node
-        self._departed: dict[bytes, Vote] = {}
+        self._departed_votes: dict[bytes, Vote] = {}
         self._voted_view = voted_view or 0
         self._final_view = self._node.final_block.header.view
-        self._logged = {(vote.epoch, vote.view, vote.kind, vote.block) for vote in map(Vote.decode, recovery.votes)}
+        self._logged_votes = {
+            (vote.epoch, vote.view, vote.kind, vote.block) for vote in map(Vote.decode, recovery.votes)
+        }
         self._answered: set[bytes] = set()
         self.is_log_incomplete = False
-        self.is_asking = voted_view is not None and recovery.may_vote
-        if self.is_asking:
+        self.is_querying = voted_view is not None and recovery.may_vote
+        if self.is_querying:
             self._node.withhold_votes()
 
     def on_connect(self, session: PeerSession) -> None:
-        if self.is_asking:
-            session.questions.add(REQUEST)
-            self._host.send(session, Query(REQUEST, LAST_VOTE, ()))
+        if self.is_querying:
+            session.questions.add(REQUEST_ID)
+            self._host.send(session, Query(REQUEST_ID, LAST_VOTE, ()))
 
     def on_disconnect(self, session: PeerSession) -> None:
         if self._node.is_validator(session.key) and (votes := self._votes_of(session)):
-            self._departed.pop(session.key, None)
-            self._departed[session.key] = max(votes, key=lambda vote: (vote.view, vote.kind))
-            if len(self._departed) > _MAX_REMEMBERED:
-                del self._departed[next(iter(self._departed))]
+            self._departed_votes.pop(session.key, None)
+            self._departed_votes[session.key] = max(votes, key=lambda vote: (vote.view, vote.kind))
+            if len(self._departed_votes) > _MAX_DEPARTED_VOTES:
+                del self._departed_votes[next(iter(self._departed_votes))]
 
     def answer(self, session: PeerSession, query: Query) -> Answer:
         return Answer(query.request, "", (tuple(vote.encode() for vote in self._votes_of(session)[:_MAX_VOTES]),))
 
     def _votes_of(self, session: PeerSession) -> list[Vote]:
         """Return the newest known votes of a session's validator. They are unverified; the requester checks them."""
-        votes = [vote for vote in (session.last_vote, self._departed.get(session.key)) if vote is not None]
+        votes = [vote for vote in (session.last_vote, self._departed_votes.get(session.key)) if vote is not None]
         validators = self._node.validators
-        signer = validators.signer_of(session.key)
+        signer = validators.signer_index(session.key)
         for each in self._node.newest_certificates():
             if signer is not None and each.epoch == validators.epoch and signer in each.signers:
                 votes.append(Vote(each.epoch, each.view, each.kind, each.block, signer, dict(each.signatures)[signer]))
         return votes
 
-    def take(self, session: PeerSession, answer: Answer) -> None:
+    def on_answer(self, session: PeerSession, answer: Answer) -> None:
         """Handle a peer's answer.
 
         Raises PeerFault if it is malformed or unrequested. An older release sends an error code.
         """
-        if REQUEST not in session.questions:
+        if REQUEST_ID not in session.questions:
             raise PeerFault("the peer sent an unrequested answer", code="wrong_role")
-        session.questions.remove(REQUEST)
-        if not self.is_asking:
+        session.questions.remove(REQUEST_ID)
+        if not self.is_querying:
             return
         self._answered.add(session.key)
         told = () if answer.code else Fields(answer.result, what=LAST_VOTE, count=1).binaries("votes", most=_MAX_VOTES)
         for vote in map(Vote.decode, told):
             message = vote.message(self._host.genesis.network_id)
-            if self._is_missing(vote) and verify(self._node.keypair.public_key, vote.signature, message):
+            if self._is_missing_from_log(vote) and verify(self._node.keypair.public_key, vote.signature, message):
                 self.is_log_incomplete = True
-                self.is_asking, self.due_ms = False, None
+                self.is_querying, self.due_ms = False, None
                 sentence = (
                     f"{session.identity.name} has a vote of this key in view {vote.view} that the vote log lacks: this "
                     "node only observes. Give it a new key with: p2pledger node rekey"
                 )
-                self._host.put(Log("error", LATER_VOTE_KNOWN, (("vote", vote.encode().hex()), ("sentence", sentence))))
+                self._host.emit(Log("error", LATER_VOTE_KNOWN, (("vote", vote.encode().hex()), ("sentence", sentence))))
                 return
 
-    def _is_missing(self, vote: Vote) -> bool:
+    def _is_missing_from_log(self, vote: Vote) -> bool:
         """Return whether the vote log lacks this vote.
 
         Votes up to the final block's view are not compared one by one. Such a vote counts as missing only if its view
         is above the log's highest.
         """
-        is_logged = (vote.epoch, vote.view, vote.kind, vote.block) in self._logged
+        is_logged = (vote.epoch, vote.view, vote.kind, vote.block) in self._logged_votes
         return not is_logged and (vote.view > self._voted_view or vote.view > self._final_view)
 
     def poll(self) -> None:
         """Let the node vote once it has waited long enough."""
-        if not self.is_asking:
+        if not self.is_querying:
             return
         validators, now_ms = self._node.validators, self._host.now_ms
         heard = self._answered | {self._node.keypair.public_key}
@@ -125,5 +127,5 @@ class LastVotes(PeerProtocol):
             due_ms = now_ms + (_WAIT_AFTER_QUORUM_MS if weight >= validators.quorum else _WAIT_AFTER_ANY_MS)
             self.due_ms = due_ms if self.due_ms is None else min(due_ms, self.due_ms)
         if weight == validators.total_weight or (self.due_ms is not None and now_ms >= self.due_ms):
-            self.is_asking, self.due_ms = False, None
-            self._host.obey(self._node.release_votes(now_ms))
+            self.is_querying, self.due_ms = False, None
+            self._host.apply_effects(self._node.release_votes(now_ms))

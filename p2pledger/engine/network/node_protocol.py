@@ -19,13 +19,13 @@ class NodeProtocol(PeerProtocol):
         return self._node.next_timer_ms
 
     def poll(self) -> None:
-        self._host.obey(self._node.proceed(self._host.now_ms))
+        self._host.apply_effects(self._node.make_progress(self._host.now_ms))
 
     def on_connect(self, session: PeerSession) -> None:
         host, node = self._host, self._node
         for certificate in node.newest_certificates():
             host.send(session, CertificateMessage(certificate.encode()))
-        if (vote := node.unresent_vote()) is not None:
+        if (vote := node.vote_for_new_peer()) is not None:
             host.send(session, VoteMessage(vote.encode()))
         for held in node.pool.open.values():
             if held.columns.maker == node.keypair.public_key:

@@ -28,12 +28,13 @@ from functools import partial
 from typing import Any, Final, assert_never
 
 from p2pledger import core
-from p2pledger.engine.application import Application, Effort
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import Application, QueryEffort
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.network.access_review import AccessReview
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.batch_exchange import BatchExchange
-from p2pledger.engine.network.block_exchange import Talk
+from p2pledger.engine.network.block_exchange import BlockExchange
 from p2pledger.engine.network.discovery import Discovery
 from p2pledger.engine.network.discovery_protocol import DiscoveryProtocol
 from p2pledger.engine.network.dispersal import Dispersal
@@ -66,46 +67,46 @@ from p2pledger.engine.network.events import (
 )
 from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.freshness import Freshness
-from p2pledger.engine.network.gaps import Gaps
-from p2pledger.engine.network.heaviest import HeaviestTalk
-from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST, LastVotes
+from p2pledger.engine.network.gaps import HistoryGaps
+from p2pledger.engine.network.heaviest import HeaviestChainExchange
+from p2pledger.engine.network.last_vote import LAST_VOTE, REQUEST_ID, LastVotes
 from p2pledger.engine.network.node_protocol import NodeProtocol
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.peer_reports import PeerReports
-from p2pledger.engine.network.peer_scores import LIMIT_POINTS, Conduct
+from p2pledger.engine.network.peer_scores import LIMIT_POINTS, PeerScores
 from p2pledger.engine.network.queries import (
-    CHECK,
-    FAILED,
-    RECENT,
+    CHECK_QUERY,
+    FAILED_CODE,
+    RECENT_QUERY,
     NodeStatus,
     answer,
     answer_check,
+    answer_or_fail,
     effort_of,
-    heavy_answer,
-    or_failed,
-    reader_of,
+    prepare_heavy_answer,
     runs_programs,
+    session_access,
 )
-from p2pledger.engine.network.reads import Finish, Reads
+from p2pledger.engine.network.reads import AnswerMarker, FreshReads
 from p2pledger.engine.network.relay_protocol import RelayProtocol
 from p2pledger.engine.network.routes import Routes, Routing
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.engine.network.stream_waits import StreamWaits
-from p2pledger.engine.network.voting import VotingTalk
+from p2pledger.engine.network.voting import SimplexExchange
 from p2pledger.engine.node.archive import Archive, Recovery
-from p2pledger.engine.node.batches import likely_digest
+from p2pledger.engine.node.batches import peek_digest
 from p2pledger.engine.node.effects import (
-    Admitted,
     Compute,
     Effect,
     Halt,
     Log,
-    Mark,
     Persist,
+    ReportAdmission,
+    ReportFinal,
+    ReportProgress,
     Stage,
     StreamBatch,
-    Tell,
-    TellFinal,
+    TraceMark,
     WantBatches,
 )
 from p2pledger.engine.node.node import Node
@@ -133,7 +134,7 @@ from p2pledger.primitives.chain.messages import (
     Probe,
     Progress,
     Query,
-    Rules,
+    RuleNamesByIndex,
     Settled,
     Status,
     Submit,
@@ -151,17 +152,17 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.responses.releases import RELEASE
+from p2pledger.primitives.responses.releases import RELEASE_QUERY
 
 __all__ = ["Peer"]
 
 INLINE_US: Final = 1_000
 """The longest estimated work, in microseconds, that the server lets a node do in its main loop (``Node.inline_us``)."""
-_TOLD_PER_MESSAGE: Final = 4_096
+_MAX_OUTCOMES_PER_MESSAGE: Final = 4_096
 """The most transaction outcomes in one message to a client."""
 _CLIENT_MESSAGES: Final = (Submit, Query, Follow)
-_FOR_THE_NODE: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
-"""The message types that change only the ``Node``. They do not set ``has_news``, since the node has its own flag."""
+_NODE_ONLY_MESSAGES: Final = (VoteMessage, BatchMessage, BatchForLeader, BatchHead, Piece, Submit, Query)
+"""The message types that change only the ``Node``. They do not set ``is_dirty``, since the node has its own flag."""
 
 
 class Peer:
@@ -202,14 +203,14 @@ class Peer:
         self.node = Node(
             genesis, keypair, archive=archive, recovery=recovery, quorum=quorum, faults=faults, application=application
         )
-        self.node.traces = traces
+        self.node.is_tracing = traces
         self.node.inline_us = inline_us
         self.nodes: dict[bytes, PeerSession] = {}
         """The sessions with other nodes, by node key."""
         self._sessions: dict[int, PeerSession] = {}
-        self._batches = Fetcher(self.node.chain.names)
-        self._conduct = Conduct()
-        self._relay = RelayProtocol(self, degree, self._from_node) if degree else None
+        self._batch_fetcher = Fetcher(self.node.chain.references_batch)
+        self._scores = PeerScores()
+        self._relay = RelayProtocol(self, degree, self._on_node_message) if degree else None
         self._discovery = discovery
         self._admission = Admission(
             genesis,
@@ -219,7 +220,7 @@ class Peer:
             serves_parties=serves_parties,
             application=application,
         )
-        self._refused_questions = 0
+        self._refused_requests = 0
         self.is_introduced: Callable[[bytes], bool] = lambda key: False
         """Returns whether the shell knows a key to be a validator's, although the local state is too old to show it."""
         self.shell_queries: dict[str, Callable[[Query], Answer]] = {}
@@ -227,21 +228,23 @@ class Peer:
         self.now_ms = 0
         self._timer_ms: int | None = None
         self._out: list[Effect] = []
-        self._asking: set[int] = set()
-        self._trials: list[tuple[PeerSession, Query, Finish]] = []
+        self._heavy_query_sessions: set[int] = set()
+        self._program_queries: list[tuple[PeerSession, Query, AnswerMarker]] = []
         """The queries that run ledger programs. Only one runs at a time, so that the other workers serve consensus."""
-        self.has_news = False
-        """Whether an event since the last ``look_around`` may have changed this peer's state outside its ``Node``."""
+        self.is_dirty = False
+        """Whether an event since the last ``poll`` may have changed this peer's state outside its ``Node``."""
         self._routes = Routes(self, routing=routing) if genesis.engine == "simplex" else None
-        self._talk: Talk = HeaviestTalk(self) if self._routes is None else VotingTalk(self, faults, self._routes)
-        self._dispersal = Dispersal(self, self._take_batch, is_enabled=self._routes is not None and not degree)
-        self._gaps = Gaps(self, self._talk)
+        self._block_exchange: BlockExchange = (
+            HeaviestChainExchange(self) if self._routes is None else SimplexExchange(self, faults, self._routes)
+        )
+        self._dispersal = Dispersal(self, self._on_batch, is_enabled=self._routes is not None and not degree)
+        self._gaps = HistoryGaps(self, self._block_exchange)
         self.freshness = Freshness(self)
         self.reports = PeerReports(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
-        self._reads = Reads(self, self.freshness, self._respond, self._answer)
+        self._reads = FreshReads(self, self.freshness, self._respond, self._send_answer)
         self._stream_waits = StreamWaits(self, self.freshness, self._reads)
-        self._batch_exchange = BatchExchange(self, self._batches)
+        self._batch_exchange = BatchExchange(self, self._batch_fetcher)
         protocols: tuple[PeerProtocol | None, ...] = (
             self.reports,
             self._last_votes,
@@ -252,7 +255,7 @@ class Peer:
             self._reads,
             AccessReview(self, self._sessions, self._disconnect),
             self._batch_exchange,
-            self._talk,
+            self._block_exchange,
             self._gaps,
             self._relay,  # It sends the messages that earlier protocols have published.
             None if discovery is None else DiscoveryProtocol(self, discovery, self._disconnect),
@@ -266,7 +269,7 @@ class Peer:
         return self.node.final_height
 
     @property
-    def batches_in_pieces(self) -> int:
+    def dispersed_batches(self) -> int:
         return self._dispersal.batches_sent
 
     @property
@@ -292,19 +295,19 @@ class Peer:
     @property
     def catching_up(self) -> bool:
         """Whether connected nodes have credibly reported a greater final height than this node's."""
-        return self._talk.own_height < self._talk.believed_height()
+        return self._block_exchange.own_height < self._block_exchange.credible_height()
 
     @property
-    def believed_height(self) -> int:
+    def credible_height(self) -> int:
         """The greatest final height that connected nodes have credibly reported."""
-        return self._talk.believed_height()
+        return self._block_exchange.credible_height()
 
     @property
     def connected_nodes(self) -> frozenset[bytes]:
         """The keys of the nodes with which there are sessions."""
         return frozenset(self.nodes)
 
-    def has_called(self, key: bytes) -> bool:
+    def has_tried_to_connect(self, key: bytes) -> bool:
         """Return whether the node with this key is connected, or was refused recently."""
         return key in self.nodes or self._admission.has_refused(key)
 
@@ -312,15 +315,15 @@ class Peer:
         """Return None if this identity is admitted, else the code and the message for *refuse*."""
         if identity.role == OBSERVER and self.is_introduced(identity.node_key):
             return None
-        refusal = self._admission.judge(identity)
+        refusal = self._admission.check_identity(identity)
         if refusal is None and identity.role == OBSERVER and not self.node.is_validator(identity.node_key):
             # An observer gets every block, and keeps it. Validators that the genesis does not name call as observers.
-            reader = reader_of(self.node, identity.node_key, identity.name)
+            reader = session_access(self.node, identity.node_key, identity.name)
             if not reader.reads_all:
                 return "not_entitled", str(reader.refusal("all blocks"))
         if refusal is not None or not self._admission.is_open:
             return refusal
-        if self._conduct.is_shunned(identity.node_key, self.now_ms):
+        if self._scores.is_banned(identity.node_key, self.now_ms):
             return "shunned", "this key is temporarily banned for repeated protocol violations"
         return None
 
@@ -346,9 +349,9 @@ class Peer:
             head=head.entry.block.id,
             head_weight=node.head_weight,
             forks=head.forks_count,
-            given_up=self._batches.given_up + self._talk.given_up,
-            questions_refused=self._refused_questions,
-            offences=self._conduct.offences,
+            given_up=self._batch_fetcher.abandoned_fetches + self._block_exchange.abandoned_fetches,
+            questions_refused=self._refused_requests,
+            offences=self._scores.offences,
         )
 
     # --- the entry point ------------------------------------------------------------------------------------------
@@ -356,61 +359,61 @@ class Peer:
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
         """Process one event at the given time. The returned effects must be executed in order.
 
-        ``more``: another event follows at once, or ``look_around``. Effects that follow from the state rather than from
+        ``more``: another event follows at once, or ``poll``. Effects that follow from the state rather than from
         this event are deferred until then, so a busy node computes them once for the whole group.
         """
         self.now_ms = now_ms
         if type(event) is not Received and type(event) is not Computed:
-            self.has_news = True
+            self.is_dirty = True
         match event:
             case Received(session, payload):
                 self._receive(session, payload)
             case Computed(job, result):
-                self.obey(self.node.computed(job, result, now_ms))
+                self.apply_effects(self.node.on_computed(job, result, now_ms))
             case TimerFired():
                 self._timer_ms = None
-                self.obey(self.node.tick(now_ms))
+                self.apply_effects(self.node.tick(now_ms))
             case SessionOpened():
-                self._meet(event)
+                self._on_session_opened(event)
             case DialFailed(host, port, code, key):
                 if self._discovery is not None:
-                    self._discovery.failed((host, port), code, key, now_ms)
+                    self._discovery.on_dial_failed((host, port), code, key, now_ms)
             case SessionClosed(session):
-                self._close(session)
+                self._close_session(session)
             case IndexListens(port):
                 self.node.index_port = port
             case RulesRead(signed):
-                self.obey(self.node.rules_read(signed, now_ms))
+                self.apply_effects(self.node.on_rules_file(signed, now_ms))
             case ProbeWanted():
                 self.freshness.probe()
                 for each in self.nodes.values():
-                    self.reports.ask(each)
+                    self.reports.query_release(each)
             case ClockSet(offset_ms):
                 if offset_ms > self.node.clock.offset_ms:
-                    self.freshness.doubt()
-                self.obey(self.node.set_clock(offset_ms, now_ms))
+                    self.freshness.invalidate()
+                self.apply_effects(self.node.set_clock(offset_ms, now_ms))
             case SignerAvailable():
                 self.node.has_signer_returned = True
-                self.obey(self.node.tick(now_ms))
+                self.apply_effects(self.node.tick(now_ms))
             case Started():
-                self.obey(self.node.start(now_ms))
+                self.apply_effects(self.node.start(now_ms))
         if more:
             effects, self._out = self._out, []
             return effects
-        return self.look_around(now_ms)
+        return self.poll(now_ms)
 
-    def look_around(self, now_ms: int) -> list[Effect]:
+    def poll(self, now_ms: int) -> list[Effect]:
         """Return the effects that follow from the state. Call it after the last of a group of events."""
         self.now_ms = now_ms
-        if self.node.has_news or self.has_news:
-            self.has_news = False
+        if self.node.is_dirty or self.is_dirty:
+            self.is_dirty = False
             for protocol in self._protocols:
                 protocol.poll()
             self._set_timer()
         effects, self._out = self._out, []
         return effects
 
-    settle = look_around  # its earlier name
+    settle = poll  # its earlier name
 
     def configure(self, setting: Setting) -> None:
         """Apply a setting, at any time between two steps."""
@@ -420,7 +423,7 @@ class Peer:
                 self.node.mempool.capacity_bytes = setting.mempool_bytes
                 self.is_introduced = setting.is_introduced
                 self.shell_queries.update(setting.queries)
-                self.reports.asks = True
+                self.reports.sends_queries = True
             case PortBound(port):
                 if self._discovery is not None:
                     self._discovery.port = port
@@ -437,11 +440,11 @@ class Peer:
 
     # --- sessions -------------------------------------------------------------------------------------------------
 
-    def _meet(self, event: SessionOpened) -> None:
+    def _on_session_opened(self, event: SessionOpened) -> None:
         """Register a new session, or end it at once if it only tested that the node is reachable."""
         session = PeerSession(event.session, event.identity, is_dialled=event.is_dialled)
         if self._discovery is not None and not session.is_client:
-            code = self._discovery.opened(session.key, (event.host, event.port), event.called, self.now_ms)
+            code = self._discovery.on_connect(session.key, (event.host, event.port), event.called, self.now_ms)
             if code:
                 self._out.append(Disconnect(session.number, code, "this node was only probing the address"))
                 return
@@ -449,7 +452,7 @@ class Peer:
         if session.is_client:
             return
         self.nodes[session.key] = session
-        self.send(session, self.standing())
+        self.send(session, self.chain_status())
         for protocol in self._protocols:
             protocol.on_connect(session)
 
@@ -458,16 +461,16 @@ class Peer:
         """Whether this node lacks sessions with some nodes, and so reaches them through its neighbours."""
         return self._relay is not None
 
-    def standing(self) -> Status:
+    def chain_status(self) -> Status:
         """Return this node's chain position, to be sent to peers."""
         node, head = self.node, self.node.head.entry.block
         return Status(node.final_height, node.final_block.id, node.view, head.height, head.id)
 
-    def _close(self, number: int) -> None:
+    def _close_session(self, number: int) -> None:
         session = self._sessions.pop(number, None)
         if session is None:
             return
-        self.has_news = True
+        self.is_dirty = True
         key = session.key
         if session.is_client:
             self.node.close_client(number)
@@ -476,7 +479,7 @@ class Peer:
             for protocol in self._protocols:
                 protocol.on_disconnect(session)
 
-    def put(self, *effects: Effect) -> None:
+    def emit(self, *effects: Effect) -> None:
         """Queue an effect for the shell."""
         self._out += effects
 
@@ -487,33 +490,37 @@ class Peer:
         payload = message.encode()
         self._out += [Send(session.number, payload, bulk) for key, session in self.nodes.items() if key != but]
 
-    def spread(self, message: Message, *, bulk: bool = False) -> None:
+    def broadcast(self, message: Message, *, bulk: bool = False) -> None:
         """Send a message to all nodes of the network, connected or not."""
         if self._relay is None:
             self.send_all(message, bulk=bulk)
         else:
             self._relay.publish(message)
 
-    def _from_relay(self, session: PeerSession, message: Message) -> None:
+    def _on_relay_message(self, session: PeerSession, message: Message) -> None:
         if self._relay is None:
             raise PeerFault("the peer sent a relay message, but this network does not use relaying", code="wrong_role")
         self._relay.receive(session, message)
 
-    def _tell_addresses(self, session: PeerSession, port: int) -> None:
-        if not self.may_ask(session, 1):
+    def _serve_addresses(self, session: PeerSession, port: int) -> None:
+        if not self.allow_request(session, 1):
             return
-        known = Addresses(()) if self._discovery is None else self._discovery.asked(session.key, port, self.now_ms)
+        known = (
+            Addresses(())
+            if self._discovery is None
+            else self._discovery.on_address_request(session.key, port, self.now_ms)
+        )
         if known is not None:
             self.send(session, known)
 
-    def _hear_addresses(self, session: PeerSession, message: Addresses) -> None:
+    def _on_addresses(self, session: PeerSession, message: Addresses) -> None:
         if self._discovery is None:
             raise PeerFault("the peer sent unrequested addresses", code="unasked")
-        self._discovery.answered(session.key, message, self.now_ms)
+        self._discovery.on_addresses(session.key, message, self.now_ms)
 
     def _disconnect(self, session: PeerSession, code: str, sentence: str) -> None:
         self._out.append(Disconnect(session.number, code, sentence))
-        self._close(session.number)
+        self._close_session(session.number)
 
     # --- what comes in --------------------------------------------------------------------------------------------
 
@@ -523,53 +530,53 @@ class Peer:
             return  # it was disconnected in the meantime
         try:
             message = decode_message(payload)
-            if not isinstance(message, _FOR_THE_NODE):
-                self.has_news = True
+            if not isinstance(message, _NODE_ONLY_MESSAGES):
+                self.is_dirty = True
             if isinstance(message, _CLIENT_MESSAGES):
-                self._from_client(session, message, len(payload))
+                self._on_client_message(session, message, len(payload))
             elif not session.is_client:
-                self._from_node(session, message, session.key)
+                self._on_node_message(session, message, session.key)
             else:
                 raise PeerFault(f"a client may not send {type(message).__name__}", code="wrong_role")
         except PeerFault as fault:
-            self.has_news = True
+            self.is_dirty = True
             if not session.is_client:
-                self._conduct.offend(session.key, fault.code, self.now_ms, is_grave=True)
+                self._scores.record_offence(session.key, fault.code, self.now_ms, is_grave=True)
                 if self._discovery is not None:
-                    self._discovery.offended(session.key, self.now_ms)
+                    self._discovery.on_offence(session.key, self.now_ms)
             self._disconnect(session, fault.code, str(fault))
 
-    def _from_client(self, session: PeerSession, message: Message, size_bytes: int) -> None:
+    def _on_client_message(self, session: PeerSession, message: Message, size_bytes: int) -> None:
         match message:
             case Submit(request, transactions):
-                self.obey(self.node.submit(session.number, request, transactions, self.now_ms))
+                self.apply_effects(self.node.submit(session.number, request, transactions, self.now_ms))
             case Follow(wanted):
-                self.node.follow(session.number, wanted=wanted)
+                self.node.set_following(session.number, wanted=wanted)
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:
-                self._answer(session, self._last_votes.answer(session, message))
-            case Query() if message.kind == RELEASE:
-                self._answer(session, self.reports.answer(message))
-            case Query() if message.kind == RECENT:
-                self._stream_waits.take(session, message, size_bytes)
+                self._send_answer(session, self._last_votes.answer(session, message))
+            case Query() if message.kind == RELEASE_QUERY:
+                self._send_answer(session, self.reports.answer(message))
+            case Query() if message.kind == RECENT_QUERY:
+                self._stream_waits.on_query(session, message, size_bytes)
             case Query():
-                self._reads.take(session, message, size_bytes)
+                self._reads.on_query(session, message, size_bytes)
 
-    def _respond(self, session: PeerSession, query: Query, finish: Finish) -> None:
+    def _respond(self, session: PeerSession, query: Query, finish: AnswerMarker) -> None:
         if session.number not in self._sessions:
             return  # It has left while its query waited.
-        if query.kind == CHECK:
+        if query.kind == CHECK_QUERY:
             work = partial(answer_check, query, self.node, session.key, session.identity.name)
-            self._answer(session, finish(or_failed(query, work)), overtakes=True)
+            self._send_answer(session, finish(answer_or_fail(query, work)), overtakes=True)
         elif query.kind in self.shell_queries:
-            self._answer(session, or_failed(query, partial(self.shell_queries[query.kind], query)))
-        elif effort_of(query, self.node) is not Effort.LIGHT:
-            self._work_out_answer(session, query, finish)
+            self._send_answer(session, answer_or_fail(query, partial(self.shell_queries[query.kind], query)))
+        elif effort_of(query, self.node) is not QueryEffort.LIGHT:
+            self._schedule_heavy_query(session, query, finish)
         else:
             work = partial(answer, query, self.node, self.status(), session.key, session.identity.name)
-            self._answer(session, finish(or_failed(query, work)))
+            self._send_answer(session, finish(answer_or_fail(query, work)))
 
-    def _answer(self, session: PeerSession, reply: Answer | MarkedAnswer, *, overtakes: bool = False) -> None:
-        if reply.code == FAILED:
+    def _send_answer(self, session: PeerSession, reply: Answer | MarkedAnswer, *, overtakes: bool = False) -> None:
+        if reply.code == FAILED_CODE:
             fields = (("name", session.identity.name), ("sentence", reply.result[0]))
             self._out.append(Log("error", "question_failed", fields))
         payload = reply.encode()
@@ -578,91 +585,102 @@ class Peer:
             payload = Answer(reply.request, "too_large", (sentence,)).encode()
         self._out.append(Send(session.number, payload, overtakes=overtakes))
 
-    def _work_out_answer(self, session: PeerSession, query: Query, finish: Finish) -> None:
+    def _schedule_heavy_query(self, session: PeerSession, query: Query, finish: AnswerMarker) -> None:
         """Answer a heavy query in a ``Compute`` effect. Each client may have one running."""
-        if session.number in self._asking:
-            self._answer(session, Answer(query.request, "busy", ("your previous query of this kind is still running",)))
+        if session.number in self._heavy_query_sessions:
+            self._send_answer(
+                session, Answer(query.request, "busy", ("your previous query of this kind is still running",))
+            )
             return
-        self._asking.add(session.number)
+        self._heavy_query_sessions.add(session.number)
         if is_trial := runs_programs(query, self.node):
-            self._drop_orphaned_trials()
-            self._trials.append((session, query, finish))
-        if not is_trial or len(self._trials) == 1:
+            self._drop_orphaned_queries()
+            self._program_queries.append((session, query, finish))
+        if not is_trial or len(self._program_queries) == 1:
             self._compute_answer(session, query, finish, is_trial=is_trial)
 
-    def _drop_orphaned_trials(self) -> None:
-        self._trials[1:] = [each for each in self._trials[1:] if each[0].number in self._sessions]
-        self._asking.intersection_update(self._sessions)
+    def _drop_orphaned_queries(self) -> None:
+        self._program_queries[1:] = [each for each in self._program_queries[1:] if each[0].number in self._sessions]
+        self._heavy_query_sessions.intersection_update(self._sessions)
 
-    def _compute_answer(self, session: PeerSession, query: Query, finish: Finish, *, is_trial: bool) -> None:
-        run, cost_us = heavy_answer(query, self.node, session.key, session.identity.name)
+    def _compute_answer(self, session: PeerSession, query: Query, finish: AnswerMarker, *, is_trial: bool) -> None:
+        run, cost_us = prepare_heavy_answer(query, self.node, session.key, session.identity.name)
 
-        def done(result: Answer) -> None:
-            self._asking.discard(session.number)
+        def on_computed(result: Answer) -> None:
+            self._heavy_query_sessions.discard(session.number)
             if session.number in self._sessions:
-                self._answer(session, finish(result))
+                self._send_answer(session, finish(result))
             if is_trial:
-                self._drop_orphaned_trials()
-                del self._trials[0]
-                if self._trials:
-                    self._compute_answer(*self._trials[0], is_trial=True)
+                self._drop_orphaned_queries()
+                del self._program_queries[0]
+                if self._program_queries:
+                    self._compute_answer(*self._program_queries[0], is_trial=True)
 
-        self.obey(self.node.work_out(partial(or_failed, query, run), done, cost_us=cost_us))
+        self.apply_effects(self.node.schedule_job(partial(answer_or_fail, query, run), on_computed, cost_us=cost_us))
 
-    def _from_node(self, session: PeerSession, message: Message, sender: bytes) -> None:
+    def _on_node_message(self, session: PeerSession, message: Message, sender: bytes) -> None:
         match message:
             case BatchMessage(data) | BatchForLeader(data):
-                digest = likely_digest(data)
-                if digest is None or digest in self._batches or not self._dispersal.holds_back(message, sender, digest):
-                    self._take_batch(message, sender, digest)
-            case Piece() | BatchHead() | WantPieces() if self._dispersal.speaks(session):
-                self._dispersal.take(session, message)
+                digest = peek_digest(data)
+                if (
+                    digest is None
+                    or digest in self._batch_fetcher
+                    or not self._dispersal.queue_if_blocked(message, sender, digest)
+                ):
+                    self._on_batch(message, sender, digest)
+            case Piece() | BatchHead() | WantPieces() if self._dispersal.is_supported_by(session):
+                self._dispersal.on_message(session, message)
             case BlockMessage(data):
                 arrived = Block.decode(data)
-                self._mark_arrival(arrived.id, data, is_block=True)
-                self._talk.show(session, arrived)
+                self._trace_arrival(arrived.id, data, is_block=True)
+                self._block_exchange.on_block(session, arrived)
             case WantBatchesMessage(digests):
                 self._batch_exchange.serve_batches(session, digests)
             case MissingBatches(digests):
-                self._batches.missing_at(sender, digests)
+                self._batch_fetcher.mark_missing_at(sender, digests)
             case WantBlocks(ids):
                 self._serve_blocks(session, ids)
             case Status():
                 session.final_height = max(session.final_height, message.final_height)
                 session.head_height, session.head = message.head_height, message.head
                 session.has_spoken = True
-            case Answer() if message.request == REQUEST and self._last_votes is not None:
-                self._last_votes.take(session, message)
+            case Answer() if message.request == REQUEST_ID and self._last_votes is not None:
+                self._last_votes.on_answer(session, message)
             case Answer():
-                if not (self.reports.takes(session, message) or self.freshness.takes(session, message)):
-                    self._gaps.take(session, message)
+                if not (
+                    self.reports.try_handle_answer(session, message)
+                    or self.freshness.try_handle_answer(session, message)
+                ):
+                    self._gaps.on_answer(session, message)
             case Probe():
-                self.freshness.probed(session, message)
+                self.freshness.on_probe(session, message)
             case Confirmation():
-                self.freshness.confirmed(session, message)
+                self.freshness.on_confirmation(session, message)
             case WantAddresses(port):
-                self._tell_addresses(session, port)
+                self._serve_addresses(session, port)
             case Addresses():
-                self._hear_addresses(session, message)
+                self._on_addresses(session, message)
             case Payload() | PayloadHead() | Piece() | HavePayloads() | WantPayload() | MeshLink():
-                self._from_relay(session, message)
+                self._on_relay_message(session, message)
             case _:
-                self._talk.take(session, message, sender)
+                self._block_exchange.on_message(session, message, sender)
 
-    def _take_batch(self, message: BatchMessage | BatchForLeader, sender: bytes, digest: bytes | None) -> None:
+    def _on_batch(self, message: BatchMessage | BatchForLeader, sender: bytes, digest: bytes | None) -> None:
         if digest is not None:
-            self._mark_arrival(digest, message.data)
+            self._trace_arrival(digest, message.data)
             if self._routes is not None and isinstance(message, BatchForLeader):
-                self._routes.expect(digest)
-        wanted = digest is not None and self._batches.got(digest)
-        self.has_news |= wanted
-        self.obey(self.node.receive_batch(message.data, sender, wanted=wanted, now_ms=self.now_ms, digest=digest))
+                self._routes.mark_for_forwarding(digest)
+        wanted = digest is not None and self._batch_fetcher.mark_received(digest)
+        self.is_dirty |= wanted
+        self.apply_effects(
+            self.node.receive_batch(message.data, sender, wanted=wanted, now_ms=self.now_ms, digest=digest)
+        )
 
-    def may_ask(self, session: PeerSession, items: int) -> bool:
+    def allow_request(self, session: PeerSession, items: int) -> bool:
         """Return whether this session's request is within its rate limit."""
         if session.allowance.take(items, self.now_ms):
             return True
-        self._refused_questions += 1
+        self._refused_requests += 1
         refused = session.allowance.refused
         if refused & (refused - 1) == 0:
             fields = (("peer", session.key.hex()[:16]), ("name", session.identity.name), ("refused", refused))
@@ -670,65 +688,67 @@ class Peer:
         return False
 
     def _serve_blocks(self, session: PeerSession, ids: tuple[bytes, ...]) -> None:
-        if not self.may_ask(session, len(ids)):
+        if not self.allow_request(session, len(ids)):
             return
         for block_id in ids:
             found = self.node.block(block_id)
             if found is not None:
-                session.learns(block_id)
+                session.mark_known(block_id)
                 self.send(session, BlockMessage(found))
 
     # --- what the node asks for -----------------------------------------------------------------------------------
 
-    def obey(self, effects: list[NodeEffect]) -> None:
+    def apply_effects(self, effects: list[NodeEffect]) -> None:
         for effect in effects:
             match effect:
-                case Persist() | Compute() | Log() | Halt() | Mark():
+                case Persist() | Compute() | Log() | Halt() | TraceMark():
                     self._out.append(effect)
                 case StreamBatch(digest, data, is_new):
-                    if is_new and self._routes is not None and self._routes.takes(digest, len(data)):
-                        self.has_news = True
-                    elif not self._dispersal.sends(digest, data, is_new=is_new):
-                        self.spread(BatchMessage(data), bulk=True)
+                    if is_new and self._routes is not None and self._routes.try_route_via_leader(digest, len(data)):
+                        self.is_dirty = True
+                    elif not self._dispersal.try_disperse(digest, data, is_new=is_new):
+                        self.broadcast(BatchMessage(data), bulk=True)
                 case WantBatches(digests, hints):
-                    self._batches.want(digests, hints, self._dispersal.fetch_due_ms)
-                case Admitted(client, request, codes, retry_after_ms):
+                    self._batch_fetcher.add_wanted(digests, hints, self._dispersal.fetch_due_ms)
+                case ReportAdmission(client, request, codes, retry_after_ms):
                     if client in self._sessions:
                         # A refusal may rest on the final state, so it keeps its place.
                         payload = Submitted(request, codes, retry_after_ms).encode()
                         self._out.append(Send(client, payload, overtakes=not any(codes)))
-                case TellFinal(client, height, time_ms):
+                case ReportFinal(client, height, time_ms):
                     if client in self._sessions:
-                        for part in _parts(effect):
+                        for part in _split_outcomes(effect):
                             self.send(self._sessions[client], Settled(height, time_ms, *part))
-                case Tell(client, status, height, time_ms):
+                case ReportProgress(client, status, height, time_ms):
                     if client in self._sessions:
-                        for part in _parts(effect):
+                        for part in _split_outcomes(effect):
                             self.send(self._sessions[client], Progress(status, height, time_ms, *part))
                 case consensus.Evidence(kind, first, second):
                     fields = (("kind", int(kind)), ("first", first.hex()), ("second", second.hex()))
                     self._out.append(Log("error", "equivocation", fields))
                 case consensus.Offence(sender, reason):
-                    self._punish(sender, reason)
+                    self._penalise(sender, reason)
                 case _:
-                    self._talk.obey(effect)
+                    self._block_exchange.apply_effect(effect)
 
-    def _mark_arrival(self, item: bytes, data: bytes, *, is_block: bool = False) -> None:
-        if self.node.traces:
-            self._out.append(Mark(Stage.ARRIVED, item, len(data), is_block))
+    def _trace_arrival(self, item: bytes, data: bytes, *, is_block: bool = False) -> None:
+        if self.node.is_tracing:
+            self._out.append(TraceMark(Stage.ARRIVED, item, len(data), is_block))
 
-    def _punish(self, sender: bytes, code: str) -> None:
+    def _penalise(self, sender: bytes, code: str) -> None:
         """Score an offence, and end the session if it is grave or the peer has reached the limit."""
-        points = self._conduct.offend(sender, code, self.now_ms, is_grave=not self._talk.is_lenient)
+        points = self._scores.record_offence(
+            sender, code, self.now_ms, is_grave=not self._block_exchange.tolerates_offences
+        )
         offender = self.nodes.get(sender)
         if offender is None:
             return
-        if self._talk.is_lenient:
+        if self._block_exchange.tolerates_offences:
             fields = (("peer", sender.hex()[:16]), ("name", offender.identity.name), ("points", points))
             self._out.append(Log("warning", "offence", (*fields, ("code", code))))
         if points >= LIMIT_POINTS:
             if self._discovery is not None:
-                self._discovery.offended(sender, self.now_ms)
+                self._discovery.on_offence(sender, self.now_ms)
             self._disconnect(offender, code, "the peer violated the protocol")
 
     def _set_timer(self) -> None:
@@ -738,9 +758,12 @@ class Peer:
             self._out.append(SetTimer(at_ms))
 
 
-def _parts(told: TellFinal | Tell) -> Iterator[tuple[bytes, bytes, Rules]]:
+def _split_outcomes(report: ReportFinal | ReportProgress) -> Iterator[tuple[bytes, bytes, RuleNamesByIndex]]:
     """Split ids, codes and rules into parts that each fit one message."""
-    for at in range(0, len(told.codes) // 4, _TOLD_PER_MESSAGE):
-        end = at + _TOLD_PER_MESSAGE
-        rules = tuple((index - at, rule) for index, rule in told.rules if at <= index < end)
-        yield told.ids[32 * at : 32 * end], told.codes[4 * at : 4 * end], rules
+    for at in range(0, len(report.codes) // 4, _MAX_OUTCOMES_PER_MESSAGE):
+        end = at + _MAX_OUTCOMES_PER_MESSAGE
+        rules = tuple((index - at, rule) for index, rule in report.rules if at <= index < end)
+        yield report.ids[32 * at : 32 * end], report.codes[4 * at : 4 * end], rules
+
+
+add_released_names(__name__)

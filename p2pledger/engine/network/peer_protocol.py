@@ -1,7 +1,7 @@
 """The interface of the protocols that a ``Peer`` runs, such as block exchange, batch fetching and discovery.
 
 To add one, subclass ``PeerProtocol``, put it in the list in ``Peer.__init__``, and route its messages to it in
-``Peer._from_node``. It reaches the node and the sessions through ``Host`` (``block_exchange.py``).
+``Peer._on_node_message``. It reaches the node and the sessions through ``Host`` (``block_exchange.py``).
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ class PeerProtocol(Protocol):
         """Do the work that follows from the state and the time. The peer calls it after each group of events.
 
         Votes, batches, submissions and queries are too frequent for that. A protocol that gets work or a new ``due_ms``
-        from one of them sets ``has_news`` on its host.
+        from one of them sets ``is_dirty`` on its host.
         """
         return
 

@@ -8,51 +8,58 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.peer_protocol import PeerProtocol
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, Query
-from p2pledger.primitives.responses.releases import RELEASE, NodeRelease
+from p2pledger.primitives.responses.releases import RELEASE_QUERY, NodeRelease
 
-REQUEST: Final = 2**62 - 1
+REQUEST_ID: Final = 2**62 - 1
 """The query's request number, between those of ``gaps.py`` and of ``freshness.py``."""
 
 
 class PeerReports(PeerProtocol):
-    """Answers the query ``release``, and sends it to peers once the shell has set ``asks``."""
+    """Answers the query ``release``, and sends it to peers once the shell has set ``sends_queries``."""
 
     def __init__(self, host: Host) -> None:
         self._host = host
-        self.asks = False
+        self.sends_queries = False
 
     def answer(self, query: Query) -> Answer:
-        return Answer(query.request, "", NodeRelease.own(self._host.now_ms + self._host.node.clock.offset_ms).values())
+        return Answer(
+            query.request, "", NodeRelease.of_this_node(self._host.now_ms + self._host.node.clock.offset_ms).values()
+        )
 
     def on_connect(self, session: PeerSession) -> None:
-        self.ask(session)
+        self.query_release(session)
 
-    def ask(self, session: PeerSession) -> None:
+    def query_release(self, session: PeerSession) -> None:
         is_older = session.release is not None and session.release.time_ms is None
-        if self.asks and not is_older and REQUEST not in session.questions:
-            session.questions.add(REQUEST)
+        if self.sends_queries and not is_older and REQUEST_ID not in session.questions:
+            session.questions.add(REQUEST_ID)
             session.release_asked_ms = self._host.now_ms
-            self._host.send(session, Query(REQUEST, RELEASE, ()))
+            self._host.send(session, Query(REQUEST_ID, RELEASE_QUERY, ()))
 
-    def takes(self, session: PeerSession, answer: Answer) -> bool:
+    def try_handle_answer(self, session: PeerSession, answer: Answer) -> bool:
         """Record a peer's answer to ``release``, or return False for any other answer.
 
         Raises PeerFault if it is malformed.
         """
-        if answer.request != REQUEST or REQUEST not in session.questions:
+        if answer.request != REQUEST_ID or REQUEST_ID not in session.questions:
             return False
-        session.questions.remove(REQUEST)
-        told = NodeRelease.older(session.identity.wire_version) if answer.code else NodeRelease.decode(answer.result)
+        session.questions.remove(REQUEST_ID)
+        told = (
+            NodeRelease.from_wire_version(session.identity.wire_version)
+            if answer.code
+            else NodeRelease.decode(answer.result)
+        )
         session.release = told
         if told.time_ms is not None:
             session.clock_offsets_ms = told.time_ms - self._host.now_ms, told.time_ms - session.release_asked_ms
         return True
 
-    def offset_ms(self, session: PeerSession) -> int | None:
+    def clock_offset_ms(self, session: PeerSession) -> int | None:
         """Return by how much a peer's clock is certainly ahead of this machine's; negative if it is behind.
 
         The peer read its clock at some time during the round trip, so a slow link or peer shows no false offset.
@@ -67,8 +74,13 @@ class PeerReports(PeerProtocol):
 
         Of two middle values the one nearer to zero counts, so that one wrong clock of three is not blamed on the rest.
         """
-        known = {key: ms for key, session in self._host.nodes.items() if (ms := self.offset_ms(session)) is not None}
-        seated = [ms for key, ms in known.items() if self._host.node.validators.signer_of(key) is not None]
+        known = {
+            key: ms for key, session in self._host.nodes.items() if (ms := self.clock_offset_ms(session)) is not None
+        }
+        seated = [ms for key, ms in known.items() if self._host.node.validators.signer_index(key) is not None]
         if not (offsets := sorted(seated or known.values())):
             return None
         return -max(offsets[(len(offsets) - 1) // 2], min(0, offsets[len(offsets) // 2]))
+
+
+add_released_names(__name__)

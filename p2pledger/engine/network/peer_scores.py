@@ -11,51 +11,56 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-__all__ = ["LIMIT_POINTS", "Conduct"]
+from p2pledger._compat.aliases import add_released_names
+
+__all__ = ["LIMIT_POINTS"]
 
 LIMIT_POINTS: Final = 100
 _OFFENCE_POINTS: Final = 25
-_LUCK_POINTS: Final = 5
-_MOST_LUCK_POINTS: Final = 45
+_POSSIBLY_HONEST_POINTS: Final = 5
+_MAX_POSSIBLY_HONEST_POINTS: Final = 45
 """The cap on points for accidental offences. It is too low to end a session or to ban a peer."""
-_FADE_MS: Final = 2_000
+_DECAY_INTERVAL_MS: Final = 2_000
 """The time in which a score decays by one point."""
-_REMEMBERED: Final = 1_024
-_PERHAPS_LUCK: Final = frozenset({"from_the_future", "below_final"})
+_MAX_SCORED_PEERS: Final = 1_024
+_POSSIBLY_HONEST: Final = frozenset({"from_the_future", "below_final"})
 """The offences that a slightly wrong clock or a long absence can cause."""
 
 
 @dataclass(slots=True)
-class _Record:
+class _Score:
     points: int
     at_ms: int
 
 
-class Conduct:
+class PeerScores:
     """The misbehaviour points of the 1,024 worst peers, by node key."""
 
     def __init__(self) -> None:
-        self._records: dict[bytes, _Record] = {}
+        self._records: dict[bytes, _Score] = {}
         self.offences = 0
         """The total number of offences counted."""
 
     def points(self, key: bytes, now_ms: int) -> int:
         record = self._records.get(key)
-        return 0 if record is None else max(0, record.points - (now_ms - record.at_ms) // _FADE_MS)
+        return 0 if record is None else max(0, record.points - (now_ms - record.at_ms) // _DECAY_INTERVAL_MS)
 
-    def offend(self, key: bytes, code: str, now_ms: int, *, is_grave: bool = False) -> int:
+    def record_offence(self, key: bytes, code: str, now_ms: int, *, is_grave: bool = False) -> int:
         """Count an offence, and return the peer's new score. A grave offence reaches the limit at once."""
         self.offences += 1
         before = self.points(key, now_ms)
-        if code in _PERHAPS_LUCK and not is_grave:
-            points = max(before, min(before + _LUCK_POINTS, _MOST_LUCK_POINTS))
+        if code in _POSSIBLY_HONEST and not is_grave:
+            points = max(before, min(before + _POSSIBLY_HONEST_POINTS, _MAX_POSSIBLY_HONEST_POINTS))
         else:
             points = min(before + (LIMIT_POINTS if is_grave else _OFFENCE_POINTS), 2 * LIMIT_POINTS)
-        if key not in self._records and len(self._records) >= _REMEMBERED:
+        if key not in self._records and len(self._records) >= _MAX_SCORED_PEERS:
             del self._records[min(self._records, key=lambda other: self.points(other, now_ms))]
-        self._records[key] = _Record(points, now_ms)
+        self._records[key] = _Score(points, now_ms)
         return points
 
-    def is_shunned(self, key: bytes, now_ms: int) -> bool:
+    def is_banned(self, key: bytes, now_ms: int) -> bool:
         """Return whether this peer's score is high enough for a temporary ban."""
         return 2 * self.points(key, now_ms) >= LIMIT_POINTS
+
+
+add_released_names(__name__)

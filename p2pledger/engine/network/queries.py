@@ -14,49 +14,47 @@ from traceback import walk_tb
 from typing import TYPE_CHECKING, Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
-from p2pledger.engine.application import Access, Effort, NoAnswer, NotEntitled
+from p2pledger.engine.application import Access, NoAnswer, NotEntitled, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
-from p2pledger.engine.ledger.proofs import prove, shown_by
+from p2pledger.engine.ledger.proofs import prove, proved_keys
 from p2pledger.engine.ledger.tables import KEY_WIDTHS
-from p2pledger.engine.network.contents import transactions_told
-from p2pledger.engine.network.proved_logs import LOG, prepare_log
-from p2pledger.engine.network.storage_queries import CHUNK_US, chunk_told, storage_told, turns_told
-from p2pledger.engine.node.archive import Damaged, if_intact
+from p2pledger.engine.network.contents import prepare_transactions_answer
+from p2pledger.engine.network.proved_logs import LOG_QUERY, prepare_log
+from p2pledger.engine.network.storage_queries import (
+    CHUNK_COST_US,
+    answer_snapshot_chunk,
+    answer_storage,
+    answer_validator_proofs,
+)
+from p2pledger.engine.node.archive import Damaged, read_if_intact
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.responses import queries as answers
-from p2pledger.primitives.responses.history import MOST_EVENTS, EventsAnswer, IndexAnswer, Position
+from p2pledger.primitives.responses.history import MAX_EVENTS, EventsAnswer, IndexAnswer, Position
 from p2pledger.primitives.responses.storage import Pruned
 
-__all__ = [
-    "FAILED",
-    "NodeStatus",
-    "answer",
-    "heavy_answer",
-    "or_failed",
-    "reader_of",
-    "runs_programs",
-]
+__all__ = ["NodeStatus", "answer", "runs_programs"]
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
 
 _MAX_LOOKUPS: Final = 4_096
 _MAX_PROOFS: Final = 64
-_HEAVY: Final = ("transactions", "snapshot", LOG)
+_HEAVY_KINDS: Final = ("transactions", "snapshot", LOG_QUERY)
 """Queries whose answers read a whole block, or from the disk."""
-_REFUSALS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned, Damaged)
-FAILED: Final = "failed"
+_REFUSAL_ERRORS: Final = (NoAnswer, NotEntitled, PeerFault, Pruned, Damaged)
+FAILED_CODE: Final = "failed"
 """The error code of a query that failed because of a bug in this node."""
-CHECK: Final = "check"
+CHECK_QUERY: Final = "check"
 """The query kind of pre-trade checks. The answer is only advice, so it is never delayed."""
-RECENT: Final = "recent"
+RECENT_QUERY: Final = "recent"
 """The kind of the query that follows a stream. It waits in ``stream_waits.py``."""
-_CHECK_START: Final = re.compile(rb"\x94\x21(?:[\x00-\x7f]|\xcc.|\xcd..|\xce.{4}|\xcf.{8})\xa5check", re.DOTALL)
+_CHECK_QUERY_PREFIX: Final = re.compile(rb"\x94\x21(?:[\x00-\x7f]|\xcc.|\xcd..|\xce.{4}|\xcf.{8})\xa5check", re.DOTALL)
 """Matches the start of a pre-trade check in MessagePack: an array of four, the type of ``Query``, a request number, and
 the kind.
 """
@@ -92,7 +90,7 @@ class NodeStatus:
     """The number of other nodes' requests that exceeded their rate limits."""
     offences: int
 
-    def answer(self) -> answers.NodeStatus:
+    def to_answer(self) -> answers.NodeStatus:
         """Return the status as the response for a client."""
         return answers.NodeStatus(
             name=self.name,
@@ -121,16 +119,16 @@ class NodeStatus:
 
     def values(self) -> tuple[Value, ...]:
         """Return the status as the values of the answer to the query ``status``."""
-        return self.answer().values()
+        return self.to_answer().values()
 
 
-def is_check(payload: bytes) -> bool:
+def is_pre_trade_check(payload: bytes) -> bool:
     """Return whether a frame starts like a pre-trade check request. The frame is neither decoded nor validated."""
-    return _CHECK_START.match(payload) is not None
+    return _CHECK_QUERY_PREFIX.match(payload) is not None
 
 
-def or_failed(query: Query, work: Callable[[], Answer]) -> Answer:
-    """Return the result of ``work``, or ``FAILED``. Queries only read, so a bug in one must not stop the node."""
+def answer_or_fail(query: Query, work: Callable[[], Answer]) -> Answer:
+    """Return the result of ``work``, or ``FAILED_CODE``. Queries only read, so a bug in one must not stop the node."""
     try:
         return work()
     except P2PLedgerError:
@@ -139,7 +137,7 @@ def or_failed(query: Query, work: Callable[[], Answer]) -> Answer:
         *_, (frame, line) = walk_tb(error.__traceback__)
         place = f"{frame.f_code.co_filename.rpartition('/')[2]}, line {line}"
         sentence = f"this node cannot answer because of an internal error: {type(error).__name__} in {place}"
-        return Answer(query.request, FAILED, (sentence,))
+        return Answer(query.request, FAILED_CODE, (sentence,))
 
 
 def answer(query: Query, node: Node, status: NodeStatus, reader: bytes = b"", session: str = "") -> Answer:
@@ -150,57 +148,57 @@ def answer(query: Query, node: Node, status: NodeStatus, reader: bytes = b"", se
 
     def respond() -> answers.Reply | answers.ForksAnswer:
         if query.kind == "status":
-            return status.answer()
+            return status.to_answer()
         if query.kind == "current":
-            return answers.CurrentAnswer(node.final_height, node.takes_submissions)
-        return _ask(node, query, reader_of(node, reader, session))
+            return answers.CurrentAnswer(node.final_height, node.accepts_submissions)
+        return _dispatch_query(node, query, session_access(node, reader, session))
 
-    return answered(query, respond)
+    return answer_or_refuse(query, respond)
 
 
 def answer_check(query: Query, node: Node, reader: bytes, session: str) -> Answer:
-    """Like ``answer`` for a query of the kind ``CHECK``, which needs no status of the node."""
-    return answered(query, lambda: _ask(node, query, reader_of(node, reader, session)))
+    """Like ``answer`` for a query of the kind ``CHECK_QUERY``, which needs no status of the node."""
+    return answer_or_refuse(query, lambda: _dispatch_query(node, query, session_access(node, reader, session)))
 
 
-def _ask(node: Node, query: Query, reader: Access) -> answers.Reply | answers.ForksAnswer:
+def _dispatch_query(node: Node, query: Query, reader: Access) -> answers.Reply | answers.ForksAnswer:
     if query.kind in node.application.query_kinds:
         work, _ = node.application.prepare(query, node, reader)
         return work()
-    if query.kind not in _KINDS:
-        known = ", ".join([*NODE_KINDS, *node.application.query_kinds])
+    if query.kind not in _HANDLERS:
+        known = ", ".join([*NODE_QUERY_KINDS, *node.application.query_kinds])
         raise NoAnswer("unknown_query", f"there is no query {query.kind!r}; the queries are: {known}")
-    count, ask = _KINDS[query.kind]
+    count, ask = _HANDLERS[query.kind]
     return ask(node, Fields(query.arguments, what=f"query {query.kind}", count=count), reader)
 
 
-def answered(query: Query, respond: Callable[[], answers.Reply | answers.ForksAnswer]) -> Answer:
+def answer_or_refuse(query: Query, respond: Callable[[], answers.Reply | answers.ForksAnswer]) -> Answer:
     """Return the response as an answer, or the code and the sentence of its refusal."""
     try:
         return Answer(query.request, "", respond().values())
-    except _REFUSALS as error:
-        return _refused(query, error)
+    except _REFUSAL_ERRORS as error:
+        return _refusal_answer(query, error)
 
 
-def _refused(query: Query, error: NoAnswer | NotEntitled | PeerFault | Pruned | Damaged) -> Answer:
+def _refusal_answer(query: Query, error: NoAnswer | NotEntitled | PeerFault | Pruned | Damaged) -> Answer:
     if isinstance(error, NoAnswer | Pruned | Damaged):
         return Answer(query.request, error.code, (str(error),))
     return Answer(query.request, "not_entitled" if isinstance(error, NotEntitled) else "bad_arguments", (str(error),))
 
 
-def reader_of(node: Node, key: bytes, session: str) -> Access:
+def session_access(node: Node, key: bytes, session: str) -> Access:
     """Return the rights of a session, by its key and its name."""
     access: Access = node.application.access(node.final_version, key, session, node.keypair.public_key)
     return access
 
 
-def _block(node: Node, fields: Fields, reader: Access) -> answers.BlockAnswer:
+def _answer_block(node: Node, fields: Fields, reader: Access) -> answers.BlockAnswer:
     """Answer the query ``block``. Only readers with full access get the receipts."""
-    found = _whole_block(node, fields.integer("height"))
+    found = _read_whole_block(node, fields.integer("height"))
     return found if reader.reads_all else replace(found, codes=b"")
 
 
-def _whole_block(node: Node, height: int) -> answers.BlockAnswer:
+def _read_whole_block(node: Node, height: int) -> answers.BlockAnswer:
     if height == 0:
         return answers.BlockAnswer(node.genesis.block.encode(), b"", b"")
     if height > node.final_height:
@@ -219,16 +217,16 @@ def _whole_block(node: Node, height: int) -> answers.BlockAnswer:
     return answers.BlockAnswer(block, node.archive.finalisation(height) or b"", node.archive.receipts(height) or b"")
 
 
-def _block_parts(node: Node, fields: Fields, reader: Access) -> answers.BlockAnswer:
+def _answer_block_parts(node: Node, fields: Fields, reader: Access) -> answers.BlockAnswer:
     """Answer a node that is repairing a block. Parts that are damaged here are empty."""
     height, archive = fields.integer("height", most=2**62), node.archive
     if not reader.reads_all:
         raise reader.refusal("the parts of a block")
     parts = (archive.final_block, archive.finalisation, archive.receipts)
-    return answers.BlockAnswer(*(if_intact(read, height) or b"" for read in parts))
+    return answers.BlockAnswer(*(read_if_intact(read, height) or b"" for read in parts))
 
 
-def _batch(node: Node, fields: Fields, reader: Access) -> answers.BatchAnswer:
+def _answer_batch(node: Node, fields: Fields, reader: Access) -> answers.BatchAnswer:
     digest = fields.binary("digest", 32)
     if not reader.reads_all:
         raise reader.refusal("whole batches")
@@ -242,49 +240,49 @@ def _batch(node: Node, fields: Fields, reader: Access) -> answers.BatchAnswer:
     return answers.BatchAnswer(data)
 
 
-def _lookup(node: Node, fields: Fields, reader: Access) -> answers.LookupAnswer:
+def _answer_lookup(node: Node, fields: Fields, reader: Access) -> answers.LookupAnswer:
     lines: list[answers.LookupLine | None] = []
     for pair in fields.array("transactions", most=_MAX_LOOKUPS):
         entry = Fields(pair, what="lookup", count=2)
         valid_until, identifier = entry.integer("valid_until"), entry.binary("id", 32)
-        row = ledger.remembered(node.final_version, valid_until, identifier)
+        row = ledger.read_replay_row(node.final_version, valid_until, identifier)
         lines.append(None if row is None else answers.LookupLine(row.height, row.code, row.operation, row.rule))
     return answers.LookupAnswer(node.final_height, tuple(lines))
 
 
-def effort_of(query: Query, node: Node) -> Effort:
-    """Return how expensive a query is. All but light ones are answered by ``heavy_answer``."""
+def effort_of(query: Query, node: Node) -> QueryEffort:
+    """Return how expensive a query is. All but light ones are answered by ``prepare_heavy_answer``."""
     if query.kind in node.application.query_kinds:
         return node.application.effort(query, node)
-    return Effort.HEAVY if query.kind in _HEAVY else Effort.LIGHT
+    return QueryEffort.HEAVY if query.kind in _HEAVY_KINDS else QueryEffort.LIGHT
 
 
 def runs_programs(query: Query, node: Node) -> bool:
     """Return whether answering this query may run a ledger program that the client has chosen."""
-    return effort_of(query, node) is Effort.TRIAL
+    return effort_of(query, node) is QueryEffort.TRIAL
 
 
-def _row(node: Node, fields: Fields, reader: Access) -> answers.RowAnswer:
+def _answer_row(node: Node, fields: Fields, reader: Access) -> answers.RowAnswer:
     """Answer the query ``row`` from the newest certified state, with a proof, the header and its finalisation."""
-    table, key = _place(fields, reader)
-    version, height, finalisation = _certified(node)
+    table, key = _parse_table_and_key(fields, reader)
+    version, height, finalisation = _certified_state(node)
     value, proof = version.get(table, key), prove(version, table, key)
-    reader.require_proofs([shown_by(proof)])
+    reader.require_proofs([proved_keys(proof)])
     return answers.RowAnswer(height, value, proof, node.final_block.encode(), finalisation)
 
 
-def _proofs(node: Node, fields: Fields, reader: Access) -> answers.ProofsAnswer:
+def _answer_proofs(node: Node, fields: Fields, reader: Access) -> answers.ProofsAnswer:
     """Return proofs of several rows under one certified root, which separate ``row`` queries cannot guarantee."""
     wanted = []
     for item in fields.array("rows", most=_MAX_PROOFS):
-        wanted.append(_place(Fields(item, what="row to prove", count=2), reader))
-    version, height, finalisation = _certified(node)
+        wanted.append(_parse_table_and_key(Fields(item, what="row to prove", count=2), reader))
+    version, height, finalisation = _certified_state(node)
     proofs = tuple([prove(version, *place) for place in wanted])
-    reader.require_proofs([shown_by(proof) for proof in proofs])
+    reader.require_proofs([proved_keys(proof) for proof in proofs])
     return answers.ProofsAnswer(height, proofs, node.final_block.encode(), finalisation)
 
 
-def _place(fields: Fields, reader: Access) -> tuple[int, bytes]:
+def _parse_table_and_key(fields: Fields, reader: Access) -> tuple[int, bytes]:
     """Parse a table and a key from a query's arguments."""
     table, key = fields.integer("table", most=63), fields.binary("key", most=128)
     if KEY_WIDTHS.get(table) != len(key):
@@ -293,7 +291,7 @@ def _place(fields: Fields, reader: Access) -> tuple[int, bytes]:
     return table, key
 
 
-def _certified(node: Node) -> tuple[core.Version, int, bytes]:
+def _certified_state(node: Node) -> tuple[core.Version, int, bytes]:
     """Return the newest state whose root is in a final header, its height, and that header's finalisation.
 
     In the chain family there is no finalisation: the blocks above the header are the proof.
@@ -309,14 +307,14 @@ def _certified(node: Node) -> tuple[core.Version, int, bytes]:
     return outcome.version, height, finalisation
 
 
-def _head(node: Node, fields: Fields, reader: Access) -> answers.HeadAnswer:
+def _answer_head(node: Node, fields: Fields, reader: Access) -> answers.HeadAnswer:
     """Answer the query ``head`` with the tip of the chain that the node follows."""
     block = node.head.entry.block
     final = node.final_block.id
     return answers.HeadAnswer(block.height, block.id, node.head_weight, node.final_height, final, node.head.reason)
 
 
-def _forks(node: Node, fields: Fields, reader: Access) -> answers.ForksAnswer:
+def _answer_forks(node: Node, fields: Fields, reader: Access) -> answers.ForksAnswer:
     """Return the last reorganisations, newest last. Only readers with full access get the reverted transactions."""
     return answers.ForksAnswer(
         tuple(
@@ -336,48 +334,50 @@ def _forks(node: Node, fields: Fields, reader: Access) -> answers.ForksAnswer:
     )
 
 
-def heavy_answer(query: Query, node: Node, reader: bytes, session: str = "") -> tuple[Callable[[], Answer], int]:
+def prepare_heavy_answer(
+    query: Query, node: Node, reader: bytes, session: str = ""
+) -> tuple[Callable[[], Answer], int]:
     """Return a function that answers a heavy query from the pinned final state, and its cost in microseconds.
 
     ``reader`` and ``session`` are as in ``answer``.
     """
-    scope = reader_of(node, reader, session)
+    scope = session_access(node, reader, session)
     if query.kind == "snapshot":
-        return (lambda: answered(query, lambda: chunk_told(query, node, scope))), CHUNK_US
+        return (lambda: answer_or_refuse(query, lambda: answer_snapshot_chunk(query, node, scope))), CHUNK_COST_US
     if query.kind == "transactions":
-        return _told(query, node, scope)
-    prepare = prepare_log if query.kind == LOG else node.application.prepare
+        return _prepare_transactions(query, node, scope)
+    prepare = prepare_log if query.kind == LOG_QUERY else node.application.prepare
     try:
         work, cost_us = prepare(query, node, scope)
-    except _REFUSALS as error:
-        refusal = _refused(query, error)
+    except _REFUSAL_ERRORS as error:
+        refusal = _refusal_answer(query, error)
         return (lambda: refusal), 1
-    return partial(answered, query, work), cost_us
+    return partial(answer_or_refuse, query, work), cost_us
 
 
-def _told(query: Query, node: Node, reader: Access) -> tuple[Callable[[], Answer], int]:
-    """Return the result of ``transactions_told``, or the reason for its refusal."""
+def _prepare_transactions(query: Query, node: Node, reader: Access) -> tuple[Callable[[], Answer], int]:
+    """Return the result of ``prepare_transactions_answer``, or the reason for its refusal."""
 
-    def refused(fault: PeerFault | Pruned | Damaged) -> Answer:
+    def refusal_answer(fault: PeerFault | Pruned | Damaged) -> Answer:
         code = "bad_arguments" if fault.code == "malformed" else fault.code
         return Answer(query.request, code, (str(fault),))
 
     try:
-        work, cost_us = transactions_told(query, node, reader)
+        work, cost_us = prepare_transactions_answer(query, node, reader)
     except (PeerFault, Pruned, Damaged) as fault:
-        refusal = refused(fault)
+        refusal = refusal_answer(fault)
         return (lambda: refusal), 1
 
     def run() -> Answer:
         try:
             return Answer(query.request, "", work().values())
         except PeerFault as fault:
-            return refused(fault)
+            return refusal_answer(fault)
 
     return run, cost_us
 
 
-def _index(node: Node, fields: Fields, reader: Access) -> IndexAnswer:
+def _answer_index(node: Node, fields: Fields, reader: Access) -> IndexAnswer:
     """Return the port of the node's history index."""
     if node.index_port is None:
         raise NoAnswer(
@@ -388,33 +388,36 @@ def _index(node: Node, fields: Fields, reader: Access) -> IndexAnswer:
     return IndexAnswer(node.index_port)
 
 
-def stream_asked(node: Node, fields: Fields, reader: Access) -> tuple[bytes, Position, int]:
+def parse_stream_query(node: Node, fields: Fields, reader: Access) -> tuple[bytes, Position, int]:
     """Return the stream, the position and the limit of a query ``recent``."""
     name, subject = fields.text("name", most=64), fields.binary("subject", 32)
     position = Position(fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip"))
-    limit = fields.integer("limit", least=1, most=MOST_EVENTS)
+    limit = fields.integer("limit", least=1, most=MAX_EVENTS)
     return node.application.stream_named(name, subject, reader), position, limit
 
 
-def _recent(node: Node, fields: Fields, reader: Access) -> EventsAnswer:
-    return node.recent.page(*stream_asked(node, fields, reader))
+def _answer_recent(node: Node, fields: Fields, reader: Access) -> EventsAnswer:
+    return node.recent_streams.page(*parse_stream_query(node, fields, reader))
 
 
-_KINDS: Final[dict[str, tuple[int, Callable[[Node, Fields, Access], answers.Reply | answers.ForksAnswer]]]] = {
-    "block": (1, _block),
-    "block_parts": (1, _block_parts),
-    "batch": (1, _batch),
-    "lookup": (1, _lookup),
-    "row": (2, _row),
-    "proofs": (1, _proofs),
-    "index": (0, _index),
-    RECENT: (6, _recent),
-    "head": (0, _head),
-    "forks": (0, _forks),
-    "storage": (0, storage_told),
-    "turns": (2, turns_told),
+_HANDLERS: Final[dict[str, tuple[int, Callable[[Node, Fields, Access], answers.Reply | answers.ForksAnswer]]]] = {
+    "block": (1, _answer_block),
+    "block_parts": (1, _answer_block_parts),
+    "batch": (1, _answer_batch),
+    "lookup": (1, _answer_lookup),
+    "row": (2, _answer_row),
+    "proofs": (1, _answer_proofs),
+    "index": (0, _answer_index),
+    RECENT_QUERY: (6, _answer_recent),
+    "head": (0, _answer_head),
+    "forks": (0, _answer_forks),
+    "storage": (0, answer_storage),
+    "turns": (2, answer_validator_proofs),
 }
 """For each kind of query, the number of its arguments and the function that answers it."""
 
-NODE_KINDS: Final = ("status", "current", *_KINDS, *_HEAVY)
+NODE_QUERY_KINDS: Final = ("status", "current", *_HANDLERS, *_HEAVY_KINDS)
 """The queries that every node answers, whatever its application."""
+
+
+add_released_names(__name__)

@@ -9,23 +9,25 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Final
 
-__all__ = ["Allowance"]
+from p2pledger._compat.aliases import add_released_names
 
-_MOST: Final = 4_096
-_PER_S: Final = 1_024
+__all__: list[str] = []
+
+_MAX_TOKENS: Final = 4_096
+_TOKENS_PER_S: Final = 1_024
 
 
 @dataclass(slots=True)
-class Allowance:
+class TokenBucket:
     """The token bucket of one session. It starts full."""
 
     refused: int = 0
-    _tokens_ms: int = _MOST * 1_000
+    _tokens_ms: int = _MAX_TOKENS * 1_000
     _at_ms: int = 0
 
     def take(self, items: int, now_ms: int) -> bool:
         """Take tokens for this many items, at least one. Return whether they may be sent now."""
-        self._tokens_ms = min(_MOST * 1_000, self._tokens_ms + (now_ms - self._at_ms) * _PER_S)
+        self._tokens_ms = min(_MAX_TOKENS * 1_000, self._tokens_ms + (now_ms - self._at_ms) * _TOKENS_PER_S)
         self._at_ms = now_ms
         cost_ms = max(1, items) * 1_000
         if cost_ms > self._tokens_ms:
@@ -33,3 +35,6 @@ class Allowance:
             return False
         self._tokens_ms -= cost_ms
         return True
+
+
+add_released_names(__name__)

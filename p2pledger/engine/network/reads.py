@@ -18,35 +18,35 @@ from typing import Final, TypeAlias
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.freshness import MAX_AGE_MS, PROBING_WIRE_VERSION, Freshness
 from p2pledger.engine.network.peer_protocol import PeerProtocol
-from p2pledger.engine.network.proved_logs import LOG, readiness
-from p2pledger.engine.network.queries import reader_of
+from p2pledger.engine.network.proved_logs import LOG_QUERY, make_readiness_check
+from p2pledger.engine.network.queries import session_access
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query
-from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, STALE, Staleness
+from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES, STALE, Staleness
 
 WAIT_MS: Final = 2_000
 _MAX_WAITING_BYTES: Final = 4 * 1_048_576
-_QUERY_BYTES: Final = 512
+_QUERY_OVERHEAD_BYTES: Final = 512
 """The bytes charged for a waiting query in addition to its frame."""
 
-Finish: TypeAlias = Callable[[Answer], Answer | MarkedAnswer]
+AnswerMarker: TypeAlias = Callable[[Answer], Answer | MarkedAnswer]
 """A function that adds the staleness mark to an answer."""
 
 
 @dataclass(frozen=True, slots=True)
-class _Waiting:
+class _WaitingQuery:
     session: PeerSession
     query: Query
-    has_news: Callable[[], bool]
+    has_update: Callable[[], bool]
     until_ms: int
     size_bytes: int
 
 
-def _unchanged(answer: Answer) -> Answer:
+def _leave_unmarked(answer: Answer) -> Answer:
     return answer
 
 
-class Reads(PeerProtocol):
+class FreshReads(PeerProtocol):
     """Holds queries until a quorum confirms that the node is up to date.
 
     ``respond`` answers a query from the final state, and ``refuse`` sends a given answer.
@@ -56,32 +56,36 @@ class Reads(PeerProtocol):
         self,
         host: Host,
         freshness: Freshness,
-        respond: Callable[[PeerSession, Query, Finish], None],
+        respond: Callable[[PeerSession, Query, AnswerMarker], None],
         refuse: Callable[[PeerSession, Answer], None],
     ) -> None:
         self._host, self._freshness, self._respond, self._refuse = host, freshness, respond, refuse
-        self._waiting: list[_Waiting] = []
+        self._waiting: list[_WaitingQuery] = []
         self._waiting_bytes = 0
 
     @property
     def due_ms(self) -> int | None:
         return self._waiting[0].until_ms if self._waiting else None
 
-    def take(self, session: PeerSession, query: Query, size_bytes: int) -> None:
+    def on_query(self, session: PeerSession, query: Query, size_bytes: int) -> None:
         # An index does not know whether its node is current, and only newer clients ask the node.
-        if query.kind not in OF_THE_PRESENT and (query.kind != "index" or _reads_marks(session)):
-            self._respond(session, query, _unchanged)
+        if query.kind not in CURRENT_STATE_QUERIES and (query.kind != "index" or _supports_stale_marks(session)):
+            self._respond(session, query, _leave_unmarked)
             return
-        self._freshness.want()
-        now_ms, size_bytes = self._host.now_ms, size_bytes + _QUERY_BYTES
+        self._freshness.keep_active()
+        now_ms, size_bytes = self._host.now_ms, size_bytes + _QUERY_OVERHEAD_BYTES
         has_room = self._waiting_bytes + size_bytes <= _MAX_WAITING_BYTES
-        has_news = self._test_of_news(session, query)
-        if (has_news() and self._is_current(session)) or self._freshness.failing_ms(now_ms) >= WAIT_MS or not has_room:
+        has_news = self._make_update_check(session, query)
+        if (
+            (has_news() and self._is_current(session))
+            or self._freshness.unconfirmed_for_ms(now_ms) >= WAIT_MS
+            or not has_room
+        ):
             self._answer(session, query)
             return
-        self._waiting.append(_Waiting(session, query, has_news, now_ms + WAIT_MS, size_bytes))
+        self._waiting.append(_WaitingQuery(session, query, has_news, now_ms + WAIT_MS, size_bytes))
         self._waiting_bytes += size_bytes
-        self._host.has_news = True
+        self._host.is_dirty = True
 
     def poll(self) -> None:
         """Answer the queries that need not wait any longer."""
@@ -89,16 +93,16 @@ class Reads(PeerProtocol):
             return
         waiting, self._waiting = self._waiting, []
         for each in waiting:
-            if (each.has_news() and self._is_current(each.session)) or self._host.now_ms >= each.until_ms:
+            if (each.has_update() and self._is_current(each.session)) or self._host.now_ms >= each.until_ms:
                 self._waiting_bytes -= each.size_bytes
                 self._answer(each.session, each.query)
             else:
                 self._waiting.append(each)
 
-    def _test_of_news(self, session: PeerSession, query: Query) -> Callable[[], bool]:
+    def _make_update_check(self, session: PeerSession, query: Query) -> Callable[[], bool]:
         node = self._host.node
-        if query.kind == LOG:
-            return readiness(query, node, reader_of(node, session.key, session.identity.name))
+        if query.kind == LOG_QUERY:
+            return make_readiness_check(query, node, session_access(node, session.key, session.identity.name))
         match query.kind, query.arguments:
             case "current", (int(height),):
                 return lambda: node.final_height > height
@@ -106,25 +110,25 @@ class Reads(PeerProtocol):
 
     def _is_current(self, session: PeerSession) -> bool:
         freshness = self._freshness
-        since_ms = freshness.confirmed_ms if _reads_marks(session) else freshness.unopposed_ms
+        since_ms = freshness.confirmed_ms if _supports_stale_marks(session) else freshness.unopposed_ms
         return self._host.now_ms - since_ms <= MAX_AGE_MS
 
     def _answer(self, session: PeerSession, query: Query) -> None:
         now_ms, height = self._host.now_ms, self._host.node.final_height
-        reason = "" if self._is_current(session) else self._freshness.reason(now_ms)
+        reason = "" if self._is_current(session) else self._freshness.stale_reason(now_ms)
         age_ms = (self._freshness.age_ms(now_ms) or 0) if reason else 0
 
-        def marked(answer: Answer) -> MarkedAnswer:
+        def add_stale_mark(answer: Answer) -> MarkedAnswer:
             return MarkedAnswer(answer.request, answer.code, answer.result, height, reason, age_ms)
 
-        if _reads_marks(session):
-            self._respond(session, query, marked)
+        if _supports_stale_marks(session):
+            self._respond(session, query, add_stale_mark)
         elif reason:
             sentence = f"{Staleness('', reason, height, age_ms or None)}; ask another node"
             self._refuse(session, Answer(query.request, STALE, (sentence,)))
         else:
-            self._respond(session, query, _unchanged)
+            self._respond(session, query, _leave_unmarked)
 
 
-def _reads_marks(session: PeerSession) -> bool:
+def _supports_stale_marks(session: PeerSession) -> bool:
     return session.identity.wire_version >= PROBING_WIRE_VERSION

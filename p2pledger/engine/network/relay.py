@@ -30,7 +30,8 @@ from hashlib import sha256
 from math import inf
 from typing import Final
 
-from p2pledger.engine.network.rate_limits import Allowance
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.network.rate_limits import TokenBucket
 from p2pledger.primitives.chain.messages import (
     MAX_PAYLOAD_BYTES,
     MAX_PAYLOAD_IDS,
@@ -43,7 +44,7 @@ from p2pledger.primitives.chain.messages import (
     PayloadHead,
     Piece,
     WantPayload,
-    head_id,
+    payload_head_id,
     payload_id,
 )
 from p2pledger.primitives.deferred import dataclass
@@ -52,29 +53,29 @@ from p2pledger.primitives.errors import PeerFault
 __all__ = ["HEARTBEAT_MS", "Delivery", "Neighbour", "Outgoing", "Relay", "RelayCounters"]
 
 HEARTBEAT_MS: Final = 500
-_MOST_SEEN: Final = 65_536
-_SEEN_MS: Final = 120_000
+_MAX_SEEN_IDS: Final = 65_536
+_SEEN_TTL_MS: Final = 120_000
 """How long a payload's id is remembered for detecting duplicates."""
-_MOST_KNOWN: Final = 8_192
+_MAX_KNOWN_IDS: Final = 8_192
 """The most ids that are remembered as held by one neighbour."""
-_MOST_KEPT_BYTES: Final = 64 * 1_048_576
-_KEEP_MS: Final = 30_000
-_MOST_COMING_BYTES: Final = 64 * 1_048_576
-_MOST_COMING_OF_ONE: Final = 16
-_MOST_COMING_OF_ONE_BYTES: Final = MAX_PAYLOAD_BYTES
+_MAX_CACHE_BYTES: Final = 64 * 1_048_576
+_CACHE_TTL_MS: Final = 30_000
+_MAX_INCOMPLETE_BYTES: Final = 64 * 1_048_576
+_MAX_INCOMPLETE_PER_PEER: Final = 16
+_MAX_INCOMPLETE_PER_PEER_BYTES: Final = MAX_PAYLOAD_BYTES
 """One neighbour's share of the buffer: a quarter, so that its unfinished payloads cannot block those of others."""
-_MOST_WANTED: Final = 8_192
-_MOST_WANTED_OF_ONE: Final = 2_048
-_PATIENCE_MS: Final = 1_000
-_MOST_TRIES: Final = 8
+_MAX_WANTED: Final = 8_192
+_MAX_WANTED_PER_PEER: Final = 2_048
+_TIMEOUT_MS: Final = 1_000
+_MAX_TRIES: Final = 8
 _BACKOFF_MS: Final = 10_000
-_ANNOUNCED_AT: Final = 2
+_ANNOUNCE_HEARTBEATS: Final = 2
 """The number of heartbeats at which a new payload is announced, since the first answer may be dropped too."""
-_MOST_SCORE: Final = 100
-_BROKEN_PROMISE: Final = 5
-_BAD_PAYLOAD: Final = 10
-_FADE_HEARTBEATS: Final = 20
-_SHUNNED_BELOW: Final = -20
+_MAX_SCORE: Final = 100
+_BROKEN_PROMISE_PENALTY: Final = 5
+_BAD_PAYLOAD_PENALTY: Final = 10
+_DECAY_HEARTBEATS: Final = 20
+_BAN_THRESHOLD: Final = -20
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,19 +125,19 @@ class Neighbour:
     """The earliest time at which this neighbour may be asked to join the mesh again."""
     owes: int = 0
     """The number of requested payloads that this neighbour has announced and not yet delivered."""
-    allowance: Allowance = field(default_factory=Allowance)
+    allowance: TokenBucket = field(default_factory=TokenBucket)
     known: dict[bytes, None] = field(default_factory=dict)
 
-    def learns(self, identifier: bytes) -> None:
+    def mark_known(self, identifier: bytes) -> None:
         known = self.known
         if identifier not in known:
-            if len(known) >= _MOST_KNOWN:
+            if len(known) >= _MAX_KNOWN_IDS:
                 del known[next(iter(known))]
             known[identifier] = None
 
 
 @dataclass(slots=True)
-class _Kept:
+class _CachedPayload:
     """A complete payload, cached to answer requests."""
 
     messages: tuple[Message, ...]
@@ -145,7 +146,7 @@ class _Kept:
 
 
 @dataclass(slots=True)
-class _Coming:
+class _IncompletePayload:
     """A large payload that is being received. Its head has arrived."""
 
     head: PayloadHead
@@ -157,12 +158,12 @@ class _Coming:
 
 
 @dataclass(slots=True)
-class _Wanted:
+class _WantedPayload:
     """A requested payload, with the neighbours that were tried (the last is current) and those still to try."""
 
-    asked: bytes
+    requested_from: bytes
     due_ms: int
-    others: list[bytes] = field(default_factory=list)
+    fallbacks: list[bytes] = field(default_factory=list)
     tries: int = 1
 
 
@@ -181,74 +182,74 @@ class Relay:
         *,
         relays: bool,
         degree: int = 6,
-        patience_ms: int = _PATIENCE_MS,
+        patience_ms: int = _TIMEOUT_MS,
         shuns: bool = True,
-        max_incomplete_bytes: float = _MOST_COMING_BYTES,
+        max_incomplete_bytes: float = _MAX_INCOMPLETE_BYTES,
     ) -> None:
         self._key = key
-        self._relays = relays
+        self._is_forwarding = relays
         self._degree = degree
-        self._patience_ms = patience_ms
-        self._shunned_below = _SHUNNED_BELOW if shuns else -inf
+        self._timeout_ms = patience_ms
+        self._ban_threshold = _BAN_THRESHOLD if shuns else -inf
         self._max_incomplete_bytes = max_incomplete_bytes
-        self._choices = 0
+        self._draw_count = 0
         self.neighbours: dict[bytes, Neighbour] = {}
         self.counters = RelayCounters()
         self.out: list[Outgoing] = []
         self._seen: dict[bytes, int] = {}
-        self._kept: dict[bytes, _Kept] = {}
-        self._kept_bytes = 0
-        self._coming: dict[bytes, _Coming] = {}
-        self._coming_bytes = 0
-        self._wanted: dict[bytes, _Wanted] = {}
-        self._fresh: list[list[bytes]] = [[] for _ in range(_ANNOUNCED_AT)]
+        self._cache: dict[bytes, _CachedPayload] = {}
+        self._cache_bytes = 0
+        self._incomplete: dict[bytes, _IncompletePayload] = {}
+        self._incomplete_bytes = 0
+        self._wanted: dict[bytes, _WantedPayload] = {}
+        self._to_announce: list[list[bytes]] = [[] for _ in range(_ANNOUNCE_HEARTBEATS)]
         self._heartbeats = 0
         self._now_ms = 0
 
     # --- neighbours -------------------------------------------------------------------------------------------------
 
-    def opened(self, key: bytes, *, is_dialled: bool) -> None:
+    def on_connect(self, key: bytes, *, is_dialled: bool) -> None:
         """Add a neighbour. Without relaying, every neighbour joins the mesh at once."""
-        neighbour = self.neighbours[key] = Neighbour(is_dialled, is_linked=not self._relays)
-        if self._relays and len(self._linked()) < self._degree:
-            self._link(key, neighbour)
+        neighbour = self.neighbours[key] = Neighbour(is_dialled, is_linked=not self._is_forwarding)
+        if self._is_forwarding and len(self._mesh_keys()) < self._degree:
+            self._add_to_mesh(key, neighbour)
 
-    def closed(self, key: bytes) -> None:
+    def on_disconnect(self, key: bytes) -> None:
         """Remove a neighbour, and request the payloads that it owed from others."""
         self.neighbours.pop(key, None)
         for identifier, wanted in list(self._wanted.items()):
-            if wanted.asked == key:
-                self._ask_next(identifier, wanted)
-        for coming in self._coming.values():
+            if wanted.requested_from == key:
+                self._request_from_next(identifier, wanted)
+        for coming in self._incomplete.values():
             if key in coming.waiting:
                 coming.waiting.remove(key)
             if coming.source == key:
                 coming.due_ms = 0  # at the next heartbeat somebody else is asked for what is missing
 
-    def _linked(self) -> list[bytes]:
+    def _mesh_keys(self) -> list[bytes]:
         return [key for key, neighbour in self.neighbours.items() if neighbour.is_linked]
 
-    def _link(self, key: bytes, neighbour: Neighbour) -> None:
+    def _add_to_mesh(self, key: bytes, neighbour: Neighbour) -> None:
         neighbour.is_linked = True
         self._send(key, MeshLink(True))
 
-    def _unlink(self, key: bytes, neighbour: Neighbour) -> None:
+    def _remove_from_mesh(self, key: bytes, neighbour: Neighbour) -> None:
         neighbour.is_linked = False
         neighbour.not_before_ms = self._now_ms + _BACKOFF_MS
         self._send(key, MeshLink(False))
 
-    def _asked_to_link(self, key: bytes, neighbour: Neighbour, wanted: bool) -> None:
-        if not self._relays:
+    def _on_mesh_request(self, key: bytes, neighbour: Neighbour, wanted: bool) -> None:
+        if not self._is_forwarding:
             return
         if not wanted:
             neighbour.is_linked = False
             neighbour.not_before_ms = self._now_ms + _BACKOFF_MS
         elif not neighbour.is_linked:
             # Places are left for those that this node called itself, and these are never refused.
-            callers = sum(not self.neighbours[other].is_dialled for other in self._linked())
+            callers = sum(not self.neighbours[other].is_dialled for other in self._mesh_keys())
             is_full = not neighbour.is_dialled and callers >= 2 * self._degree - max(1, self._degree // 3)
-            if is_full or neighbour.score < self._shunned_below:
-                self._unlink(key, neighbour)
+            if is_full or neighbour.score < self._ban_threshold:
+                self._remove_from_mesh(key, neighbour)
             else:
                 neighbour.is_linked = True
 
@@ -269,13 +270,13 @@ class Relay:
         else:
             parts = [data[at : at + PIECE_BYTES] for at in range(0, len(data), PIECE_BYTES)]
             head = PayloadHead(topic, len(data), b"".join([sha256(part).digest() for part in parts]))
-            identifier = head_id(head)
+            identifier = payload_head_id(head)
             messages = (head, *(Piece(identifier, index, part) for index, part in enumerate(parts)))
         if self._was_seen(identifier):
             return identifier
         self.counters.published += 1
-        self._keep(identifier, messages, len(data))
-        self._fresh[0].append(identifier)
+        self._cache_payload(identifier, messages, len(data))
+        self._to_announce[0].append(identifier)
         for key, neighbour in self.neighbours.items():
             if neighbour.is_linked:
                 for message in messages:
@@ -290,90 +291,90 @@ class Relay:
         self._now_ms = now_ms
         match message:
             case Payload(topic, data):
-                return self._take_small(key, neighbour, topic, data)
+                return self._on_small_payload(key, neighbour, topic, data)
             case PayloadHead():
-                self._take_head(key, neighbour, message)
+                self._on_head(key, neighbour, message)
             case Piece():
-                return self._take_piece(key, neighbour, message)
+                return self._on_piece(key, neighbour, message)
             case HavePayloads(ids):
                 for identifier in ids:
-                    neighbour.learns(identifier)
-                    self._hear_of(identifier, key, neighbour)
+                    neighbour.mark_known(identifier)
+                    self._on_announcement(identifier, key, neighbour)
             case WantPayload(identifier, first):
-                self._serve(key, neighbour, identifier, first)
+                self._serve_payload(key, neighbour, identifier, first)
             case MeshLink(wanted):
-                self._asked_to_link(key, neighbour, wanted)
+                self._on_mesh_request(key, neighbour, wanted)
             case _:
                 raise PeerFault(f"{type(message).__name__} is not a relay message", code="wrong_role")
         return []
 
     def accept(self, delivery: Delivery) -> None:
         """Mark a delivered payload as valid, and forward it if this node relays."""
-        if self._relays:
+        if self._is_forwarding:
             # The others have heard of a large payload by its head.
-            self.push(delivery, self._linked() if len(delivery.data) <= MAX_SMALL_PAYLOAD_BYTES else ())
+            self.push(delivery, self._mesh_keys() if len(delivery.data) <= MAX_SMALL_PAYLOAD_BYTES else ())
 
     def push(self, delivery: Delivery, keys: Iterable[bytes]) -> None:
         """Send a delivered payload to these neighbours unless they have it, and announce it to the others."""
-        kept = self._kept.get(delivery.id)
+        kept = self._cache.get(delivery.id)
         if kept is None:
             return
-        self._fresh[0].append(delivery.id)
+        self._to_announce[0].append(delivery.id)
         for key in keys:
             neighbour = self.neighbours[key]
             if delivery.id not in neighbour.known:
-                neighbour.learns(delivery.id)
+                neighbour.mark_known(delivery.id)
                 self.counters.forwarded += 1
                 for message in kept.messages:
                     self._send(key, message, bulk=True)
 
     def reject(self, delivery: Delivery) -> None:
         """Mark a delivered payload as invalid: do not forward it, and lower its sender's score."""
-        kept = self._kept.pop(delivery.id, None)
+        kept = self._cache.pop(delivery.id, None)
         if kept is not None:
-            self._kept_bytes -= kept.size_bytes
+            self._cache_bytes -= kept.size_bytes
         neighbour = self.neighbours.get(delivery.source)
         if neighbour is not None:
-            neighbour.score -= _BAD_PAYLOAD
+            neighbour.score -= _BAD_PAYLOAD_PENALTY
 
-    def _take_small(self, key: bytes, neighbour: Neighbour, topic: int, data: bytes) -> list[Delivery]:
+    def _on_small_payload(self, key: bytes, neighbour: Neighbour, topic: int, data: bytes) -> list[Delivery]:
         identifier = payload_id(topic, data)
-        neighbour.learns(identifier)
+        neighbour.mark_known(identifier)
         if self._was_seen(identifier):
             self.counters.duplicates += 1
             self.counters.duplicate_bytes += len(data)
             return []
-        self._keep(identifier, (Payload(topic, data),), len(data))
-        self._came_first(neighbour)
+        self._cache_payload(identifier, (Payload(topic, data),), len(data))
+        self._reward_first_delivery(neighbour)
         return [Delivery(topic, data, identifier, key)]
 
-    def _take_head(self, key: bytes, neighbour: Neighbour, head: PayloadHead) -> None:
-        identifier = head_id(head)
-        neighbour.learns(identifier)
-        if self._was_seen(identifier) or identifier in self._coming:
+    def _on_head(self, key: bytes, neighbour: Neighbour, head: PayloadHead) -> None:
+        identifier = payload_head_id(head)
+        neighbour.mark_known(identifier)
+        if self._was_seen(identifier) or identifier in self._incomplete:
             self.counters.duplicates += 1
             return
         wanted = self._wanted.get(identifier)
-        of_one = [coming.head.size_bytes for coming in self._coming.values() if coming.source == key]
+        of_one = [coming.head.size_bytes for coming in self._incomplete.values() if coming.source == key]
         if (
-            (neighbour.score < self._shunned_below and (wanted is None or wanted.asked != key))
-            or len(of_one) >= _MOST_COMING_OF_ONE
-            or sum(of_one) + head.size_bytes > _MOST_COMING_OF_ONE_BYTES
-            or self._coming_bytes + head.size_bytes > self._max_incomplete_bytes
+            (neighbour.score < self._ban_threshold and (wanted is None or wanted.requested_from != key))
+            or len(of_one) >= _MAX_INCOMPLETE_PER_PEER
+            or sum(of_one) + head.size_bytes > _MAX_INCOMPLETE_PER_PEER_BYTES
+            or self._incomplete_bytes + head.size_bytes > self._max_incomplete_bytes
         ):
             self.counters.refused += 1
             return
-        self._coming[identifier] = _Coming(head, key, self._now_ms + self._patience_ms)
-        self._coming_bytes += head.size_bytes
+        self._incomplete[identifier] = _IncompletePayload(head, key, self._now_ms + self._timeout_ms)
+        self._incomplete_bytes += head.size_bytes
         if wanted is None:
-            self._want(identifier, key, neighbour)
-        if self._relays:
+            self._add_wanted(identifier, key, neighbour)
+        if self._is_forwarding:
             for other, it in self.neighbours.items():
                 if it.is_linked and identifier not in it.known:
                     self._send(other, HavePayloads((identifier,)))
 
-    def _take_piece(self, key: bytes, neighbour: Neighbour, piece: Piece) -> list[Delivery]:
-        coming = self._coming.get(piece.id)
+    def _on_piece(self, key: bytes, neighbour: Neighbour, piece: Piece) -> list[Delivery]:
+        coming = self._incomplete.get(piece.id)
         if coming is None or piece.index in coming.pieces:
             self.counters.duplicates += 1
             self.counters.duplicate_bytes += len(piece.data)
@@ -384,7 +385,7 @@ class Relay:
         if len(piece.data) != size_bytes or sha256(piece.data).digest() != expected:
             raise PeerFault("a piece of a relayed payload does not match the payload's announcement", code="bad_piece")
         coming.pieces[piece.index] = piece
-        coming.due_ms = self._now_ms + self._patience_ms
+        coming.due_ms = self._now_ms + self._timeout_ms
         for other in coming.waiting:
             self.counters.forwarded += 1
             self._send(other, piece, bulk=True)
@@ -392,102 +393,102 @@ class Relay:
             return []
         pieces = [coming.pieces[index] for index in range(len(coming.pieces))]
         data = b"".join([each.data for each in pieces])
-        self._keep(piece.id, (coming.head, *pieces), len(data))
-        self._came_first(neighbour)
+        self._cache_payload(piece.id, (coming.head, *pieces), len(data))
+        self._reward_first_delivery(neighbour)
         return [Delivery(coming.head.topic, data, piece.id, key)]
 
-    def _came_first(self, neighbour: Neighbour) -> None:
+    def _reward_first_delivery(self, neighbour: Neighbour) -> None:
         self.counters.delivered += 1
-        neighbour.score = min(neighbour.score + 1, _MOST_SCORE)
+        neighbour.score = min(neighbour.score + 1, _MAX_SCORE)
 
-    def _keep(self, identifier: bytes, messages: tuple[Message, ...], size_bytes: int) -> None:
+    def _cache_payload(self, identifier: bytes, messages: tuple[Message, ...], size_bytes: int) -> None:
         """Mark a payload as seen, and cache it to answer requests."""
-        self._forget(identifier)
+        self._remove_wanted(identifier)
         self._seen.pop(identifier, None)
-        if len(self._seen) >= _MOST_SEEN:
+        if len(self._seen) >= _MAX_SEEN_IDS:
             del self._seen[next(iter(self._seen))]
         self._seen[identifier] = self._now_ms
-        if (before := self._kept.pop(identifier, None)) is not None:
-            self._kept_bytes -= before.size_bytes
-        self._kept[identifier] = _Kept(messages, size_bytes, self._now_ms + _KEEP_MS)
-        self._kept_bytes += size_bytes
-        while self._kept_bytes > _MOST_KEPT_BYTES:
+        if (before := self._cache.pop(identifier, None)) is not None:
+            self._cache_bytes -= before.size_bytes
+        self._cache[identifier] = _CachedPayload(messages, size_bytes, self._now_ms + _CACHE_TTL_MS)
+        self._cache_bytes += size_bytes
+        while self._cache_bytes > _MAX_CACHE_BYTES:
             self._drop_oldest()
 
     def _drop_oldest(self) -> None:
-        self._kept_bytes -= self._kept.pop(next(iter(self._kept))).size_bytes
+        self._cache_bytes -= self._cache.pop(next(iter(self._cache))).size_bytes
 
     def _was_seen(self, identifier: bytes) -> bool:
         at_ms = self._seen.get(identifier)
-        return at_ms is not None and self._now_ms - at_ms < _SEEN_MS
+        return at_ms is not None and self._now_ms - at_ms < _SEEN_TTL_MS
 
     # --- asking and answering ---------------------------------------------------------------------------------------
 
-    def _hear_of(self, identifier: bytes, key: bytes, neighbour: Neighbour) -> None:
+    def _on_announcement(self, identifier: bytes, key: bytes, neighbour: Neighbour) -> None:
         """Handle an announcement. The first announcer is asked for the payload; later ones are fallbacks."""
-        if self._was_seen(identifier) or neighbour.score < self._shunned_below:
+        if self._was_seen(identifier) or neighbour.score < self._ban_threshold:
             return
         wanted = self._wanted.get(identifier)
         if wanted is not None:
-            if key != wanted.asked and key not in wanted.others:
-                wanted.others.append(key)
-        elif len(self._wanted) >= _MOST_WANTED or neighbour.owes >= _MOST_WANTED_OF_ONE:
+            if key != wanted.requested_from and key not in wanted.fallbacks:
+                wanted.fallbacks.append(key)
+        elif len(self._wanted) >= _MAX_WANTED or neighbour.owes >= _MAX_WANTED_PER_PEER:
             self.counters.refused += 1
         else:
-            self._want(identifier, key, neighbour)
-            self._ask(identifier, key)
+            self._add_wanted(identifier, key, neighbour)
+            self._request_payload(identifier, key)
 
-    def _want(self, identifier: bytes, key: bytes, neighbour: Neighbour) -> None:
-        self._wanted[identifier] = _Wanted(key, self._now_ms + self._patience_ms)
+    def _add_wanted(self, identifier: bytes, key: bytes, neighbour: Neighbour) -> None:
+        self._wanted[identifier] = _WantedPayload(key, self._now_ms + self._timeout_ms)
         neighbour.owes += 1
 
-    def _forget(self, identifier: bytes) -> None:
+    def _remove_wanted(self, identifier: bytes) -> None:
         """Stop requesting a payload that has arrived, or that no neighbour delivers."""
         wanted = self._wanted.pop(identifier, None)
         if wanted is not None:
-            self._owes_less(wanted.asked)
-        coming = self._coming.pop(identifier, None)
+            self._decrement_outstanding(wanted.requested_from)
+        coming = self._incomplete.pop(identifier, None)
         if coming is not None:
-            self._coming_bytes -= coming.head.size_bytes
+            self._incomplete_bytes -= coming.head.size_bytes
 
-    def _owes_less(self, key: bytes) -> None:
+    def _decrement_outstanding(self, key: bytes) -> None:
         neighbour = self.neighbours.get(key)
         if neighbour is not None:
             neighbour.owes -= 1
 
-    def _ask(self, identifier: bytes, key: bytes) -> None:
+    def _request_payload(self, identifier: bytes, key: bytes) -> None:
         """Request the missing parts of a payload."""
-        coming, first = self._coming.get(identifier), 0
+        coming, first = self._incomplete.get(identifier), 0
         if coming is not None:
             coming.source = key
             first = 1 + next(index for index in range(len(coming.head.pieces) // 32) if index not in coming.pieces)
         self.counters.asked += 1
         self._send(key, WantPayload(identifier, first))
 
-    def _ask_next(self, identifier: bytes, wanted: _Wanted) -> None:
+    def _request_from_next(self, identifier: bytes, wanted: _WantedPayload) -> None:
         """Ask the next announcer after a failed request. If none is left, wait for a new announcement."""
-        while wanted.others:
-            key = wanted.others.pop(0)
+        while wanted.fallbacks:
+            key = wanted.fallbacks.pop(0)
             neighbour = self.neighbours.get(key)
             if neighbour is not None:
-                self._owes_less(wanted.asked)
+                self._decrement_outstanding(wanted.requested_from)
                 neighbour.owes += 1
-                wanted.asked, wanted.due_ms = key, self._now_ms + self._patience_ms
+                wanted.requested_from, wanted.due_ms = key, self._now_ms + self._timeout_ms
                 wanted.tries += 1
-                coming = self._coming.get(identifier)
+                coming = self._incomplete.get(identifier)
                 if coming is not None:
                     coming.due_ms = wanted.due_ms
-                self._ask(identifier, key)
+                self._request_payload(identifier, key)
                 return
-        self._forget(identifier)
+        self._remove_wanted(identifier)
 
-    def _serve(self, key: bytes, neighbour: Neighbour, identifier: bytes, first: int) -> None:
-        kept = self._kept.get(identifier)
-        coming = self._coming.get(identifier)
+    def _serve_payload(self, key: bytes, neighbour: Neighbour, identifier: bytes, first: int) -> None:
+        kept = self._cache.get(identifier)
+        coming = self._incomplete.get(identifier)
         if kept is not None:
             messages: Iterable[Message] = kept.messages[first:]
             items = len(kept.messages) - first
-        elif coming is not None and self._relays:
+        elif coming is not None and self._is_forwarding:
             ready = [coming.pieces[index] for index in sorted(coming.pieces) if index + 1 >= first]
             messages, items = ([coming.head, *ready] if first == 0 else ready), len(coming.head.pieces) // 32
         else:
@@ -497,16 +498,16 @@ class Relay:
             return
         if coming is not None and key not in coming.waiting:
             coming.waiting.append(key)
-        neighbour.learns(identifier)
+        neighbour.mark_known(identifier)
         self.counters.served += 1
         for message in messages:
             self._send(key, message, bulk=True)
 
     @property
-    def is_restless(self) -> bool:
+    def has_pending_work(self) -> bool:
         """Whether the next heartbeat has work: payloads to request or announce, or too few neighbours in the mesh."""
-        short = self._relays and len(self._linked()) < min(self._degree, len(self.neighbours))
-        return bool(self._wanted) or any(self._fresh) or short
+        short = self._is_forwarding and len(self._mesh_keys()) < min(self._degree, len(self.neighbours))
+        return bool(self._wanted) or any(self._to_announce) or short
 
     # --- time -------------------------------------------------------------------------------------------------------
 
@@ -516,28 +517,28 @@ class Relay:
         self._heartbeats += 1
         self._announce()
         for identifier, wanted in list(self._wanted.items()):
-            coming = self._coming.get(identifier)
+            coming = self._incomplete.get(identifier)
             due_ms = wanted.due_ms if coming is None else coming.due_ms
             if self._now_ms >= due_ms:
                 self.counters.broken_promises += 1
-                neighbour = self.neighbours.get(wanted.asked)
+                neighbour = self.neighbours.get(wanted.requested_from)
                 if neighbour is not None:
-                    neighbour.score -= _BROKEN_PROMISE
-                    if wanted.tries < _MOST_TRIES and wanted.asked not in wanted.others:
-                        wanted.others.append(wanted.asked)  # what it sent may have been dropped on the way
-                self._ask_next(identifier, wanted)
-        while self._kept and self._kept[next(iter(self._kept))].until_ms <= self._now_ms:
+                    neighbour.score -= _BROKEN_PROMISE_PENALTY
+                    if wanted.tries < _MAX_TRIES and wanted.requested_from not in wanted.fallbacks:
+                        wanted.fallbacks.append(wanted.requested_from)  # what it sent may have been dropped on the way
+                self._request_from_next(identifier, wanted)
+        while self._cache and self._cache[next(iter(self._cache))].until_ms <= self._now_ms:
             self._drop_oldest()
-        if self._heartbeats % _FADE_HEARTBEATS == 0:
+        if self._heartbeats % _DECAY_HEARTBEATS == 0:
             for neighbour in self.neighbours.values():
                 neighbour.score -= neighbour.score // 2
-        if self._relays:
-            self._tend_mesh()
+        if self._is_forwarding:
+            self._maintain_mesh()
 
     def _announce(self) -> None:
         """Announce recent payloads to the neighbours that are not known to have them."""
-        fresh = [identifier for row in self._fresh for identifier in row]
-        self._fresh = [[], *self._fresh[:-1]]
+        fresh = [identifier for row in self._to_announce for identifier in row]
+        self._to_announce = [[], *self._to_announce[:-1]]
         if not fresh:
             return
         for key, neighbour in self.neighbours.items():
@@ -545,43 +546,50 @@ class Relay:
             for at in range(0, len(lacking), MAX_PAYLOAD_IDS):
                 self._send(key, HavePayloads(tuple(lacking[at : at + MAX_PAYLOAD_IDS])))
 
-    def _tend_mesh(self) -> None:
-        linked = self._linked()
+    def _maintain_mesh(self) -> None:
+        linked = self._mesh_keys()
         if 3 * len(linked) < 2 * self._degree or len(linked) < min(self._degree, len(self.neighbours)):
-            free = [key for key, it in self.neighbours.items() if self._may_link(it)]
-            for key in self._shuffled(free)[: self._degree - len(linked)]:
-                self._link(key, self.neighbours[key])
-        elif called := self._own_calls_lacking(linked):
+            free = [key for key, it in self.neighbours.items() if self._may_join_mesh(it)]
+            for key in self._shuffle_keys(free)[: self._degree - len(linked)]:
+                self._add_to_mesh(key, self.neighbours[key])
+        elif called := self._missing_outbound_links(linked):
             for key in called:
-                self._link(key, self.neighbours[key])
+                self._add_to_mesh(key, self.neighbours[key])
         elif len(linked) > 2 * self._degree:
             # The best stay; of those that this node dialled itself a third of the degree at least, whatever they do.
-            ranked = sorted(self._shuffled(linked), key=lambda key: -self.neighbours[key].score)
+            ranked = sorted(self._shuffle_keys(linked), key=lambda key: -self.neighbours[key].score)
             dialled = [key for key in ranked if self.neighbours[key].is_dialled][: self._degree // 3]
             staying = set([*dialled, *(key for key in ranked if key not in dialled)][: self._degree])
             for key in linked:
                 if key not in staying:
-                    self._unlink(key, self.neighbours[key])
+                    self._remove_from_mesh(key, self.neighbours[key])
         for key in linked:
-            if self.neighbours[key].score < self._shunned_below:
-                self._unlink(key, self.neighbours[key])
+            if self.neighbours[key].score < self._ban_threshold:
+                self._remove_from_mesh(key, self.neighbours[key])
 
-    def _own_calls_lacking(self, linked: list[bytes]) -> list[bytes]:
+    def _missing_outbound_links(self, linked: list[bytes]) -> list[bytes]:
         """Return the outbound neighbours to add to the mesh, so that a third of ``degree`` are outbound."""
         lacking = self._degree // 3 - sum(self.neighbours[key].is_dialled for key in linked)
         if lacking <= 0:
             return []
-        free = [key for key, it in self.neighbours.items() if it.is_dialled and self._may_link(it)]
-        return self._shuffled(free)[:lacking]
+        free = [key for key, it in self.neighbours.items() if it.is_dialled and self._may_join_mesh(it)]
+        return self._shuffle_keys(free)[:lacking]
 
-    def _may_link(self, it: Neighbour) -> bool:
-        return not it.is_linked and it.not_before_ms <= self._now_ms and it.score >= self._shunned_below
+    def _may_join_mesh(self, neighbour: Neighbour) -> bool:
+        return (
+            not neighbour.is_linked
+            and neighbour.not_before_ms <= self._now_ms
+            and neighbour.score >= self._ban_threshold
+        )
 
-    def _shuffled(self, keys: list[bytes]) -> list[bytes]:
+    def _shuffle_keys(self, keys: list[bytes]) -> list[bytes]:
         """Shuffle in an order that peers cannot influence, and that is the same in every replay."""
-        self._choices += 1
-        salt = self._key + self._choices.to_bytes(8, "big")
+        self._draw_count += 1
+        salt = self._key + self._draw_count.to_bytes(8, "big")
         return sorted(keys, key=lambda key: sha256(salt + key).digest())
 
     def _send(self, key: bytes, message: Message, *, bulk: bool = False) -> None:
         self.out.append(Outgoing(key, message, bulk))
+
+
+add_released_names(__name__)

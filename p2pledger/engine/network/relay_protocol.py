@@ -49,7 +49,7 @@ class RelayProtocol(PeerProtocol):
         if self.due_ms is not None and host.now_ms >= self.due_ms:
             relay.heartbeat(host.now_ms)
             self.due_ms = None
-        if self.due_ms is None and relay.is_restless:
+        if self.due_ms is None and relay.has_pending_work:
             self.due_ms = host.now_ms + HEARTBEAT_MS
         encoded: dict[int, bytes] = {}
         for outgoing in relay.out:
@@ -58,14 +58,14 @@ class RelayProtocol(PeerProtocol):
                 payload = encoded.get(id(outgoing.message))
                 if payload is None:
                     payload = encoded[id(outgoing.message)] = outgoing.message.encode()
-                host.put(Send(session.number, payload, outgoing.bulk))
+                host.emit(Send(session.number, payload, outgoing.bulk))
         relay.out.clear()
 
     def on_connect(self, session: PeerSession) -> None:
-        self._relay.opened(session.key, is_dialled=session.is_dialled)
+        self._relay.on_connect(session.key, is_dialled=session.is_dialled)
 
     def on_disconnect(self, session: PeerSession) -> None:
-        self._relay.closed(session.key)
+        self._relay.on_disconnect(session.key)
 
     def publish(self, message: Message) -> None:
         """Send a message to all nodes.
@@ -89,13 +89,13 @@ class RelayProtocol(PeerProtocol):
         check everything, such as an epoch's validators or a batch's transactions, so nobody is disconnected for it.
         """
         host = self._host
-        host.has_news = True
+        host.is_dirty = True
         for delivery in self._relay.receive(session.key, message, host.now_ms):
             try:
                 inner = decode_message(delivery.data)
                 if not isinstance(inner, _RELAYED_MESSAGES):
                     raise PeerFault(f"messages of type {type(inner).__name__} may not be relayed", code="wrong_role")
-                may_forward = host.node.may_pass_on(inner.data) if isinstance(inner, BatchMessage) else True
+                may_forward = host.node.may_forward(inner.data) if isinstance(inner, BatchMessage) else True
                 if may_forward is False:
                     raise PeerFault("a relayed batch is malformed or unsigned", code="malformed_batch")
                 self._deliver(session, inner, _UNKNOWN_SENDER)

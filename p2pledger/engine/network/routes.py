@@ -19,6 +19,7 @@ from dataclasses import dataclass
 from enum import StrEnum
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.network.block_exchange import Host
 from p2pledger.engine.network.session import PeerSession
@@ -33,14 +34,14 @@ from p2pledger.primitives.chain.messages import (
 )
 
 COLLECTING_WIRE_VERSION: Final = 2
-NEAR_MS: Final = 5
+NEAR_ROUND_TRIP_MS: Final = 5
 """The longest round trip to a peer that is near."""
-_PINGS: Final = 8
+_MAX_PINGS: Final = 8
 """The most pings in one distance measurement. A busy peer answers late, so one quick answer proves it near."""
-_PROBE_VIEWS: Final = 64
+_PROBE_INTERVAL_VIEWS: Final = 64
 """The number of views after which the distance to a peer that seemed far is measured again."""
 _MAX_LEADERS: Final = 8
-_FORWARDED_BYTES: Final = 4 * 1_048_576
+_MAX_FORWARDED_BYTES: Final = 4 * 1_048_576
 """The bytes of batches that a leader forwards for one block, if every validator sends it the maximum allowed."""
 _MIN_ALLOWANCE_BYTES: Final = 1_024
 _MAX_TO_FORWARD: Final = 4_096
@@ -89,39 +90,39 @@ class Routes:
         self._probe_view = 0
         self._allowance_bytes = 0
         """The most bytes of this node's batches that may be in transit through leaders at one time."""
-        self._own: dict[bytes, _OwnBatch] = {}
+        self._own_batches: dict[bytes, _OwnBatch] = {}
         self._to_forward: dict[bytes, None] = {}
         self.due_ms: int | None = None
 
-    def look(self) -> None:
+    def poll(self) -> None:
         """Bring the collectors up to date, and send own batches to the next leader."""
         if self._engine is not self._node.simplex:
             self._choose_collectors()
         if self._node.view >= self._probe_view:
-            self._probe_view = self._node.view + _PROBE_VIEWS
+            self._probe_view = self._node.view + _PROBE_INTERVAL_VIEWS
             for session in self._host.nodes.values():
-                self._probe(session)
+                self._probe_latency(session)
         self.due_ms = None
-        if self._own:
+        if self._own_batches:
             self._send_own_batches()
 
     # --- collectors -------------------------------------------------------------------------------------------------
 
-    def opened(self, session: PeerSession) -> None:
+    def on_connect(self, session: PeerSession) -> None:
         self._engine = None
-        self._probe(session)
+        self._probe_latency(session)
 
-    def lost(self) -> None:
+    def on_disconnect(self) -> None:
         self._engine = None
 
-    def _can_collect(self, session: PeerSession) -> bool:
+    def _can_collect_votes(self, session: PeerSession) -> bool:
         return session.identity.wire_version >= COLLECTING_WIRE_VERSION and not self._host.is_relaying
 
     def _choose_collectors(self) -> None:
         validators = self._node.validators
         self._engine = self._node.simplex
-        able = [session for session in self._host.nodes.values() if self._can_collect(session)]
-        seated = [session for session in able if validators.signer_of(session.key) is not None]
+        able = [session for session in self._host.nodes.values() if self._can_collect_votes(session)]
+        seated = [session for session in able if validators.signer_index(session.key) is not None]
         routing = self._routing
         if routing is None and len(validators) >= MANY_VALIDATORS:
             routing = Routing.OVERLAPPING
@@ -132,48 +133,53 @@ class Routes:
         self._node.simplex.set_collectors(frozenset(keys), announces=bool(able), overlaps=overlaps)
         # A leader waits for a quorum only, so the most distant of many validators would miss every proposal.
         self._leaders_ahead = 2 if overlaps else 1
-        allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _FORWARDED_BYTES // len(validators) ** 2)
+        allowance_bytes = max(_MIN_ALLOWANCE_BYTES, _MAX_FORWARDED_BYTES // len(validators) ** 2)
         self._allowance_bytes = min(allowance_bytes, MAX_SMALL_PAYLOAD_BYTES) if keys else 0
 
-    def _probe(self, session: PeerSession) -> None:
+    def _probe_latency(self, session: PeerSession) -> None:
         validators = self._node.validators
-        matters = self._routing is None and len(validators) < MANY_VALIDATORS and self._can_collect(session)
-        if matters and not session.is_near and not session.pings_left and validators.signer_of(session.key) is not None:
-            session.pings_left = _PINGS
+        matters = self._routing is None and len(validators) < MANY_VALIDATORS and self._can_collect_votes(session)
+        if (
+            matters
+            and not session.is_near
+            and not session.pings_left
+            and validators.signer_index(session.key) is not None
+        ):
+            session.pings_left = _MAX_PINGS
             self._host.send(session, Ping(self._host.now_ms))
 
-    def pinged(self, session: PeerSession, ping: Ping) -> None:
-        if self._host.may_ask(session, 1):
+    def on_ping(self, session: PeerSession, ping: Ping) -> None:
+        if self._host.allow_request(session, 1):
             self._host.send(session, Pong(ping.sent_ms))
 
-    def ponged(self, session: PeerSession, pong: Pong) -> None:
+    def on_pong(self, session: PeerSession, pong: Pong) -> None:
         """Measure a peer's distance from its pong. A lie only changes the route of votes, which is safe either way."""
         if not session.pings_left:
             return
         session.pings_left -= 1
-        if self._host.now_ms - pong.sent_ms <= NEAR_MS:
+        if self._host.now_ms - pong.sent_ms <= NEAR_ROUND_TRIP_MS:
             session.is_near, session.pings_left, self._engine = True, 0, None
         elif session.pings_left:
             self._host.send(session, Ping(self._host.now_ms))
 
     # --- small batches ----------------------------------------------------------------------------------------------
 
-    def takes(self, digest: bytes, size_bytes: int) -> bool:
-        """Return whether a new batch of this node goes through a leader. ``look`` then sends it."""
-        if size_bytes + sum(batch.size_bytes for batch in self._own.values()) > self._allowance_bytes:
+    def try_route_via_leader(self, digest: bytes, size_bytes: int) -> bool:
+        """Return whether a new batch of this node goes through a leader. ``poll`` then sends it."""
+        if size_bytes + sum(batch.size_bytes for batch in self._own_batches.values()) > self._allowance_bytes:
             self._send_own_batches(to_all=True)  # The streamed batch would overtake them.
             return False
-        self._own[digest] = _OwnBatch(size_bytes)
-        self.expect(digest)  # This node may be the leader.
+        self._own_batches[digest] = _OwnBatch(size_bytes)
+        self.mark_for_forwarding(digest)  # This node may be the leader.
         return True
 
-    def expect(self, digest: bytes) -> None:
+    def mark_for_forwarding(self, digest: bytes) -> None:
         """Note that a batch was sent to this node alone, which must forward it when it proposes the batch."""
         if len(self._to_forward) >= _MAX_TO_FORWARD:
             del self._to_forward[next(iter(self._to_forward))]
         self._to_forward[digest] = None
 
-    def forward(self, block: Block) -> None:
+    def forward_batches(self, block: Block) -> None:
         """Broadcast the batches of a proposed block that their makers sent to this node alone."""
         host = self._host
         for digest in block.digests:
@@ -184,9 +190,9 @@ class Routes:
 
     def _send_own_batches(self, *, to_all: bool = False) -> None:
         node = self._node
-        proposed, notarised = node.simplex.proposed, node.chain.ordered(node.tip)
+        proposed, notarised = node.simplex.proposed_block, node.chain.ordered_digests(node.tip)
         next_view = node.view + (proposed is not None)
-        for digest, batch in list(self._own.items()):
+        for digest, batch in list(self._own_batches.items()):
             held = node.pool.open.get(digest)
             if held is not None and digest not in notarised:
                 if proposed is not None and digest in proposed.digests:
@@ -196,7 +202,7 @@ class Routes:
                         self.due_ms = min(self.due_ms or batch.due_ms, batch.due_ms)
                     continue
                 self._host.send_all(BatchMessage(held.data), bulk=True)
-            del self._own[digest]
+            del self._own_batches[digest]
             self._to_forward.pop(digest, None)
 
     def _send_to_leaders(self, batch: _OwnBatch, data: bytes, next_view: int) -> bool:
@@ -214,3 +220,6 @@ class Routes:
         if batch.leaders > _MAX_LEADERS:
             return False
         return engine.is_ordering or (engine.collector(next_view) is not None and host.now_ms < batch.due_ms)
+
+
+add_released_names(__name__)

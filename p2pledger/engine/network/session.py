@@ -5,15 +5,16 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.effects import CLIENT, Identity
-from p2pledger.engine.network.rate_limits import Allowance
+from p2pledger.engine.network.rate_limits import TokenBucket
 from p2pledger.primitives.chain.votes import Vote
 from p2pledger.primitives.hashing import ZERO_HASH
 from p2pledger.primitives.responses.releases import NodeRelease
 
 __all__ = ["PeerSession"]
 
-_KNOWN_BLOCKS: Final = 512
+_MAX_KNOWN_BLOCKS: Final = 512
 
 
 @dataclass(slots=True)
@@ -30,7 +31,7 @@ class PeerSession:
     head: bytes = ZERO_HASH
     has_spoken: bool = False
     """Whether the other end has reported its position yet."""
-    allowance: Allowance = field(default_factory=Allowance)
+    allowance: TokenBucket = field(default_factory=TokenBucket)
     _known: dict[bytes, None] = field(default_factory=dict)
     first_height: int = 1
     """The height of the oldest block that the other end reports keeping."""
@@ -59,11 +60,14 @@ class PeerSession:
     def is_client(self) -> bool:
         return self.identity.role == CLIENT
 
-    def learns(self, block_id: bytes) -> bool:
+    def mark_known(self, block_id: bytes) -> bool:
         """Record that the other end has this block. Return False if that was already known."""
         if block_id in self._known:
             return False
-        if len(self._known) >= _KNOWN_BLOCKS:
+        if len(self._known) >= _MAX_KNOWN_BLOCKS:
             del self._known[next(iter(self._known))]
         self._known[block_id] = None
         return True
+
+
+add_released_names(__name__)

@@ -28,25 +28,25 @@ from collections import deque
 from dataclasses import field
 from typing import Final, NamedTuple, Protocol
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["INITIAL_WINDOW_BYTES", "SEGMENT_BYTES", "TURN_BYTES", "UNSHAPED", "Chance", "Link", "LinkShape", "Passage",
-           "Uplink"]  # fmt: skip
+__all__ = ["INITIAL_WINDOW_BYTES", "SEGMENT_BYTES", "UNSHAPED", "Link", "LinkShape", "Uplink"]  # fmt: skip
 
 SEGMENT_BYTES: Final = 1_448
 """The TCP payload of one Ethernet packet, with timestamps enabled."""
 INITIAL_WINDOW_BYTES: Final = 10 * SEGMENT_BYTES
-TURN_BYTES: Final = 65_536
+QUANTUM_BYTES: Final = 65_536
 """The bytes that a session sends before it yields a shared uplink to the next (``transport/session.py``)."""
-_LARGEST_WINDOW_BYTES: Final = 4 * 1_048_576
+_MAX_WINDOW_BYTES: Final = 4 * 1_048_576
 """The approximate size of a kernel's buffer for one connection."""
-_TELLING_PACKETS: Final = 3
+_FAST_RETRANSMIT_PACKETS: Final = 3
 """The number of packets after a lost one that trigger a fast retransmit."""
-_TIMER_US: Final = 200_000
-_MOST_REPEATS: Final = 6
+_RETRANSMIT_TIMER_US: Final = 200_000
+_MAX_RETRANSMISSIONS: Final = 6
 
 
-class Chance(Protocol):
+class RandomGenerator(Protocol):
     """A random generator, such as ``random.Random``."""
 
     def random(self) -> float:
@@ -76,13 +76,13 @@ class LinkShape:
     @property
     def timeout_us(self) -> int:
         """How long a sender waits for an acknowledgement before it sends again."""
-        return self.round_trip_us + _TIMER_US
+        return self.round_trip_us + _RETRANSMIT_TIMER_US
 
 
 UNSHAPED: Final = LinkShape()
 
 
-class Passage(NamedTuple):
+class TransitTimes(NamedTuple):
     """The times at which the last byte leaves the sender and reaches the receiver."""
 
     departure_us: int
@@ -97,7 +97,7 @@ class Uplink:
     _free_ns: int = 0
     """When the line becomes free, in nanoseconds, so that the rounding of many small frames does not add up."""
 
-    def takes_us(self, size_bytes: int) -> int:
+    def transmission_us(self, size_bytes: int) -> int:
         """Return the microseconds that the uplink needs to send this many bytes."""
         return size_bytes * 1_000_000 // self.bytes_per_s if self.bytes_per_s else 0
 
@@ -120,12 +120,12 @@ class Link:
 
     shape: LinkShape
     uplink: Uplink
-    chance: Chance
+    chance: RandomGenerator
     _line: Uplink = field(init=False)
     _arrival_us: int = 0
     _departure_us: int = 0
     _window_bytes: int = INITIAL_WINDOW_BYTES
-    _threshold_bytes: int = _LARGEST_WINDOW_BYTES
+    _threshold_bytes: int = _MAX_WINDOW_BYTES
     """The slow-start threshold. Below it the window doubles each round trip; above it, it grows by one packet."""
     _unconfirmed: deque[tuple[int, int, bool]] = field(default_factory=deque)
     """The unacknowledged data in sending order, as (time of acknowledgement, bytes, whether the window was in use)."""
@@ -134,20 +134,24 @@ class Link:
     def __post_init__(self) -> None:
         self._line = Uplink(self.shape.bytes_per_s)
 
-    def send(self, now_us: int, size_bytes: int) -> Passage:
+    def send(self, now_us: int, size_bytes: int) -> TransitTimes:
         """Send this many bytes, and return their departure and arrival times."""
         shape = self.shape
-        departure_us = self._through_window(now_us, size_bytes) if shape.window else self._leave(now_us, size_bytes)
+        departure_us = (
+            self._send_through_window(now_us, size_bytes)
+            if shape.window
+            else self._schedule_departure(now_us, size_bytes)
+        )
         travel_us = shape.latency_us
         if shape.jitter_us:
             travel_us += int(self.chance.random() * (shape.jitter_us + 1))
         if shape.loss:
-            travel_us += self._repair_us(size_bytes)
+            travel_us += self._retransmission_delay_us(size_bytes)
         self._departure_us = departure_us
         self._arrival_us = max(self._arrival_us, departure_us + travel_us)
-        return Passage(departure_us, self._arrival_us)
+        return TransitTimes(departure_us, self._arrival_us)
 
-    def _leave(self, now_us: int, size_bytes: int) -> int:
+    def _schedule_departure(self, now_us: int, size_bytes: int) -> int:
         departure_us = self.uplink.send(now_us, size_bytes)
         if self._line.bytes_per_s:
             # Two lines in a row, the first byte through the second as soon as it is through the first.
@@ -156,25 +160,25 @@ class Link:
 
     # --- loss -------------------------------------------------------------------------------------------------------
 
-    def _repair_us(self, size_bytes: int) -> int:
+    def _retransmission_delay_us(self, size_bytes: int) -> int:
         """Return the delay that retransmissions add to a piece; usually 0."""
         loss, shape = self.shape.loss, self.shape
         packets = -(-size_bytes // SEGMENT_BYTES)
-        first = self._first_lost(packets)
+        first = self._first_lost_packet(packets)
         if first is None:
             return 0
-        is_told = packets - 1 - first >= _TELLING_PACKETS
+        is_told = packets - 1 - first >= _FAST_RETRANSMIT_PACKETS
         wait_us, next_wait_us = (shape.round_trip_us, shape.timeout_us) if is_told else (shape.timeout_us,) * 2
         self._threshold_bytes = max(self._window_bytes // 2, 2 * SEGMENT_BYTES)
         self._window_bytes = self._threshold_bytes if is_told else SEGMENT_BYTES
-        for _ in range(_MOST_REPEATS):
+        for _ in range(_MAX_RETRANSMISSIONS):
             if self.chance.random() >= loss:
                 break
             wait_us += next_wait_us
             next_wait_us *= 2
         return wait_us
 
-    def _first_lost(self, packets: int) -> int | None:
+    def _first_lost_packet(self, packets: int) -> int | None:
         """Return the index of the first lost packet, or None, from one draw of a geometric distribution."""
         draw, kept = self.chance.random(), 1.0
         # Almost always the whole piece comes through, which one comparison tells.
@@ -189,30 +193,30 @@ class Link:
 
     # --- the congestion window --------------------------------------------------------------------------------------
 
-    def _through_window(self, now_us: int, size_bytes: int) -> int:
+    def _send_through_window(self, now_us: int, size_bytes: int) -> int:
         """Return when the last byte leaves, under the limit of the congestion window."""
         shape, time_us, departure_us, left_bytes = self.shape, now_us, now_us, size_bytes
-        self._confirm(now_us)
+        self._apply_acknowledgements(now_us)
         if not self._unconfirmed and now_us - self._departure_us > shape.timeout_us:
             self._window_bytes = min(self._window_bytes, INITIAL_WINDOW_BYTES)
         while left_bytes:
             room_bytes = self._window_bytes - self._unconfirmed_bytes
             if room_bytes <= 0:
                 time_us = max(time_us, self._unconfirmed[0][0])
-                self._confirm(time_us)
+                self._apply_acknowledgements(time_us)
                 continue
             piece_bytes = min(room_bytes, left_bytes)
             left_bytes -= piece_bytes
             # The line is charged at once: what waits for the window must not keep the line from others.
-            line_us = self._leave(now_us, piece_bytes)
-            slowest_us = max(self.uplink.takes_us(piece_bytes), self._line.takes_us(piece_bytes))
+            line_us = self._schedule_departure(now_us, piece_bytes)
+            slowest_us = max(self.uplink.transmission_us(piece_bytes), self._line.transmission_us(piece_bytes))
             departure_us = max(departure_us, line_us, time_us + slowest_us)
             self._unconfirmed_bytes += piece_bytes
             in_use = 2 * self._unconfirmed_bytes >= self._window_bytes
             self._unconfirmed.append((departure_us + shape.round_trip_us, piece_bytes, in_use))
         return departure_us
 
-    def _confirm(self, time_us: int) -> None:
+    def _apply_acknowledgements(self, time_us: int) -> None:
         """Apply the acknowledgements up to this time, and grow the window if it was fully used."""
         while self._unconfirmed and self._unconfirmed[0][0] <= time_us:
             _, size_bytes, in_use = self._unconfirmed.popleft()
@@ -220,4 +224,7 @@ class Link:
             if in_use:
                 slow = self._window_bytes < self._threshold_bytes
                 grown = size_bytes if slow else SEGMENT_BYTES * size_bytes // self._window_bytes
-                self._window_bytes = min(self._window_bytes + grown, _LARGEST_WINDOW_BYTES)
+                self._window_bytes = min(self._window_bytes + grown, _MAX_WINDOW_BYTES)
+
+
+add_released_names(__name__)

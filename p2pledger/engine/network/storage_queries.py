@@ -4,51 +4,65 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.application import Access, NoAnswer
 from p2pledger.engine.node.node import Node
 from p2pledger.primitives.chain.messages import Query
 from p2pledger.primitives.codec import Fields
-from p2pledger.primitives.responses.storage import MOST_SNAPSHOTS, MOST_TURNS, ChunkAnswer, StorageAnswer, TurnsAnswer
+from p2pledger.primitives.responses.storage import (
+    MAX_SNAPSHOTS,
+    MAX_VALIDATOR_PROOFS,
+    ChunkAnswer,
+    StorageAnswer,
+    TurnsAnswer,
+)
 
-__all__ = ["CHUNK_US", "chunk_told", "storage_told", "turns_told"]
+__all__: list[str] = []
 
-CHUNK_US: Final = 2_000
+CHUNK_COST_US: Final = 2_000
 """The estimated cost of reading a chunk. It is high enough to move the read out of the node's main loop."""
 _PAGE_BYTES: Final = 524_288
-_MOST_NUMBER: Final = 2**62
+_MAX_NUMBER: Final = 2**62
 
 
-def storage_told(node: Node, fields: Fields, reader: Access) -> StorageAnswer:
+def answer_storage(node: Node, fields: Fields, reader: Access) -> StorageAnswer:
     """Answer the query ``storage``. A snapshot is offered once the next block, which has its root, is final."""
     first, final = node.retention.first_height, node.final_height
     offered = [snapshot for snapshot in node.retention.snapshots() if first <= snapshot[0] < final]
-    return StorageAnswer(first, final, tuple(offered[:MOST_SNAPSHOTS]))
+    return StorageAnswer(first, final, tuple(offered[:MAX_SNAPSHOTS]))
 
 
-def turns_told(node: Node, fields: Fields, reader: Access) -> TurnsAnswer:
-    first, insists = fields.integer("epoch", least=2, most=_MOST_NUMBER), fields.integer("insists", most=1)
+def answer_validator_proofs(node: Node, fields: Fields, reader: Access) -> TurnsAnswer:
+    first, insists = fields.integer("epoch", least=2, most=_MAX_NUMBER), fields.integer("insists", most=1)
     turns: list[bytes] = []
     size_bytes = 0
-    while len(turns) < MOST_TURNS and size_bytes < _PAGE_BYTES and (turn := node.retention.turn(first + len(turns))):
+    while (
+        len(turns) < MAX_VALIDATOR_PROOFS
+        and size_bytes < _PAGE_BYTES
+        and (turn := node.retention.validator_proof(first + len(turns)))
+    ):
         turns.append(turn)
         size_bytes += len(turn)
     if not turns:
         if insists and first <= node.final_block.header.epoch:
-            node.retention.want_turns()
+            node.retention.request_validator_proofs()
         raise NoAnswer("no_turns", f"this node cannot prove the validators of epoch {first} yet")
     return TurnsAnswer(tuple(turns))
 
 
-def chunk_told(query: Query, node: Node, reader: Access) -> ChunkAnswer:
+def answer_snapshot_chunk(query: Query, node: Node, reader: Access) -> ChunkAnswer:
     """Serve a snapshot chunk to a reader with access to all batches, from which the state follows anyway."""
     fields = Fields(query.arguments, what="query snapshot", count=2)
-    height, cursor = fields.integer("height"), fields.integer("cursor", most=_MOST_NUMBER)
+    height, cursor = fields.integer("height"), fields.integer("cursor", most=_MAX_NUMBER)
     if not reader.reads_all:
         raise reader.refusal("a snapshot of the whole state")
-    found = node.retention.chunk(height, cursor)
+    found = node.retention.snapshot_chunk(height, cursor)
     if found is None:
         raise NoAnswer(
             "unknown_snapshot",
             f"this node has no snapshot of height {height}, or cannot read a chunk of it at position {cursor}",
         )
     return ChunkAnswer(*found)
+
+
+add_released_names(__name__)

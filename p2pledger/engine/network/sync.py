@@ -23,20 +23,21 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.session import PeerSession
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.validators import Validators, faulty_of
+from p2pledger.primitives.chain.validators import Validators, max_faulty_weight
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["FAR_BEHIND", "PIECE_BYTES", "SYNC_BLOCKS", "Sync", "credible_height", "require_linked"]
+__all__ = ["PIECE_BYTES", "Sync", "credible_height", "require_linked"]
 
-SYNC_BLOCKS: Final = 256
+MAX_SYNC_BLOCKS: Final = 256
 """The maximum number of blocks in one answer to a sync request."""
 PIECE_BYTES: Final = 768 * 1024
 """The maximum bytes of blocks in one answer to a sync request, so that it fits a message."""
-FAR_BEHIND: Final = 64
+FAR_BEHIND_BLOCKS: Final = 64
 """The lag in blocks beyond which the chain is synced upwards in pieces, rather than fetched from the tip down."""
-_PATIENCE_MS: Final = 2_000
+_TIMEOUT_MS: Final = 2_000
 """The time within which an answer must arrive, or advance the node."""
 _RETRY_MS: Final = 30_000
 """The longest time for which a silent peer's claimed height is ignored."""
@@ -51,13 +52,13 @@ def credible_height(validators: Validators, sessions: Mapping[bytes, PeerSession
     seats = [
         (height, validators.members[signer].weight)
         for height, key in claims
-        if (signer := validators.signer_of(key)) is not None
+        if (signer := validators.signer_index(key)) is not None
     ]
     heard = sum(each for _, each in seats) if is_relaying else validators.total_weight
     weight = 0
     for height, each in seats:
         weight += each
-        if weight > faulty_of(heard):
+        if weight > max_faulty_weight(heard):
             return height
     return 0
 
@@ -98,22 +99,22 @@ class Sync:
     def is_waiting(self) -> bool:
         return self._peer is not None
 
-    def forget(self, key: bytes) -> None:
+    def on_disconnect(self, key: bytes) -> None:
         """Forget a peer whose session has ended, and expire any request to it."""
         self._silent.pop(key, None)
         if self._peer == key:
             self.due_ms = 0
 
-    def believe_again(self, session: PeerSession) -> None:
+    def restore_claimed_height(self, session: PeerSession) -> None:
         """Restore the claim of a peer that was silent."""
         session.final_height = max(session.final_height, self._silent.pop(session.key, 0))
 
-    def is_long(self, piece: Iterable[tuple[Block, bytes]]) -> bool:
+    def is_long_enough(self, piece: Iterable[tuple[Block, bytes]]) -> bool:
         """Return whether a piece covers enough of the requested range. Its items are blocks with their encodings."""
         sizes = [len(data) for block, data in piece if block.height >= self._asked_height]
-        return len(sizes) >= FAR_BEHIND or 2 * sum(sizes) >= PIECE_BYTES
+        return len(sizes) >= FAR_BEHIND_BLOCKS or 2 * sum(sizes) >= PIECE_BYTES
 
-    def came(
+    def on_piece(
         self,
         key: bytes,
         last_block: bytes,
@@ -134,10 +135,10 @@ class Sync:
             self._tried.clear()
         else:
             self._awaited, self._from_height, self._brought_news = last_block, last_height + 1, is_news
-            self.due_ms, self._connects = now_ms + _PATIENCE_MS, connects
+            self.due_ms, self._connects = now_ms + _TIMEOUT_MS, connects
         return True
 
-    def request(
+    def next_request(
         self,
         sessions: Mapping[bytes, PeerSession],
         own_height: int,
@@ -152,14 +153,14 @@ class Sync:
         if self.retry_ms is not None and now_ms >= self.retry_ms:
             self.retry_ms = None
             for session in sessions.values():
-                self.believe_again(session)
+                self.restore_claimed_height(session)
         ahead = sorted(
             key for key, other in sessions.items() if other.first_height <= own_height + 1 <= other.final_height
         )
         if not ahead:
             self._stop()
             return None
-        if self._peer is not None and not self._is_over(sessions, own_height, now_ms, is_executed):
+        if self._peer is not None and not self._is_request_finished(sessions, own_height, now_ms, is_executed):
             return None
         candidates = [key for key in ahead if key not in self._tried and sessions[key].final_height > own_height]
         if not candidates:
@@ -173,11 +174,11 @@ class Sync:
             self._peer = key = candidates[0]
             self._from_height = None
         self._tried.add(key)
-        self.due_ms, self._own_height = now_ms + _PATIENCE_MS, own_height
+        self.due_ms, self._own_height = now_ms + _TIMEOUT_MS, own_height
         self._asked_height = self._from_height or final_height + 1
         return sessions[key], self._asked_height
 
-    def _is_over(
+    def _is_request_finished(
         self,
         sessions: Mapping[bytes, PeerSession],
         own_height: int,
@@ -202,3 +203,6 @@ class Sync:
     def _stop(self) -> None:
         self._peer = self._awaited = self._from_height = None
         self._tried.clear()
+
+
+add_released_names(__name__)

@@ -19,7 +19,8 @@
 
 Each node shapes what it sends. So all nodes of a network need the same file: a link between one that has it and one
 that has not is slow in one direction only. Nodes that the file does not name get the default, and sessions with clients
-are not shaped: a client is taken to be next to its node. Faults can be added while a node runs (``NodeLinks.trouble``).
+are not shaped: a client is taken to be next to its node. Faults can be added while a node runs
+(``NodeLinks.set_link_faults``).
 """
 
 from __future__ import annotations
@@ -29,19 +30,20 @@ from dataclasses import asdict, field, replace
 from itertools import combinations_with_replacement
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.regions import REGIONS, one_way_ms
-from p2pledger.engine.network.shaping import UNSHAPED, Chance, Link, LinkShape, Uplink
+from p2pledger.engine.network.shaping import UNSHAPED, Link, LinkShape, RandomGenerator, Uplink
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.text.saved_text import toml_of
+from p2pledger.primitives.names import suggest_name
+from p2pledger.primitives.text.saved_text import parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 
-__all__ = ["NodeLinks", "Override", "Region", "Topology", "Trouble"]
+__all__ = ["NodeLinks", "Override", "Region", "Topology"]
 
-_LONGEST_MS: Final = 60_000.0
-_WIDEST_MBIT: Final = 1_000_000.0
-_MOST_LOSS: Final = 0.5
+_MAX_LATENCY_MS: Final = 60_000.0
+_MAX_BANDWIDTH_MBIT: Final = 1_000_000.0
+_MAX_LOSS: Final = 0.5
 _LINK_KEYS: Final = ("latency_ms", "jitter_ms", "bandwidth_mbit", "loss", "congestion_window")
 
 
@@ -66,7 +68,7 @@ class Override:
     window: bool | None = None
     cut: bool | None = None
 
-    def applied_to(self, shape: LinkShape) -> LinkShape:
+    def apply_to(self, shape: LinkShape) -> LinkShape:
         """Return the shape with these settings applied."""
         said = {name: getattr(self, name) for name in ("latency_us", "jitter_us", "bytes_per_s", "loss", "window")}
         return replace(shape, **{name: value for name, value in said.items() if value is not None})
@@ -88,9 +90,9 @@ class Topology:
     @classmethod
     def parse(cls, text: str, *, where: str = "") -> Topology:
         """Parse a manifest. Raises BadConfiguration for an unknown or invalid setting, with a suggestion."""
-        values = toml_of(text, where, "the network manifest", error=BadConfiguration)
+        values = parse_toml_file(text, where, "the network manifest", error=BadConfiguration)
         try:
-            return _topology(values)
+            return _parse_topology(values)
         except BadConfiguration as error:
             error.where = where
             raise
@@ -109,7 +111,7 @@ class Topology:
             if name not in known:
                 raise BadConfiguration(
                     f"the network manifest names {name!r}, which is not a node of this network",
-                    hint=suggestion(name, known),
+                    hint=suggest_name(name, known),
                 )
         return self
 
@@ -118,18 +120,18 @@ class Topology:
         region = self._regions_of.get(node)
         return "" if region is None else region.name
 
-    def shape(self, source: str, target: str) -> LinkShape:
+    def link_shape(self, source: str, target: str) -> LinkShape:
         """Return the shape of the link from one node to another, without the sender's uplink."""
         shape = self.default
         one, other = self.region_of(source), self.region_of(target)
         distance_ms = one_way_ms(one, other)
         if distance_ms is not None:
             shape = replace(shape, latency_us=round(1_000 * distance_ms))
-        for override in self._overrides(source, target):
-            shape = override.applied_to(shape)
+        for override in self._overrides_between(source, target):
+            shape = override.apply_to(shape)
         return shape
 
-    def uplink(self, node: str) -> int:
+    def uplink_rate(self, node: str) -> int:
         """Return the bytes per second that a node can send to all others together; 0 if unlimited."""
         region = self._regions_of.get(node)
         own = None if region is None else region.uplink_bytes_per_s
@@ -137,10 +139,10 @@ class Topology:
 
     def is_cut(self, one: str, other: str) -> bool:
         """Return whether the manifest cuts the link between two nodes."""
-        said = [override.cut for override in self._overrides(one, other) if override.cut is not None]
+        said = [override.cut for override in self._overrides_between(one, other) if override.cut is not None]
         return bool(said) and said[-1]
 
-    def without_distance(self) -> Topology:
+    def without_latency(self) -> Topology:
         """Return the same topology without latency and jitter."""
         names = [region.name for region in self.regions]
         # Said of every pair, or the built-in table would be asked; then again what else was said of some.
@@ -157,21 +159,25 @@ class Topology:
             overrides=tuple(replace(override, bytes_per_s=None) for override in self.overrides),
         )
 
-    def manifest(self) -> str:
+    def to_manifest(self) -> str:
         """Return the topology as the text of a network.toml, from which ``parse`` gives an equal one."""
-        lines = ["[network]", *_written(asdict(self.default))]
+        lines = ["[network]", *_format_link_settings(asdict(self.default))]
         lines.append(f"bandwidth_mbit = {self.uplink_bytes_per_s / 125_000!r}")
         for region in self.regions:
             lines += [f"[regions.{toml_value(region.name)}]", f"nodes = {toml_value(region.nodes)}"]
             if region.uplink_bytes_per_s is not None:
                 lines.append(f"bandwidth_mbit = {region.uplink_bytes_per_s / 125_000!r}")
         for override in self.overrides:
-            lines += ["[[links]]", f"between = {toml_value(override.between)}", *_written(asdict(override))]
+            lines += [
+                "[[links]]",
+                f"between = {toml_value(override.between)}",
+                *_format_link_settings(asdict(override)),
+            ]
             if override.bytes_per_s is not None:
                 lines.append(f"bandwidth_mbit = {override.bytes_per_s / 125_000!r}")
         return "\n".join(lines) + "\n"
 
-    def _overrides(self, one: str, other: str) -> list[Override]:
+    def _overrides_between(self, one: str, other: str) -> list[Override]:
         """Return the overrides that apply to two nodes, the least specific first."""
         regions, nodes = {self.region_of(one), self.region_of(other)}, {one, other}
         by_region = [override for override in self.overrides if set(override.between) == regions]
@@ -181,11 +187,13 @@ class Topology:
 # --- reading a manifest ---------------------------------------------------------------------------------------------
 
 
-def _topology(values: Mapping[str, Any]) -> Topology:
-    top = _table(values, "", ("network", "regions", "links"))
-    network = _table(top.get("network", dict, {}), "[network]", _LINK_KEYS)
-    default = Override(("", ""), **_link_settings(network, is_link=False)).applied_to(UNSHAPED)
-    regions = tuple(_region(name, item) for name, item in top.get("regions", dict[str, dict[str, Any]], {}).items())
+def _parse_topology(values: Mapping[str, Any]) -> Topology:
+    top = _parse_table(values, "", ("network", "regions", "links"))
+    network = _parse_table(top.get("network", dict, {}), "[network]", _LINK_KEYS)
+    default = Override(("", ""), **_parse_link_settings(network, is_link=False)).apply_to(UNSHAPED)
+    regions = tuple(
+        _parse_region(name, item) for name, item in top.get("regions", dict[str, dict[str, Any]], {}).items()
+    )
     seen: dict[str, str] = {}
     for region in regions:
         for node in region.nodes:
@@ -195,14 +203,14 @@ def _topology(values: Mapping[str, Any]) -> Topology:
                 raise BadConfiguration(f"{node!r} is the name of a node and of a region")
             seen[node] = region.name
     items = top.get("links", list[dict[str, Any]], [])
-    overrides = tuple(_override(item, number, regions) for number, item in enumerate(items, 1))
-    topology = Topology(default, _rate(network) or 0, regions, overrides)
+    overrides = tuple(_parse_override(item, number, regions) for number, item in enumerate(items, 1))
+    topology = Topology(default, _parse_bandwidth(network) or 0, regions, overrides)
     if "latency_ms" not in network:
-        _check_distances(topology)
+        _check_region_latencies(topology)
     return topology
 
 
-def _check_distances(topology: Topology) -> None:
+def _check_region_latencies(topology: Topology) -> None:
     """Require a latency for every pair of regions, so that a misspelt region does not get none by accident."""
     said = {frozenset(item.between) for item in topology.overrides if item.latency_us is not None}
     for number, one in enumerate(topology.regions):
@@ -212,20 +220,20 @@ def _check_distances(topology: Topology) -> None:
                 raise BadConfiguration(
                     f"no latency is given from region {one.name!r} to region {other.name!r}",
                     why=f"{unknown!r} is not in the built-in table",
-                    hint=f"{suggestion(unknown, list(REGIONS))} Or give latency_ms in [[links]] or [network]",
+                    hint=f"{suggest_name(unknown, list(REGIONS))} Or give latency_ms in [[links]] or [network]",
                 )
 
 
-def _region(name: str, values: Mapping[str, Any]) -> Region:
-    table = _table(values, f"[regions.{name}]", ("nodes", "bandwidth_mbit"))
+def _parse_region(name: str, values: Mapping[str, Any]) -> Region:
+    table = _parse_table(values, f"[regions.{name}]", ("nodes", "bandwidth_mbit"))
     if not all(nodes := table.get("nodes", list[str], [])):
         table.refuse("nodes has an empty name")
-    return Region(name, tuple(nodes), _rate(table))
+    return Region(name, tuple(nodes), _parse_bandwidth(table))
 
 
-def _override(values: Mapping[str, Any], number: int, regions: Sequence[Region]) -> Override:
+def _parse_override(values: Mapping[str, Any], number: int, regions: Sequence[Region]) -> Override:
     place = f"[[links]] number {number}"
-    table = _table(values, place, ("between", *_LINK_KEYS, "cut"))
+    table = _parse_table(values, place, ("between", *_LINK_KEYS, "cut"))
     match values.get("between"):
         case [str(one), str(other)] if one and other:
             between = one, other
@@ -235,24 +243,24 @@ def _override(values: Mapping[str, Any], number: int, regions: Sequence[Region])
     for name in between:
         if regions and name not in known:
             raise BadConfiguration(
-                f"{place} names {name!r}, which is neither a region nor a node", hint=suggestion(name, known)
+                f"{place} names {name!r}, which is neither a region nor a node", hint=suggest_name(name, known)
             )
     kinds = {name in {region.name for region in regions} for name in between}
     if len(kinds) == 2:
         raise BadConfiguration(f"{place} must be between two regions or between two nodes, not {' and '.join(between)}")
     if kinds == {False} and between[0] == between[1]:
         raise BadConfiguration(f"{place} links {between[0]!r} to itself")
-    return Override(between, **_link_settings(table, is_link=True))
+    return Override(between, **_parse_link_settings(table, is_link=True))
 
 
-def _link_settings(table: TomlTable, *, is_link: bool) -> dict[str, Any]:
+def _parse_link_settings(table: TomlTable, *, is_link: bool) -> dict[str, Any]:
     settings: dict[str, Any] = {}
     for key, name in (("latency_ms", "latency_us"), ("jitter_ms", "jitter_us")):
         if key in table:
-            settings[name] = round(1_000 * table.number(key, None, 0.0, _LONGEST_MS))
+            settings[name] = round(1_000 * table.number(key, None, 0.0, _MAX_LATENCY_MS))
     if "loss" in table:
-        settings["loss"] = table.number("loss", None, 0.0, _MOST_LOSS)
-    if is_link and (rate := _rate(table)) is not None:
+        settings["loss"] = table.number("loss", None, 0.0, _MAX_LOSS)
+    if is_link and (rate := _parse_bandwidth(table)) is not None:
         settings["bytes_per_s"] = rate
     for key, name in (("congestion_window", "window"), ("cut", "cut")):
         if key in table:
@@ -260,25 +268,27 @@ def _link_settings(table: TomlTable, *, is_link: bool) -> dict[str, Any]:
     return settings
 
 
-def _rate(table: TomlTable) -> int | None:
+def _parse_bandwidth(table: TomlTable) -> int | None:
     """Return a table's bandwidth in bytes per second; None if it gives none."""
     if "bandwidth_mbit" not in table:
         return None
-    return round(125_000 * table.number("bandwidth_mbit", None, 0.0, _WIDEST_MBIT))
+    return round(125_000 * table.number("bandwidth_mbit", None, 0.0, _MAX_BANDWIDTH_MBIT))
 
 
-def _table(values: Mapping[str, Any], label: str, keys: Sequence[str]) -> TomlTable:
+def _parse_table(values: Mapping[str, Any], label: str, keys: Sequence[str]) -> TomlTable:
     return TomlTable(values, label=label, error=BadConfiguration).check_keys(keys)
 
 
-def _written(said: Mapping[str, Any]) -> list[str]:
+def _format_link_settings(settings: Mapping[str, Any]) -> list[str]:
     """Return the TOML lines of a link's settings, except its bandwidth."""
-    lines = [f"{name}_ms = {us / 1_000!r}" for name in ("latency", "jitter") if (us := said[f"{name}_us"]) is not None]
-    if said["loss"] is not None:
-        lines.append(f"loss = {said['loss']!r}")
+    lines = [
+        f"{name}_ms = {us / 1_000!r}" for name in ("latency", "jitter") if (us := settings[f"{name}_us"]) is not None
+    ]
+    if settings["loss"] is not None:
+        lines.append(f"loss = {settings['loss']!r}")
     for key, name in (("congestion_window", "window"), ("cut", "cut")):
-        if said.get(name) is not None:
-            lines.append(f"{key} = {str(said[name]).lower()}")
+        if settings.get(name) is not None:
+            lines.append(f"{key} = {str(settings[name]).lower()}")
     return lines
 
 
@@ -286,7 +296,7 @@ def _written(said: Mapping[str, Any]) -> list[str]:
 
 
 @dataclass(frozen=True, slots=True)
-class Trouble:
+class LinkFaults:
     """Injected faults: extra latency and loss towards some nodes, and a different uplink rate."""
 
     delays_us: Mapping[str, int] = field(default_factory=dict)
@@ -302,28 +312,31 @@ class NodeLinks:
 
     topology: Topology
     name: str
-    chance: Chance
-    _trouble: Trouble = field(default_factory=Trouble)
+    chance: RandomGenerator
+    _trouble: LinkFaults = field(default_factory=LinkFaults)
     _uplink: Uplink = field(init=False)
 
     def __post_init__(self) -> None:
-        self._uplink = Uplink(self.topology.uplink(self.name))
+        self._uplink = Uplink(self.topology.uplink_rate(self.name))
 
-    def trouble(self, trouble: Trouble) -> None:
+    def set_link_faults(self, trouble: LinkFaults) -> None:
         """Replace the injected faults. Links must be created again to apply them."""
         self._trouble = trouble
         own = trouble.uplink_bytes_per_s
-        self._uplink.set_rate(self.topology.uplink(self.name) if own is None else own)
+        self._uplink.set_rate(self.topology.uplink_rate(self.name) if own is None else own)
 
-    def shape(self, target: str) -> LinkShape:
+    def link_shape(self, target: str) -> LinkShape:
         """Return the shape of the link from this node to another."""
-        shape = self.topology.shape(self.name, target)
+        shape = self.topology.link_shape(self.name, target)
         loss = shape.loss + (1.0 - shape.loss) * self._trouble.losses.get(target, 0.0)
         return replace(shape, latency_us=shape.latency_us + self._trouble.delays_us.get(target, 0), loss=loss)
 
-    def link(self, target: str) -> Link | None:
+    def make_link(self, target: str) -> Link | None:
         """Return a link for a new session; None if it needs no shaping."""
-        shape = self.shape(target)
+        shape = self.link_shape(target)
         if shape == UNSHAPED and not self._uplink.bytes_per_s:
             return None
         return Link(shape, self._uplink, self.chance)
+
+
+add_released_names(__name__)

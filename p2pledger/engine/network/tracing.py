@@ -1,6 +1,6 @@
 """The trace format, which records when each batch and block reached each stage, and its analysis.
 
-A node under trace emits a ``Mark`` for each stage (``node/effects.py``), without a time, since this layer reads no
+A node under trace emits a ``TraceMark`` for each stage (``node/effects.py``), without a time, since this layer reads no
 clock. The server writes a line for each, with the time at which it handled the mark, by a clock that all processes of
 one machine share (CLOCK_MONOTONIC, microseconds):
 
@@ -27,19 +27,20 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-from p2pledger.engine.node.effects import Mark, Stage
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.node.effects import Stage, TraceMark
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 
-__all__ = ["FULL", "TRACE_SCHEMA", "Moment", "Timelines", "Trace", "header_line", "line_of", "parse_trace"]
+__all__ = ["TRACE_SCHEMA", "Timelines", "Trace", "header_line", "parse_trace"]
 
 TRACE_SCHEMA: Final = "p2pledger.trace/1"
-FULL: Final = "full"
+TRUNCATION_MARKER: Final = "full"
 _COLUMNS: Final = "time_us,stage,what,id,size_bytes,block"
 
 
 @dataclass(frozen=True, slots=True)
-class Moment:
+class TraceEvent:
     """One line of a trace. ``stage`` is a ``Stage``, or ``first_byte`` or ``complete`` for a frame's arrival."""
 
     time_us: int
@@ -56,7 +57,7 @@ class Trace:
 
     name: str
     key: bytes
-    moments: tuple[Moment, ...]
+    moments: tuple[TraceEvent, ...]
     is_full: bool = False
 
 
@@ -65,7 +66,7 @@ def header_line(name: str, key: bytes) -> str:
     return f"{TRACE_SCHEMA} {key.hex()} {name}\n{_COLUMNS}\n"
 
 
-def line_of(time_us: int, mark: Mark, stage: str = "") -> str:
+def format_trace_line(time_us: int, mark: TraceMark, stage: str = "") -> str:
     """Return the trace line of a mark. ``stage``, if given, replaces the mark's stage."""
     what = "block" if mark.is_block else "batch"
     return f"{time_us},{stage or mark.stage},{what},{mark.id.hex()},{mark.size_bytes},{mark.block.hex()}\n"
@@ -82,13 +83,13 @@ def parse_trace(text: str, *, where: str = "") -> Trace:
     lines = rest.split("\n")
     moments, is_full = [], False
     for number, line in enumerate(lines[1:-1], 3):
-        if line == FULL:
+        if line == TRUNCATION_MARKER:
             is_full = True
             continue
         try:
             time_us, stage, what, identifier, size_bytes, block = line.split(",")
             moments.append(
-                Moment(
+                TraceEvent(
                     int(time_us),
                     stage,
                     {"block": True, "batch": False}[what],
@@ -105,7 +106,7 @@ def parse_trace(text: str, *, where: str = "") -> Trace:
 class Timelines:
     """The traces of several nodes of one machine, put together.
 
-    ``first(name, stage, id)``: when a node first reached that stage with a batch or block.
+    ``first_reached_us(name, stage, id)``: when a node first reached that stage with a batch or block.
     """
 
     def __init__(self, traces: Iterable[Trace]) -> None:
@@ -117,9 +118,9 @@ class Timelines:
         self.block_of: dict[bytes, bytes] = {}
         """For each batch, the first block that any node saw naming it."""
         self.made_by: dict[bytes, str] = {}
-        self._first: dict[tuple[str, str, bytes], int] = {}
+        self._first_reached_us: dict[tuple[str, str, bytes], int] = {}
         self._blocks: set[bytes] = set()
-        named: list[Moment] = []
+        named: list[TraceEvent] = []
         for trace in traces:
             self.nodes.append(trace.name)
             for moment in trace.moments:
@@ -133,7 +134,7 @@ class Timelines:
                 if moment.stage == Stage.MADE:
                     self.made_by.setdefault(moment.id, trace.name)
                 place = trace.name, moment.stage, moment.id
-                self._first[place] = min(moment.time_us, self._first.get(place, moment.time_us))
+                self._first_reached_us[place] = min(moment.time_us, self._first_reached_us.get(place, moment.time_us))
         listed: dict[bytes, dict[bytes, None]] = {}
         for moment in sorted(named, key=lambda moment: moment.time_us):
             self.block_of.setdefault(moment.id, moment.block)
@@ -143,14 +144,17 @@ class Timelines:
     @property
     def blocks(self) -> tuple[bytes, ...]:
         """All blocks that some node made, in the order of their making."""
-        made = [(time_us, item) for (_, stage, item), time_us in self._first.items() if stage == Stage.MADE]
+        made = [(time_us, item) for (_, stage, item), time_us in self._first_reached_us.items() if stage == Stage.MADE]
         return tuple(item for _, item in sorted(made) if item in self._blocks)
 
-    def first(self, name: str, stage: str, item: bytes) -> int | None:
+    def first_reached_us(self, name: str, stage: str, item: bytes) -> int | None:
         """Return when a node first reached a stage, in microseconds of the machine's clock; None if it never did.
 
         For a batch, the stages after ``checked`` are those of the block that names it.
         """
         if stage in (Stage.VOTED, Stage.EXECUTED, Stage.FINAL):
             item = self.block_of.get(item, item)
-        return self._first.get((name, stage, item))
+        return self._first_reached_us.get((name, stage, item))
+
+
+add_released_names(__name__)

@@ -17,14 +17,22 @@ from __future__ import annotations
 from collections.abc import Iterator
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
-from p2pledger.engine.network.block_exchange import Host, Talk
+from p2pledger.engine.network.block_exchange import BlockExchange, Host
 from p2pledger.engine.network.fetch import Fetcher
 from p2pledger.engine.network.routes import Routes
 from p2pledger.engine.network.session import PeerSession
-from p2pledger.engine.network.sync import FAR_BEHIND, PIECE_BYTES, SYNC_BLOCKS, Sync, credible_height, require_linked
-from p2pledger.engine.node.archive import if_intact
-from p2pledger.engine.node.effects import Effect, Mark, Stage
+from p2pledger.engine.network.sync import (
+    FAR_BEHIND_BLOCKS,
+    MAX_SYNC_BLOCKS,
+    PIECE_BYTES,
+    Sync,
+    credible_height,
+    require_linked,
+)
+from p2pledger.engine.node.archive import read_if_intact
+from p2pledger.engine.node.effects import Effect, Stage, TraceMark
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import (
     CertificateMessage,
@@ -43,77 +51,77 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import Faults
 
-__all__ = ["VotingTalk"]
+__all__: list[str] = []
 
 _CERTIFICATES_COST: Final = 64
 """The number of rate-limit tokens that a peer's request for certificates costs."""
 
 
-class VotingTalk(Talk):
+class SimplexExchange(BlockExchange):
     """A validator's or observer's side of the block exchange under Simplex."""
 
-    is_lenient = False
+    tolerates_offences = False
 
     def __init__(self, host: Host, faults: Faults, routes: Routes | None = None) -> None:
         self._host = host
         self._routes = routes or Routes(host)
         self._node = host.node
         self._faults = faults
-        self._blocks = Fetcher()
+        self._block_fetcher = Fetcher()
         self._sync = Sync(is_proved=True)
 
     # --- messages -------------------------------------------------------------------------------------------------
 
-    def take(self, session: PeerSession, message: Message, sender: bytes) -> None:
+    def on_message(self, session: PeerSession, message: Message, sender: bytes) -> None:
         match message:
             case VoteMessage(data):
                 ballot = Vote.decode(data)
                 if sender == session.key:
                     session.last_vote = ballot
-                self._heed_epoch(session, ballot.epoch)
-                self._tell(consensus.VoteArrived(sender, ballot))
+                self._infer_height_from_epoch(session, ballot.epoch)
+                self._step_engine(consensus.VoteArrived(sender, ballot))
             case ProposalMessage(block, vote):
                 proposal = consensus.Proposal(Block.decode(block), Vote.decode(vote))
                 if sender == session.key == proposal.block.header.proposer:
                     session.last_vote = proposal.vote
-                self._node.out.mark(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
-                self.show(session, proposal.block)  # Its certificate may have overtaken it.
-                self._tell(consensus.ProposalArrived(sender, proposal))
+                self._node.out.trace_stage(Stage.ARRIVED, proposal.block.id, len(block), is_block=True)
+                self.on_block(session, proposal.block)  # Its certificate may have overtaken it.
+                self._step_engine(consensus.ProposalArrived(sender, proposal))
             case CertificateMessage(data):
-                certificate = self._certificate(data)
-                self._heed_epoch(session, certificate.epoch)
-                self._tell(consensus.CertificateArrived(sender, certificate))
+                certificate = self._decode_certificate(data)
+                self._infer_height_from_epoch(session, certificate.epoch)
+                self._step_engine(consensus.CertificateArrived(sender, certificate))
             case WantCertificates(from_view, to_view):
-                if self._host.may_ask(session, _CERTIFICATES_COST):
-                    self._tell(consensus.CertificateWanted(sender, from_view, to_view))
+                if self._host.allow_request(session, _CERTIFICATES_COST):
+                    self._step_engine(consensus.CertificateWanted(sender, from_view, to_view))
             case WantChain(from_height, limit):
                 self._serve_chain(session, from_height, limit)
             case Chain(blocks, data):
                 self._receive_chain(session, blocks, data)
             case Ping():
-                self._routes.pinged(session, message)
+                self._routes.on_ping(session, message)
             case Pong():
-                self._routes.ponged(session, message)
+                self._routes.on_pong(session, message)
             case _:
                 raise PeerFault(f"a node may not send {type(message).__name__} here", code="wrong_role")
 
-    def show(self, session: PeerSession, block: Block) -> None:
+    def on_block(self, session: PeerSession, block: Block) -> None:
         """Accept a block only if it was requested. Simplex does not announce blocks."""
-        if self._blocks.got(block.id):
-            self._tell(consensus.BlockArrived(block))
+        if self._block_fetcher.mark_received(block.id):
+            self._step_engine(consensus.BlockArrived(block))
 
-    def _tell(self, event: consensus.Input) -> None:
-        self._host.obey(self._node.engine_input(event, self._host.now_ms))
+    def _step_engine(self, event: consensus.Input) -> None:
+        self._host.apply_effects(self._node.on_engine_input(event, self._host.now_ms))
 
-    def _certificate(self, data: bytes) -> Certificate:
+    def _decode_certificate(self, data: bytes) -> Certificate:
         return Certificate.decode(data, repeats=self._faults.double_counted_signer)
 
-    def _heed_epoch(self, session: PeerSession, epoch: int) -> None:
+    def _infer_height_from_epoch(self, session: PeerSession, epoch: int) -> None:
         """Infer from a message's epoch that its sender has finalised the last block of the previous epoch."""
         begins_above = self._node.epochs.last_height(epoch - 1) if epoch else None
         if begins_above is not None and begins_above > session.final_height:
             session.final_height = begins_above
-            self._host.has_news = True
+            self._host.is_dirty = True
 
     # --- how far the others are -----------------------------------------------------------------------------------
 
@@ -121,7 +129,7 @@ class VotingTalk(Talk):
     def own_height(self) -> int:
         return self._node.final_height
 
-    def believed_height(self) -> int:
+    def credible_height(self) -> int:
         return credible_height(self._node.validators, self._host.nodes, is_relaying=self._host.is_relaying)
 
     # --- pieces of the chain --------------------------------------------------------------------------------------
@@ -130,17 +138,17 @@ class VotingTalk(Talk):
         """Send the final blocks from a height on, ending with one that has a finalisation."""
         node = self._node
         first = max(1, from_height)
-        known = node.epochs.last_height(node.epochs.after(first - 1) + 1)
+        known = node.epochs.last_height(node.epochs.epoch_after(first - 1) + 1)
         last = node.final_height if known is None else min(known, node.final_height)
         if (restart := node.genesis.restart_above(first - 1)) is not None:
             last = min(last, restart.base_height)  # The asker has the blocks above it in its genesis.
-        limit = min(limit, SYNC_BLOCKS)
-        if not self._host.may_ask(session, limit):
+        limit = min(limit, MAX_SYNC_BLOCKS)
+        if not self._host.allow_request(session, limit):
             return
         blocks: list[bytes] = []
         proved, certificate, size_bytes = 0, b"", 0
         for height in range(first, last + 1):
-            block = if_intact(node.archive.final_block, height)
+            block = read_if_intact(node.archive.final_block, height)
             if block is None or size_bytes + len(block) > PIECE_BYTES or (proved and len(blocks) >= limit):
                 break
             blocks.append(block)
@@ -148,16 +156,20 @@ class VotingTalk(Talk):
             own = node.archive.finalisation(height)
             if own is not None:
                 proved, certificate = len(blocks), own
-            elif not proved and (closed := node.closing(height)) is not None:
+            elif not proved and (closed := node.epoch_closing_proof(height)) is not None:
                 blocks.extend(closed[0])
                 proved, certificate = len(blocks), closed[1]
-            if proved and node.retention.keeps_turns and node.epochs.after(height) > node.epochs.after(height - 1):
+            if (
+                proved
+                and node.retention.keeps_validator_proofs
+                and node.epochs.epoch_after(height) > node.epochs.epoch_after(height - 1)
+            ):
                 break  # With a finalisation of each epoch the other node can record its validator-set proofs, too.
         for count in range(len(blocks), 0, -1) if not proved else ():
             # No block of a whole epoch has a finalisation of its own: only the blocks that closed it prove them.
             height = first + count - 1
-            is_boundary = height == node.epochs.last_height(node.epochs.after(height - 1))
-            if is_boundary and (closed := node.retention.closing(height)) is not None:
+            is_boundary = height == node.epochs.last_height(node.epochs.epoch_after(height - 1))
+            if is_boundary and (closed := node.retention.epoch_closing_proof(height)) is not None:
                 blocks = blocks[:count] + closed[0]
                 proved, certificate = len(blocks), closed[1]
                 break
@@ -165,19 +177,19 @@ class VotingTalk(Talk):
             proved = len(blocks)  # The restart names its base, so that needs no certificate.
         if proved:
             self._host.send(session, Chain(tuple(blocks[:proved]), certificate))
-        self._host.send(session, self._host.standing())
+        self._host.send(session, self._host.chain_status())
 
     def _receive_chain(self, session: PeerSession, datas: tuple[bytes, ...], data: bytes) -> None:
         """Handle a piece of the chain. Its last block must be proved final, or be the base of a restart."""
         blocks = [Block.decode(block) for block in datas]
-        certificate = self._certificate(data) if data else None
+        certificate = self._decode_certificate(data) if data else None
         require_linked(blocks)
         restart = self._node.pending_restart
         if certificate is None:
             if not any(blocks[-1].id == each.blocks[0].header.parent for each in self._host.genesis.restarts):
                 raise PeerFault("a chain segment has no certificate", code="bad_chain")
             if restart is not None and blocks[-1].height == restart.base_height:
-                self._take_piece(session, blocks, None)
+                self._accept_chain_piece(session, blocks, None)
             return
         if certificate.kind is not VoteKind.FINALISE or certificate.block != blocks[-1].id:
             raise PeerFault("a chain segment is not proved by its certificate", code="bad_chain")
@@ -193,91 +205,94 @@ class VotingTalk(Talk):
         if not certificate.is_valid(self._host.genesis.network_id, validators):
             raise PeerFault("the certificate of a chain segment is not valid", code="bad_certificate")
         # Blocks that close an epoch prove the one below them final, and are no part of the chain themselves.
-        blocks = [block for block in blocks if not self._closes(block)]
+        blocks = [block for block in blocks if not self._is_past_epoch_end(block)]
         if blocks:
-            self._take_piece(session, blocks, certificate)
+            self._accept_chain_piece(session, blocks, certificate)
 
-    def _take_piece(self, session: PeerSession, blocks: list[Block], certificate: Certificate | None) -> None:
+    def _accept_chain_piece(self, session: PeerSession, blocks: list[Block], certificate: Certificate | None) -> None:
         newest, now_ms = blocks[-1], self._host.now_ms
         session.final_height = max(session.final_height, newest.height)
-        self._sync.came(session.key, newest.id, newest.height, now_ms)
-        self._host.obey(self._node.chain_arrived(blocks, certificate, session.key, now_ms))
+        self._sync.on_piece(session.key, newest.id, newest.height, now_ms)
+        self._host.apply_effects(self._node.receive_final_blocks(blocks, certificate, session.key, now_ms))
 
-    def _closes(self, block: Block) -> bool:
+    def _is_past_epoch_end(self, block: Block) -> bool:
         last_height = self._node.epochs.last_height(block.header.epoch)
         return last_height is not None and block.height > last_height
 
     # --- what to ask for next -------------------------------------------------------------------------------------
 
-    def ask(self) -> None:
+    def request_missing_blocks(self) -> None:
         host, node = self._host, self._node
-        self._routes.look()
-        if self._blocks:
-            for request in self._blocks.requests(sorted(host.nodes), host.now_ms):
+        self._routes.poll()
+        if self._block_fetcher:
+            for request in self._block_fetcher.due_requests(sorted(host.nodes), host.now_ms):
                 host.send(host.nodes[request.peer], WantBlocks(request.items))
         if node.has_unexecuted_finals:
             return
-        asked = self._sync.request(host.nodes, self.own_height, node.final_height, host.now_ms, node.is_executed)
+        asked = self._sync.next_request(host.nodes, self.own_height, node.final_height, host.now_ms, node.is_executed)
         if asked is not None:
-            host.send(asked[0], WantChain(asked[1], SYNC_BLOCKS))
+            host.send(asked[0], WantChain(asked[1], MAX_SYNC_BLOCKS))
 
     def timers_ms(self) -> Iterator[int | None]:
         yield self._routes.due_ms
-        if self._blocks:
-            yield self._blocks.next_due_ms
+        if self._block_fetcher:
+            yield self._block_fetcher.next_due_ms
         if self._sync.is_waiting and not self._node.has_unexecuted_finals:
             # Else nobody would be asked at that time, and it would come again at once.
             yield self._sync.due_ms
 
     def on_connect(self, session: PeerSession) -> None:
-        self._routes.opened(session)
+        self._routes.on_connect(session)
 
-    def lost(self, key: bytes) -> None:
-        self._blocks.lost(key)
-        self._sync.forget(key)
-        self._routes.lost()
+    def forget_peer(self, key: bytes) -> None:
+        self._block_fetcher.on_disconnect(key)
+        self._sync.on_disconnect(key)
+        self._routes.on_disconnect()
 
     @property
-    def given_up(self) -> int:
-        return self._blocks.given_up
+    def abandoned_fetches(self) -> int:
+        return self._block_fetcher.abandoned_fetches
 
     # --- what the engine wants ------------------------------------------------------------------------------------
 
-    def obey(self, effect: consensus.Effect | Effect) -> None:
+    def apply_effect(self, effect: consensus.Effect | Effect) -> None:
         host = self._host
         match effect:
             case consensus.Broadcast(message):
                 if isinstance(message, consensus.Proposal):
-                    self._routes.forward(message.block)
-                host.spread(_wire(message))
-                if self._node.out.traces:
-                    self._mark_vote(message)
+                    self._routes.forward_batches(message.block)
+                host.broadcast(_to_wire_message(message))
+                if self._node.out.is_tracing:
+                    self._trace_vote(message)
             case consensus.Send(to, message):
                 if to in host.nodes:
-                    host.send(host.nodes[to], _wire(message))
+                    host.send(host.nodes[to], _to_wire_message(message))
                 elif host.is_relaying:
-                    host.spread(_wire(message))
-                if self._node.out.traces:
-                    self._mark_vote(message)
+                    host.broadcast(_to_wire_message(message))
+                if self._node.out.is_tracing:
+                    self._trace_vote(message)
             case consensus.WantBlock(block_id, signers):
                 # Far behind, the chain comes in pieces from below; fetching it one by one from above is no help.
-                if self.believed_height() - self._node.final_height <= FAR_BEHIND:
-                    self._blocks.want((block_id,), signers)
+                if self.credible_height() - self._node.final_height <= FAR_BEHIND_BLOCKS:
+                    self._block_fetcher.add_wanted((block_id,), signers)
             case consensus.WantCertificates(from_view, to_view):
                 host.send_all(WantCertificates(from_view, to_view))
             case _:
                 raise AssertionError(f"no handler exists for effect {effect!r}")
 
-    def _mark_vote(self, message: consensus.Proposal | Vote | Certificate) -> None:
+    def _trace_vote(self, message: consensus.Proposal | Vote | Certificate) -> None:
         """Emit the trace mark of this node's vote. A proposal counts as its proposer's vote."""
         vote = message.vote if isinstance(message, consensus.Proposal) else message
         if isinstance(vote, Vote) and vote.kind is VoteKind.NOTARISE:
-            self._host.put(Mark(Stage.VOTED, vote.block, is_block=True))
+            self._host.emit(TraceMark(Stage.VOTED, vote.block, is_block=True))
 
 
-def _wire(message: consensus.Proposal | Vote | Certificate) -> Message:
+def _to_wire_message(message: consensus.Proposal | Vote | Certificate) -> Message:
     if isinstance(message, Vote):
         return VoteMessage(message.encode())
     if isinstance(message, Certificate):
         return CertificateMessage(message.encode())
     return ProposalMessage(message.block.encode(), message.vote.encode())
+
+
+add_released_names(__name__)

@@ -7,9 +7,10 @@ from dataclasses import dataclass
 from typing import Protocol, TypeVar
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import NodeStopped
 
-__all__ = ["Archive", "Damaged", "EmptyArchive", "Recovery", "has_batch", "if_intact"]
+__all__ = ["Archive", "Damaged", "EmptyArchive", "Recovery", "has_batch"]
 
 _K = TypeVar("_K")
 
@@ -20,7 +21,7 @@ class Damaged(NodeStopped):
     code = "damaged_store"
 
 
-def if_intact(read: Callable[[_K], bytes | None], key: _K) -> bytes | None:
+def read_if_intact(read: Callable[[_K], bytes | None], key: _K) -> bytes | None:
     """Read a record, and return None if it is damaged."""
     try:
         return read(key)
@@ -101,3 +102,6 @@ class Recovery:
     may_vote: bool = True
     state: core.Version | None = None
     state_height: int = 0
+
+
+add_released_names(__name__)

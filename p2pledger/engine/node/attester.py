@@ -15,12 +15,13 @@ from collections import deque
 from statistics import median_high
 from typing import Final
 
-from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, period_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, current_period
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.mempool import Candidate
-from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency
+from p2pledger.primitives.chain.capacity import MAX_LATENCY_MS, AttestLatency
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import SignerFailed
@@ -29,10 +30,10 @@ from p2pledger.primitives.names import account_of_key
 
 __all__ = ["Attester"]
 
-_EVERY_MS: Final = 60_000
-_GROWTH: Final = 8
+_ATTEST_INTERVAL_MS: Final = 60_000
+_RENEWAL_GROWTH_FACTOR: Final = 8
 """An attestation is renewed early when the number of measured blocks has grown by this factor, to catch bursts."""
-_MOST_SAMPLES: Final = 32_768
+_MAX_SAMPLES: Final = 32_768
 
 
 class Attester:
@@ -42,25 +43,28 @@ class Attester:
         self._genesis = genesis
         self._keypair = keypair
         self._period = 0
-        self._samples_ms: deque[int] = deque(maxlen=_MOST_SAMPLES)
+        self._samples_ms: deque[int] = deque(maxlen=_MAX_SAMPLES)
         self._attested_count = self._attested_ms = 0
 
-    def finalised(self, entry: Entry, now_ms: int, offset_ms: int = 0) -> Candidate | None:
+    def on_finalised(self, entry: Entry, now_ms: int, offset_ms: int = 0) -> Candidate | None:
         """Measure the latency of a final, executed block. Return an attestation transaction if one is due.
 
         ``offset_ms`` is Unix time minus ``now_ms``.
         """
         assert entry.outcome is not None
-        period, height = period_of(Books(entry.outcome.version)), entry.block.height
+        period, height = current_period(Books(entry.outcome.version)), entry.block.height
         if period.height != self._period:
             self._period, self._attested_count = period.height, 0
             self._samples_ms.clear()
         is_over = now_ms + offset_ms >= period.time_ms + PERIOD_MS  # as most are while a node catches up
-        if is_over or height == period.height or not _has_business(entry.outcome):
+        if is_over or height == period.height or not _has_other_transactions(entry.outcome):
             return None
         done_ms = now_ms if self._genesis.engine == "simplex" else entry.executed_ms
-        self._samples_ms.append(min(max(1, done_ms - entry.seen_ms), MOST_LATENCY_MS))
-        if len(self._samples_ms) < _GROWTH * self._attested_count and now_ms < self._attested_ms + _EVERY_MS:
+        self._samples_ms.append(min(max(1, done_ms - entry.seen_ms), MAX_LATENCY_MS))
+        if (
+            len(self._samples_ms) < _RENEWAL_GROWTH_FACTOR * self._attested_count
+            and now_ms < self._attested_ms + _ATTEST_INTERVAL_MS
+        ):
             return None
         self._attested_count, self._attested_ms = len(self._samples_ms), now_ms
         key = self._keypair.public_key
@@ -77,8 +81,11 @@ class Attester:
             return None
 
 
-def _has_business(outcome: Outcome) -> bool:
+def _has_other_transactions(outcome: Outcome) -> bool:
     """Return whether a block has any transaction other than accepted attestations."""
     if len(outcome) > len(outcome.told):
         return True
     return not all(told and isinstance(told[0], Attested) for told in outcome.told.values())
+
+
+add_released_names(__name__)

@@ -14,14 +14,15 @@ from collections.abc import Callable
 from math import inf
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 
-__all__ = ["Makers"]
+__all__: list[str] = []
 
 
-class Makers:
+class BatchMakers:
     """Decides who may create batches in one network."""
 
     def __init__(self, genesis: Genesis, epochs: Epochs) -> None:
@@ -29,35 +30,38 @@ class Makers:
         self._epochs = epochs
         members = {key for member in genesis.members for key, _ in member.policy.keys}
         stakes = {stake.key for stake in genesis.stakes}
-        self._known = frozenset(members | stakes | {seat.key for seat in genesis.validators})
+        self._genesis_keys = frozenset(members | stakes | {seat.key for seat in genesis.validators})
 
-    def judge(self, version: core.Version, present: Validators) -> Callable[[bytes, int], bool]:
+    def make_authoriser(self, version: core.Version, present: Validators) -> Callable[[bytes, int], bool]:
         """Return a thread-safe function that says whether a key may make batches in an epoch, according to this state.
 
         ``present`` is a known validator set, used for its own epoch.
         """
 
-        def may_make(key: bytes, epoch: int) -> bool:
-            if self._epochs.is_endless:
-                return epoch == 0 and (self._is_public or key in self._known)
+        def may_make_batches(key: bytes, epoch: int) -> bool:
+            if self._epochs.has_single_epoch:
+                return epoch == 0 and (self._is_public or key in self._genesis_keys)
             validators = present if epoch == present.epoch else self._epochs.validators(version, epoch)
-            return self._is_public or validators.signer_of(key) is not None
+            return self._is_public or validators.signer_index(key) is not None
 
-        return may_make
+        return may_make_batches
 
     def last_certain_epoch(self, final_height: int, present: Validators) -> float:
         """Return the last epoch whose validators no vote or expulsion after this height can change."""
-        if self._is_public or self._epochs.is_endless:
+        if self._is_public or self._epochs.has_single_epoch:
             return inf
-        return max(self._epochs.after(final_height) + 1, present.epoch)
+        return max(self._epochs.epoch_after(final_height) + 1, present.epoch)
 
-    def is_present(self, epoch: int, now: int) -> bool:
+    def is_recent_epoch(self, epoch: int, now: int) -> bool:
         """Return whether a batch of this epoch is recent enough to be kept without having been requested."""
         return now - 1 <= epoch <= now + 1
 
-    def is_stranger(self, key: bytes) -> bool:
+    def is_outside_genesis(self, key: bytes) -> bool:
         """Return whether the network is public and its genesis does not name this key.
 
         Such keys are unlimited in number.
         """
-        return self._is_public and key not in self._known
+        return self._is_public and key not in self._genesis_keys
+
+
+add_released_names(__name__)

@@ -11,29 +11,35 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.capacity import BlockLimits
-from p2pledger.engine.node.batches import Segment
+from p2pledger.engine.node.batches import ClientSegment
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
 
-__all__ = ["cut"]
+__all__: list[str] = []
 
-_PIECES: Final = 5
+_MIN_BATCHES_PER_BLOCK: Final = 5
 
 
-def cut(
-    transactions: list[bytes], segments: Sequence[Segment], works: Sequence[int], limits: BlockLimits
-) -> Iterator[tuple[list[bytes], tuple[Segment, ...]]]:
+def split_into_batches(
+    transactions: list[bytes], segments: Sequence[ClientSegment], works: Sequence[int], limits: BlockLimits
+) -> Iterator[tuple[list[bytes], tuple[ClientSegment, ...]]]:
     """Split transactions, in order, into non-empty batches, each with the clients that submitted them."""
     sizes, sums = [0, *accumulate(map(len, transactions))], [0, *accumulate(works)]
     start = 0
     while start < len(transactions):
-        by_bytes = bisect_right(sizes, sizes[start] + limits.size_bytes // _PIECES - BATCH_OVERHEAD_BYTES)
-        by_work = bisect_right(sums, sums[start] + limits.work // _PIECES)
+        by_bytes = bisect_right(
+            sizes, sizes[start] + limits.size_bytes // _MIN_BATCHES_PER_BLOCK - BATCH_OVERHEAD_BYTES
+        )
+        by_work = bisect_right(sums, sums[start] + limits.work // _MIN_BATCHES_PER_BLOCK)
         end = max(start + 1, min(by_bytes, by_work) - 1)
         inside = [
-            Segment(each.client, max(each.start, start) - start, min(each.end, end) - start)
+            ClientSegment(each.client, max(each.start, start) - start, min(each.end, end) - start)
             for each in segments
             if each.start < end and each.end > start
         ]
         yield transactions[start:end], tuple(inside)
         start = end
+
+
+add_released_names(__name__)

@@ -15,37 +15,27 @@ from dataclasses import field
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.activation import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.chain.parameters import Parameters, limits_of
-from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import BATCH_SIGN_TAG
 from p2pledger.primitives.keys import Keypair
 
-__all__ = [
-    "BadBatch",
-    "BatchPool",
-    "HeldBatch",
-    "Segment",
-    "check_batch",
-    "check_batches",
-    "likely_digest",
-    "limits_of",
-    "maker_of",
-    "signed_columns",
-]
+__all__ = ["BadBatch", "BatchPool", "HeldBatch", "check_batch", "check_batches", "limits_of", "maker_of"]
 
-_STRANGERS_LANES: Final = 4
+_NON_GENESIS_LANES: Final = 4
 """The number of lanes that all makers outside the genesis share."""
 _RECENT_HEIGHTS: Final = 64
 _RECENT_BYTES: Final = 64 * 1024 * 1024
 _SIGNATURE_HEAD: Final = b"\xc4\x40"
-_TAIL_BYTES: Final = 66
+_SIGNATURE_TAIL_BYTES: Final = 66
 """A signed batch ends with its signature: 2 bytes of MessagePack head and 64 of signature."""
 
 
 @dataclass(frozen=True, slots=True)
-class Segment:
+class ClientSegment:
     """The range ``start .. end`` of one of this node's batches, and the client that submitted those transactions."""
 
     client: int
@@ -61,18 +51,18 @@ class HeldBatch:
     columns: core.Columns
     received_ms: int
     received_height: int
-    segments: tuple[Segment, ...] = ()
+    segments: tuple[ClientSegment, ...] = ()
     _work: tuple[int, int] = field(default=(0, 0), init=False, repr=False, compare=False)
 
     @property
     def work(self) -> int:
         """The batch's work under the newest rules version."""
-        return self.work_in(NEWEST_RULES)
+        return self.work_for_version(NEWEST_RULES)
 
-    def work_in(self, rules_version: int) -> int:
+    def work_for_version(self, rules_version: int) -> int:
         """Return the batch's work under a rules version. The last result is cached."""
         if self._work[0] != rules_version:
-            self._work = rules_version, sum(self.columns.work(costs_in(rules_version)))
+            self._work = rules_version, sum(self.columns.work(cost_tables(rules_version)))
         return self._work[1]
 
     @property
@@ -94,18 +84,18 @@ class BadBatch:
     """The epoch whose validators the verdict depends on; 0 if it depends on none."""
 
 
-def likely_digest(data: bytes) -> bytes | None:
+def peek_digest(data: bytes) -> bytes | None:
     """Return the digest of a signed batch without decoding it; None if its outer framing is malformed.
 
     This is enough to recognise a batch that is already held, but does not validate it. It hashes all of ``data``, so
     callers pass the result on.
     """
-    if len(data) <= _TAIL_BYTES or data[:1] != b"\x92" or data[-_TAIL_BYTES:-64] != _SIGNATURE_HEAD:
+    if len(data) <= _SIGNATURE_TAIL_BYTES or data[:1] != b"\x92" or data[-_SIGNATURE_TAIL_BYTES:-64] != _SIGNATURE_HEAD:
         return None
-    return core.batch_digest(memoryview(data)[1:-_TAIL_BYTES])
+    return core.batch_digest(memoryview(data)[1:-_SIGNATURE_TAIL_BYTES])
 
 
-def signed_columns(data: bytes, network_id: bytes, parameters: Parameters) -> core.Columns | None:
+def scan_signed_batch(data: bytes, network_id: bytes, parameters: Parameters) -> core.Columns | None:
     """Scan a batch and verify its maker's signature; None if it is malformed or unsigned.
 
     That is enough to assign blame. Checking its transactions is a separate and costlier step.
@@ -123,7 +113,7 @@ def signed_columns(data: bytes, network_id: bytes, parameters: Parameters) -> co
 
 def maker_of(data: bytes, network_id: bytes, parameters: Parameters) -> tuple[bytes, int] | None:
     """Return a batch's signer and epoch; None if it is malformed or unsigned."""
-    columns = signed_columns(data, network_id, parameters)
+    columns = scan_signed_batch(data, network_id, parameters)
     return None if columns is None else (columns.maker, columns.epoch)
 
 
@@ -147,7 +137,7 @@ def check_batches(
     """Check the encoding, limits, network, maker and every signature of several batches, without side effects.
 
     All signatures are checked at once, since that is cheaper per signature. ``may_make`` says whether a key may make
-    batches in an epoch. ``digests`` holds the ``likely_digest`` of each batch, if the caller has computed them.
+    batches in an epoch. ``digests`` holds the ``peek_digest`` of each batch, if the caller has computed them.
     """
     return verify_batches(scan_batches(datas, network_id, parameters, may_make, digests))
 
@@ -161,13 +151,16 @@ def scan_batches(
 ) -> list[core.Columns | BadBatch]:
     """Check everything in these batches except their signatures. This is the first stage of ``check_batches``."""
     known = zip(datas, digests or [None] * len(datas), strict=True)
-    return [_scanned(data, digest, network_id, parameters, may_make) for data, digest in known]
+    return [_scan_batch(data, digest, network_id, parameters, may_make) for data, digest in known]
 
 
 def verify_batches(results: Sequence[core.Columns | BadBatch]) -> list[core.Columns | BadBatch]:
     """Verify the signatures of the batches that passed ``scan_batches``, as the second stage of ``check_batches``."""
     verdicts = iter(core.verify_all([result for result in results if not isinstance(result, BadBatch)]))
-    return [result if isinstance(result, BadBatch) else _judged(result, next(verdicts)) for result in results]
+    return [
+        result if isinstance(result, BadBatch) else _apply_signature_verdict(result, next(verdicts))
+        for result in results
+    ]
 
 
 def check_batch(
@@ -177,7 +170,7 @@ def check_batch(
     return check_batches((data,), network_id, parameters, may_make)[0]
 
 
-def _scanned(
+def _scan_batch(
     data: bytes, digest: bytes | None, network_id: bytes, parameters: Parameters, may_make: Callable[[bytes, int], bool]
 ) -> core.Columns | BadBatch:
     if len(data) > parameters.max_batch_bytes:
@@ -192,7 +185,7 @@ def _scanned(
     return columns
 
 
-def _judged(columns: core.Columns, verdict: core.Verdict) -> core.Columns | BadBatch:
+def _apply_signature_verdict(columns: core.Columns, verdict: core.Verdict) -> core.Columns | BadBatch:
     if verdict.valid:
         return columns
     bad = verdict.signature_flags.find(0)
@@ -231,7 +224,7 @@ class BatchPool:
         most = self.parameters.lane_bytes + beyond_bytes
         if self._lanes.get(maker, 0) + size_bytes > most:
             return False
-        return self.strangers_bytes + size_bytes <= _STRANGERS_LANES * most or not self.is_stranger(maker)
+        return self.strangers_bytes + size_bytes <= _NON_GENESIS_LANES * most or not self.is_stranger(maker)
 
     def add(self, batch: HeldBatch) -> None:
         assert batch.digest not in self.open
@@ -244,7 +237,7 @@ class BatchPool:
         if self.is_stranger(maker):
             self.strangers_bytes += batch.size_bytes
 
-    def data(self, digest: bytes) -> bytes | None:
+    def batch_bytes(self, digest: bytes) -> bytes | None:
         """Return the signed bytes of an open or recently final batch; None if it is not in memory."""
         held = self.open.get(digest)
         return held.data if held is not None else self.recent.get(digest)
@@ -263,7 +256,7 @@ class BatchPool:
                 break
         return batches
 
-    def stale(self, height: int, now_ms: int) -> Iterator[bytes]:
+    def stale_digests(self, height: int, now_ms: int) -> Iterator[bytes]:
         """Yield the batches that have been unordered for long enough to be dropped, oldest first."""
         for digest, batch in self.open.items():
             if (
@@ -288,3 +281,6 @@ class BatchPool:
         if self.is_stranger(maker):
             self.strangers_bytes -= batch.size_bytes
         return batch
+
+
+add_released_names(__name__)

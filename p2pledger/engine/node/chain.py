@@ -12,12 +12,13 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["Chain", "Entry"]
 
-_MAX_KNOWN: Final = 4_096
+_MAX_KNOWN_BLOCKS: Final = 4_096
 """The most blocks in memory. Only a node that catches up reaches it, and it drops unaccepted blocks first."""
 
 
@@ -45,11 +46,11 @@ class Entry:
     def __post_init__(self) -> None:
         self.id = self.block.id
         self.digests = frozenset(self.block.digests)
-        if self.outcome is not None and self.outcome.due.has_worked:
+        if self.outcome is not None and self.outcome.due.has_changed_state:
             self.due_height = self.block.height
 
     @property
-    def is_loaded(self) -> bool:
+    def changes_state(self) -> bool:
         """Whether the block changes the state, so that a further block is needed to carry its roots."""
         return bool(self.digests) or self.due_height == self.block.height
 
@@ -64,9 +65,9 @@ class Chain:
         self.root = Entry(root, accepted=True, final=True, outcome=outcome)
         self._entries: dict[bytes, Entry] = {root.id: self.root}
         self._children: dict[bytes, list[Entry]] = {}
-        self._changes = 0
-        self._ordered: tuple[bytes, int, set[bytes]] | None = None
-        """The cached result of ``ordered``, with its entry and the tree's change count."""
+        self._change_count = 0
+        self._ordered_cache: tuple[bytes, int, set[bytes]] | None = None
+        """The cached result of ``ordered_digests``, with its entry and the tree's change count."""
 
     def __len__(self) -> int:
         return len(self._entries)
@@ -81,9 +82,9 @@ class Chain:
         """
         entry = self._entries.get(block.id)
         if entry is None and block.height > self.root.block.height:
-            if len(self._entries) >= _MAX_KNOWN:
-                self._forget_a_guess()
-            self._changes += 1
+            if len(self._entries) >= _MAX_KNOWN_BLOCKS:
+                self._evict_unaccepted_block()
+            self._change_count += 1
             entry = self._entries[block.id] = Entry(block)
             self._children.setdefault(block.header.parent, []).append(entry)
         return entry
@@ -101,20 +102,24 @@ class Chain:
             yield current
             current = self.parent(current)
 
-    def orders(self, entry: Entry, digest: bytes) -> bool:
+    def has_ordered_batch(self, entry: Entry, digest: bytes) -> bool:
         """Return whether the entry's block, or an ancestor above the root, includes this batch."""
         return any(digest in ancestor.digests for ancestor in self.ancestry(entry))
 
-    def ordered(self, entry: Entry) -> set[bytes]:
+    def ordered_digests(self, entry: Entry) -> set[bytes]:
         """Return the digests of the batches in the entry and its ancestors above the root. Do not modify the set."""
-        if self._ordered is None or self._ordered[0] != entry.id or self._ordered[1] != self._changes:
+        if (
+            self._ordered_cache is None
+            or self._ordered_cache[0] != entry.id
+            or self._ordered_cache[1] != self._change_count
+        ):
             digests: set[bytes] = set()
             for ancestor in self.ancestry(entry):
                 digests |= ancestor.digests
-            self._ordered = (entry.id, self._changes, digests)
-        return self._ordered[2]
+            self._ordered_cache = (entry.id, self._change_count, digests)
+        return self._ordered_cache[2]
 
-    def fork(self, old: Entry, new: Entry) -> tuple[list[Entry], list[Entry]]:
+    def reorganisation_path(self, old: Entry, new: Entry) -> tuple[list[Entry], list[Entry]]:
         """Return the blocks that a move between two entries leaves, newest first, and joins, oldest first."""
         joined = list(self.ancestry(new))
         on_new = {entry.id for entry in joined}
@@ -127,30 +132,32 @@ class Chain:
         kept = next((at for at, entry in enumerate(joined) if entry.id == common), len(joined))
         return left, joined[:kept][::-1]
 
-    def names(self, digest: bytes) -> bool:
+    def references_batch(self, digest: bytes) -> bool:
         """Return whether any block above the root, on any branch, orders this batch."""
-        return any(digest in entry.digests for entry in self._above_root())
+        return any(digest in entry.digests for entry in self._entries_above_root())
 
-    def needs(self, digest: bytes) -> bool:
+    def needs_batch(self, digest: bytes) -> bool:
         """Return whether an accepted block above the root includes this batch."""
-        return any(entry.accepted and digest in entry.digests for entry in self._above_root())
+        return any(entry.accepted and digest in entry.digests for entry in self._entries_above_root())
 
-    def executed_again(self, digests: frozenset[bytes]) -> set[bytes]:
+    def executed_digests(self, digests: frozenset[bytes]) -> set[bytes]:
         """Return the given digests that a block above the root has executed, or is executing."""
-        begun = (entry for entry in self._above_root() if entry.executing or entry.outcome is not None)
+        begun = (entry for entry in self._entries_above_root() if entry.executing or entry.outcome is not None)
         return {digest for entry in begun for digest in digests & entry.digests}
 
-    def _above_root(self) -> Iterator[Entry]:
+    def _entries_above_root(self) -> Iterator[Entry]:
         return (entry for entry in self._entries.values() if entry is not self.root)
 
-    def executed(self, entry: Entry, outcome: Outcome) -> None:
+    def record_outcome(self, entry: Entry, outcome: Outcome) -> None:
         """Record the outcome of an entry whose parent is executed."""
         parent = self.parent(entry)
         entry.executing = False
         entry.outcome = outcome
-        entry.due_height = entry.block.height if outcome.due.has_worked else -1 if parent is None else parent.due_height
+        entry.due_height = (
+            entry.block.height if outcome.due.has_changed_state else -1 if parent is None else parent.due_height
+        )
 
-    def ready(self) -> list[Entry]:
+    def executable_entries(self) -> list[Entry]:
         """Return the accepted entries that can be executed now, because their parents are executed."""
         waiting = []
         executed = [self.root]
@@ -170,12 +177,12 @@ class Chain:
                 return child
         return None
 
-    def advance(self, entry: Entry) -> None:
+    def advance_root(self, entry: Entry) -> None:
         """Make a final, executed child of the root the new root; drop the branches that lost."""
         assert entry.final
         assert entry.outcome is not None
         assert entry.block.header.parent == self.root.id
-        self._changes += 1
+        self._change_count += 1
         losers = [other for other in self.children(self.root) if other is not entry]
         del self._entries[self.root.id]
         del self._children[self.root.id]
@@ -189,22 +196,25 @@ class Chain:
             if stranger is not entry:  # its parent never came
                 self._drop(stranger)
 
-    def let_go(self, block_id: bytes) -> None:
+    def discard_block(self, block_id: bytes) -> None:
         """Drop a block that the engine no longer holds. The caller must drop its descendants too."""
         entry = self._entries.get(block_id)
         if entry is not None and not entry.final:
             self._drop(entry)
 
-    def _forget_a_guess(self) -> None:
+    def _evict_unaccepted_block(self) -> None:
         for entry in self._entries.values():
             if not entry.accepted:
                 self._drop(entry)
                 return
 
     def _drop(self, entry: Entry) -> None:
-        self._changes += 1
+        self._change_count += 1
         del self._entries[entry.id]
         siblings = self._children[entry.block.header.parent]
         siblings.remove(entry)
         if not siblings:
             del self._children[entry.block.header.parent]
+
+
+add_released_names(__name__)

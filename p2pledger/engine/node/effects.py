@@ -11,27 +11,13 @@ from dataclasses import field
 from enum import StrEnum
 from typing import Any
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.messages import ProgressStatus, Rules
+from p2pledger.primitives.chain.messages import ProgressStatus, RuleNamesByIndex
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = [
-    "Admitted",
-    "Compute",
-    "Effect",
-    "Halt",
-    "Log",
-    "Mark",
-    "Persist",
-    "Settle",
-    "Stage",
-    "StreamBatch",
-    "Tell",
-    "TellFinal",
-    "WantBatches",
-    "marks_of",
-]
+__all__ = ["Compute", "Effect", "Halt", "Log", "Persist", "Settle", "Stage", "StreamBatch", "WantBatches"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,7 +71,7 @@ class Stage(StrEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Mark(Effect):
+class TraceMark(Effect):
     """A batch or block has reached a stage, and the shell records the time. Only tracing nodes emit it."""
 
     stage: Stage
@@ -96,10 +82,10 @@ class Mark(Effect):
     """For a batch's mark, the id of the block that names the batch."""
 
 
-def marks_of(stage: Stage, block: Block) -> list[Mark]:
+def block_trace_marks(stage: Stage, block: Block) -> list[TraceMark]:
     """Return the trace marks of a stage for a complete block, and for the batches that it names."""
-    own = Mark(stage, block.id, len(block.encode()), is_block=True)
-    return [own, *(Mark(Stage.NAMED, digest, block=block.id) for digest in block.digests)]
+    own = TraceMark(stage, block.id, len(block.encode()), is_block=True)
+    return [own, *(TraceMark(Stage.NAMED, digest, block=block.id) for digest in block.digests)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -131,7 +117,7 @@ class WantBatches(Effect):
 
 
 @dataclass(frozen=True, slots=True)
-class Admitted(Effect):
+class ReportAdmission(Effect):
     """The response to a client's submission: one code per transaction, where 0 means admitted."""
 
     client: int
@@ -141,7 +127,7 @@ class Admitted(Effect):
 
 
 @dataclass(frozen=True, slots=True)
-class TellFinal(Effect):
+class ReportFinal(Effect):
     """Final outcomes for a client: ids (n x 32 bytes), codes (n x 4 bytes), and the names of
     refusing rules by index.
     """
@@ -151,15 +137,15 @@ class TellFinal(Effect):
     time_ms: int
     ids: bytes
     codes: bytes
-    rules: Rules = ()
+    rules: RuleNamesByIndex = ()
 
 
-Settle = TellFinal  # its earlier name
+Settle = ReportFinal  # its earlier name
 
 
 @dataclass(frozen=True, slots=True)
-class Tell(Effect):
-    """Provisional outcomes for a client that follows its transactions. The fields are as in ``TellFinal``."""
+class ReportProgress(Effect):
+    """Provisional outcomes for a client that follows its transactions. The fields are as in ``ReportFinal``."""
 
     client: int
     status: ProgressStatus
@@ -167,4 +153,7 @@ class Tell(Effect):
     time_ms: int
     ids: bytes
     codes: bytes
-    rules: Rules = ()
+    rules: RuleNamesByIndex = ()
+
+
+add_released_names(__name__)

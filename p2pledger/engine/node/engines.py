@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import simplex
-from p2pledger.engine.consensus.chain import ChainEngine, Recovered
+from p2pledger.engine.consensus.chain import ChainEngine, RecoveredState
 from p2pledger.engine.consensus.dpos import DposRule
-from p2pledger.engine.consensus.eligibility import Ask
+from p2pledger.engine.consensus.eligibility import EligibilityLookup
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.engine.consensus.poa import PoaRule
 from p2pledger.engine.consensus.pos import PosRule
 from p2pledger.engine.consensus.pow import PowRule
-from p2pledger.engine.consensus.promise import Promise
-from p2pledger.engine.consensus.rule import Clock, Rule
-from p2pledger.engine.node.archive import Archive, Recovery, if_intact
+from p2pledger.engine.consensus.promise import SigningPromise
+from p2pledger.engine.consensus.rule import ProducerRule, SlotClock
+from p2pledger.engine.node.archive import Archive, Recovery, read_if_intact
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -23,7 +24,7 @@ from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.faults import Faults
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["PAST_BLOCKS", "make_chain_engine", "make_simplex", "rule_of"]
+__all__ = ["PAST_BLOCKS", "make_chain_engine", "make_simplex"]
 
 PAST_BLOCKS: Final = 256
 """The number of final blocks that a chain engine is given at a start."""
@@ -44,7 +45,7 @@ def make_simplex(
         network_id=genesis.network_id,
         validators=validators,
         keypair=keypair,
-        recovered=simplex.Recovered(
+        recovered=simplex.RecoveredState(
             final=BlockRef.of(final),
             votes=tuple(Vote.decode(data) for data in recovery.votes),
             certificates=tuple(Certificate.decode(data) for data in recovery.certificates),
@@ -60,7 +61,7 @@ def make_simplex(
 
 
 def make_chain_engine(
-    genesis: Genesis, keypair: Keypair, recovery: Recovery, archive: Archive, *, final: Header, ask: Ask
+    genesis: Genesis, keypair: Keypair, recovery: Recovery, archive: Archive, *, final: Header, ask: EligibilityLookup
 ) -> ChainEngine:
     """Create a chain engine. ``ask`` returns the eligible producers after an executed block."""
     parameters = genesis.parameters
@@ -68,23 +69,23 @@ def make_chain_engine(
     may_search = (
         genesis.engine != "pow"
         or genesis.profile == "public"
-        or genesis.validator_set.signer_of(keypair.public_key) is not None
+        or genesis.validator_set.signer_index(keypair.public_key) is not None
     )
     # No archive holds the genesis block, but a rival chain may begin on it.
     past = [BlockRef.of(genesis.block.header)] if 0 < final.height <= PAST_BLOCKS else []
     for height in range(max(1, final.height - PAST_BLOCKS), final.height):
-        data = if_intact(archive.final_block, height)
+        data = read_if_intact(archive.final_block, height)
         if data is not None:
             past.append(BlockRef.of(Block.decode(data).header))
     return ChainEngine(
-        rule=rule_of(genesis),
+        rule=producer_rule(genesis),
         network_id=genesis.network_id,
         genesis_time_ms=genesis.time_ms,
         slot_ms=parameters.slot_ms,
         keypair=keypair if may_search else None,
-        recovered=Recovered(
+        recovered=RecoveredState(
             final=BlockRef.of(final),
-            promises=tuple(Promise.decode(data) for data in recovery.votes),
+            promises=tuple(SigningPromise.decode(data) for data in recovery.votes),
             blocks=tuple(Block.decode(data) for data in recovery.blocks),
             past=tuple(past),
         ),
@@ -96,9 +97,9 @@ def make_chain_engine(
     )
 
 
-def rule_of(genesis: Genesis) -> Rule:
+def producer_rule(genesis: Genesis) -> ProducerRule:
     """Return the rule that chooses the producers in this chain-family network."""
-    clock = Clock(genesis.time_ms, genesis.parameters.slot_ms)
+    clock = SlotClock(genesis.time_ms, genesis.parameters.slot_ms)
     match genesis.engine:
         case "pow":
             return PowRule(genesis.parameters.finality_depth)
@@ -110,3 +111,6 @@ def rule_of(genesis: Genesis) -> Rule:
             return PoaRule(clock, genesis.validator_set)
         case _:
             raise AssertionError(f"{genesis.engine} is not an engine of the chain family")
+
+
+add_released_names(__name__)

@@ -11,6 +11,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.primitives.chain.genesis import Genesis
@@ -26,44 +27,47 @@ class Epochs:
     genesis: Genesis
 
     @property
-    def is_endless(self) -> bool:
+    def has_single_epoch(self) -> bool:
         return self.genesis.engine != "simplex"
 
-    def after(self, height: int) -> int:
+    def epoch_after(self, height: int) -> int:
         """Return the epoch of the next block after this height."""
-        return 0 if self.is_endless else height // self.genesis.parameters.epoch_blocks
+        return 0 if self.has_single_epoch else height // self.genesis.parameters.epoch_blocks
 
     def last_height(self, epoch: int) -> int | None:
         """Return the last height of an epoch; None in the chain family, whose single epoch never ends."""
-        return None if self.is_endless else (epoch + 1) * self.genesis.parameters.epoch_blocks
+        return None if self.has_single_epoch else (epoch + 1) * self.genesis.parameters.epoch_blocks
 
     def validators(self, version: core.Version, epoch: int) -> Validators:
         """Return an epoch's validators according to this state. They are certain for its own epoch and the next."""
-        if self.is_endless:
+        if self.has_single_epoch:
             return self.genesis.validator_set
         row = version.get(Table.VALIDATORS, validators_key(epoch))
         if row is None:
-            before = [data for key, data in self._rows(version) if int.from_bytes(key, "big") <= epoch]
+            before = [data for key, data in self._validator_rows(version) if int.from_bytes(key, "big") <= epoch]
             row = before[-1]
         return ValidatorsRow.decode(row).validators(epoch)
 
-    def change_waits(self, version: core.Version, epoch: int) -> bool:
+    def has_pending_change(self, version: core.Version, epoch: int) -> bool:
         """Return whether a later epoch has different validators. Blocks are then produced until it begins."""
-        newest = self._rows(version)[-1][0]
-        return not self.is_endless and int.from_bytes(newest, "big") > epoch
+        newest = self._validator_rows(version)[-1][0]
+        return not self.has_single_epoch and int.from_bytes(newest, "big") > epoch
 
     def has_seat(self, version: core.Version, epoch: int, key: bytes) -> bool:
         """Return whether a key is a validator's in this epoch, the previous one, or a later one whose set is fixed."""
-        if self.is_endless:
-            return self.genesis.validator_set.signer_of(key) is not None
+        if self.has_single_epoch:
+            return self.genesis.validator_set.signer_index(key) is not None
         ahead = (restart.validators for restart in self.genesis.restarts if restart.header.epoch >= epoch)
-        if any(validators.signer_of(key) is not None for validators in ahead):
+        if any(validators.signer_index(key) is not None for validators in ahead):
             return True
-        rows = self._rows(version)
+        rows = self._validator_rows(version)
         earlier = [int.from_bytes(at, "big") for at, _ in rows if int.from_bytes(at, "big") < max(1, epoch)]
         recent = [data for at, data in rows if int.from_bytes(at, "big") >= earlier[-1]]
         return any(seat.key == key for data in recent for seat in ValidatorsRow.decode(data).members)
 
     @staticmethod
-    def _rows(version: core.Version) -> list[tuple[bytes, bytes]]:
+    def _validator_rows(version: core.Version) -> list[tuple[bytes, bytes]]:
         return list(queries.rows(version, Table.VALIDATORS))
+
+
+add_released_names(__name__)

@@ -26,6 +26,7 @@ from collections.abc import Iterator, Sequence, Set
 from typing import Protocol
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.node.archive import Archive
 from p2pledger.engine.node.chain import Chain, Entry
@@ -34,7 +35,7 @@ from p2pledger.engine.node.epochs import Epochs
 from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.outbox import Outbox
 from p2pledger.engine.node.reorganisation import Head
-from p2pledger.engine.node.rules import Rules
+from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -44,13 +45,13 @@ from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["Family", "Home"]
+__all__: list[str] = []
 
 
-class Home(Protocol):
+class FamilyHost(Protocol):
     """The part of a ``Node`` that a consensus family may use."""
 
-    has_news: bool
+    is_dirty: bool
 
     @property
     def genesis(self) -> Genesis: ...
@@ -69,7 +70,7 @@ class Home(Protocol):
     @property
     def clock(self) -> LedgerClock: ...
     @property
-    def rules(self) -> Rules: ...
+    def rules(self) -> RulesVersions: ...
     @property
     def final_height(self) -> int: ...
     @property
@@ -81,7 +82,7 @@ class Home(Protocol):
         """Return the bytes of a block that the node has in memory or on disk, or None."""
         ...
 
-    def tell_engine(self, event: consensus.Input) -> None:
+    def step_engine(self, event: consensus.Input) -> None:
         """Give the engine an input. Its effects are executed after those of the previous input."""
         ...
 
@@ -90,7 +91,7 @@ class Home(Protocol):
         ...
 
 
-class Family(Protocol):
+class ConsensusFamily(Protocol):
     """The interface of a consensus family, as the node uses it. The family owns the engine."""
 
     engine: consensus.Engine
@@ -115,18 +116,20 @@ class Family(Protocol):
         """Return the certificates that bring a newly connected peer to the engine's view."""
         ...
 
-    def has_judged(self, block_id: bytes) -> bool:
+    def has_seen_block(self, block_id: bytes) -> bool:
         """Return whether the engine already holds this block or has rejected it."""
         ...
 
-    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        """Return the finality proof of an epoch's last block, if a closing block finalised it (``Node.closing``)."""
+    def epoch_closing_proof(self, height: int) -> tuple[list[bytes], bytes] | None:
+        """Return the finality proof of an epoch's last block, if a closing block finalised it
+        (``Node.epoch_closing_proof``).
+        """
         ...
 
     # --- pace -----------------------------------------------------------------------------------------------------
 
     @property
-    def batch_wanted_ms(self) -> int | None:
+    def batch_due_ms(self) -> int | None:
         """When to send a batch so that it reaches the next block; None means as soon as there is one."""
         ...
 
@@ -151,15 +154,15 @@ class Family(Protocol):
         """
         ...
 
-    def change_waits(self, entry: Entry) -> bool:
+    def has_pending_change(self, entry: Entry) -> bool:
         """Return whether a validator change is pending after this block, so that blocks are needed to reach it."""
         ...
 
-    def adopt(self, parameters: Parameters) -> None:
+    def adopt_parameters(self, parameters: Parameters) -> None:
         """Adopt the timing parameters of the final state."""
         ...
 
-    def roots_wait(self) -> bool:
+    def has_unpublished_roots(self) -> bool:
         """Return whether scheduled tasks have changed the state, so that one more block is needed to carry its
         roots.
         """
@@ -175,7 +178,7 @@ class Family(Protocol):
     # --- batches --------------------------------------------------------------------------------------------------
 
     @property
-    def named_bytes(self) -> int | None:
+    def max_referenced_batch_bytes(self) -> int | None:
         """Return the pool size, in bytes of non-final batches, up to which any batch that a block names is kept.
 
         None means that a limit per maker applies instead: the batches of an unaccepted block may exceed their maker's
@@ -183,47 +186,50 @@ class Family(Protocol):
         """
         ...
 
-    def under_way(self) -> Set[bytes]:
+    def in_flight_digests(self) -> Set[bytes]:
         """Return the ordered batches that need not be resent during a stall."""
         ...
 
     # --- blocks ---------------------------------------------------------------------------------------------------
 
-    def came(self, blocks: Sequence[Block], sender: bytes) -> None:
+    def on_blocks_received(self, blocks: Sequence[Block], sender: bytes) -> None:
         """Register blocks from a peer before the engine gets them."""
         ...
 
-    def shown_by(self, block_id: bytes) -> bytes:
+    def first_sender(self, block_id: bytes) -> bytes:
         """Return the peer that first sent a block, and so holds its batches; empty if unknown."""
         ...
 
-    def builders(self, block_id: bytes) -> Iterator[bytes]:
+    def descendant_producers(self, block_id: bytes) -> Iterator[bytes]:
         """Return the keys that have built on an unaccepted block. Under Simplex there are none."""
         ...
 
     @property
-    def voted_view(self) -> int | None:
+    def voting_view(self) -> int | None:
         """Return the view for which verdicts are needed; None if they are needed while the block is in the chain."""
         ...
 
-    def built(self, block: Block) -> None:
+    def on_built(self, block: Block) -> None:
         """Register this node's new block before the engine gets it."""
         ...
 
-    def accepted(self, entry: Entry) -> None:
+    def on_accepted(self, entry: Entry) -> None:
         """Handle a block that the engine has accepted for execution, or finalised."""
         ...
 
-    def executed(self, entry: Entry) -> None: ...
+    def on_executed(self, entry: Entry) -> None: ...
 
-    def cannot_execute(self, fault: PeerFault, sentence: str) -> Effect:
+    def on_execution_failed(self, fault: PeerFault, sentence: str) -> Effect:
         """Handle an accepted block that the ledger refuses to execute."""
         ...
 
-    def finalised(self, entry: Entry) -> None:
+    def on_finalised(self, entry: Entry) -> None:
         """Handle a block that has become the root of the chain."""
         ...
 
-    def obey(self, effect: consensus.Effect) -> None:
+    def apply_effect(self, effect: consensus.Effect) -> None:
         """Carry out an effect that is specific to this family, or pass it on to the peer."""
         ...
+
+
+add_released_names(__name__)

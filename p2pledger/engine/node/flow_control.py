@@ -9,17 +9,19 @@ from __future__ import annotations
 from collections import deque
 from typing import Final
 
-__all__ = ["Backlog", "BlockRoom"]
+from p2pledger._compat.aliases import add_released_names
 
-_WAIT_MS: Final = 1_000
+__all__ = ["Backlog"]
+
+_TARGET_LATENCY_MS: Final = 1_000
 """The target time from admission to finality."""
-_YOUNG_MS: Final = 500
+_MIN_BACKLOG_AGE_MS: Final = 500
 """The age that the oldest waiting transaction must exceed before a backlog of any size can start an overload."""
-_SLOT_MS: Final = 2_000
+_WINDOW_MS: Final = 2_000
 """The length of one window for measuring throughput."""
-_SLOTS: Final = 5
+_WINDOW_COUNT: Final = 5
 """The number of windows kept. The best one counts."""
-_LEAST_BYTES: Final = 1_048_576
+_MIN_BACKLOG_BYTES: Final = 1_048_576
 """The bytes of transactions that are always accepted, even while no block becomes final."""
 _OVERLOAD_MS: Final = 10_000
 """How long the node counts as overloaded after it has refused a submission because of an old queue."""
@@ -35,22 +37,24 @@ class Backlog:
     """
 
     def __init__(self) -> None:
-        self.overload_wait_ms: int | None = _WAIT_MS
+        self.overload_wait_ms: int | None = _TARGET_LATENCY_MS
         """The target time in which the queue should become final under overload; None to keep the normal target."""
         self._overloaded_until_ms = 0
-        self._slots: deque[tuple[int, int]] = deque(maxlen=_SLOTS)
+        self._windows: deque[tuple[int, int]] = deque(maxlen=_WINDOW_COUNT)
         """The recent throughput windows, as (window number, bytes that became final in that window)."""
 
-    def final(self, size_bytes: int, now_ms: int) -> None:
+    def record_finalised(self, size_bytes: int, now_ms: int) -> None:
         """Record that this many bytes from this node's clients have become final."""
-        slot = now_ms // _SLOT_MS
-        if self._slots and self._slots[-1][0] == slot:
-            size_bytes += self._slots.pop()[1]
-        self._slots.append((slot, size_bytes))
+        slot = now_ms // _WINDOW_MS
+        if self._windows and self._windows[-1][0] == slot:
+            size_bytes += self._windows.pop()[1]
+        self._windows.append((slot, size_bytes))
 
     def is_small(self, waiting_bytes: int) -> bool:
         """Return whether a backlog of this size is small enough to be accepted regardless of its age."""
-        return waiting_bytes <= (min(_LEAST_BYTES, _MIN_OVERLOAD_BYTES) if self._overloaded_until_ms else _LEAST_BYTES)
+        return waiting_bytes <= (
+            min(_MIN_BACKLOG_BYTES, _MIN_OVERLOAD_BYTES) if self._overloaded_until_ms else _MIN_BACKLOG_BYTES
+        )
 
     def is_too_long(self, waiting_bytes: int, oldest_ms: int, now_ms: int) -> bool:
         """Return whether the backlog is too long, given its size and the arrival time of its oldest transaction."""
@@ -58,34 +62,39 @@ class Backlog:
             self._overloaded_until_ms = 0
         if self.is_small(waiting_bytes):
             return False
-        first = now_ms // _SLOT_MS - _SLOTS
-        best_bytes = max((size_bytes for slot, size_bytes in self._slots if slot >= first), default=0)
-        is_old = now_ms - oldest_ms > _YOUNG_MS
-        is_too_long = is_old and waiting_bytes > max(_LEAST_BYTES, best_bytes * _WAIT_MS // _SLOT_MS)
+        first = now_ms // _WINDOW_MS - _WINDOW_COUNT
+        best_bytes = max((size_bytes for slot, size_bytes in self._windows if slot >= first), default=0)
+        is_old = now_ms - oldest_ms > _MIN_BACKLOG_AGE_MS
+        is_too_long = is_old and waiting_bytes > max(_MIN_BACKLOG_BYTES, best_bytes * _TARGET_LATENCY_MS // _WINDOW_MS)
         if self.overload_wait_ms is not None:
             if self._overloaded_until_ms:
-                is_too_long |= waiting_bytes > best_bytes * max(_WAIT_MS, self.overload_wait_ms) // _SLOT_MS
+                is_too_long |= waiting_bytes > best_bytes * max(_TARGET_LATENCY_MS, self.overload_wait_ms) // _WINDOW_MS
             if is_too_long and is_old:  # Bursts that drain at once do not prolong it.
                 self._overloaded_until_ms = now_ms + _OVERLOAD_MS
         return is_too_long
 
 
-class BlockRoom:
+class BlockSizeLimit:
     """The size limit of this node's own blocks: the bytes that it can execute in a fraction of a view."""
 
     def __init__(self, most_bytes: int, least_bytes: int, patience_ms: int) -> None:
-        self.size_bytes = self._most_bytes = most_bytes
-        self._least_bytes = least_bytes
-        self._patience_ms = patience_ms
+        self.size_bytes = self._max_bytes = most_bytes
+        self._min_bytes = least_bytes
+        self._execution_budget_ms = patience_ms
 
     def resize(self, most_bytes: int, patience_ms: int) -> None:
         """Apply changed parameters. A node that was not throttled uses a greater capacity at once."""
-        self.size_bytes = most_bytes if self.size_bytes == self._most_bytes else min(self.size_bytes, most_bytes)
-        self._most_bytes, self._patience_ms = most_bytes, patience_ms
+        self.size_bytes = most_bytes if self.size_bytes == self._max_bytes else min(self.size_bytes, most_bytes)
+        self._max_bytes, self._execution_budget_ms = most_bytes, patience_ms
 
-    def executed(self, size_bytes: int, took_ms: int) -> None:
+    def record_execution(self, size_bytes: int, took_ms: int) -> None:
         """Record the time that a block of this size took to execute, including its wait for the processor."""
-        if took_ms > self._patience_ms:
-            self.size_bytes = max(self._least_bytes, min(self.size_bytes, size_bytes * self._patience_ms // took_ms))
+        if took_ms > self._execution_budget_ms:
+            self.size_bytes = max(
+                self._min_bytes, min(self.size_bytes, size_bytes * self._execution_budget_ms // took_ms)
+            )
         elif 2 * size_bytes >= self.size_bytes:
-            self.size_bytes = min(self._most_bytes, 2 * self.size_bytes)
+            self.size_bytes = min(self._max_bytes, 2 * self.size_bytes)
+
+
+add_released_names(__name__)

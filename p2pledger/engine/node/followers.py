@@ -18,17 +18,18 @@ from __future__ import annotations
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.tables import FinalityRow, Table
 from p2pledger.engine.node.batches import BatchPool, HeldBatch
 from p2pledger.engine.node.chain import Chain, Entry
-from p2pledger.engine.node.effects import Tell
-from p2pledger.engine.node.submissions import Desk, executed_earlier
+from p2pledger.engine.node.effects import ReportProgress
+from p2pledger.engine.node.submissions import SubmissionTracker, find_earlier_outcomes
 from p2pledger.primitives.chain.messages import ProgressStatus
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["Followers"]
+__all__: list[str] = []
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,57 +43,57 @@ class _Outcome:
     rule: str = ""
 
 
-class Followers:
+class ProgressReporter:
     """The sessions that get provisional outcomes, and the outcomes that they were sent for blocks
     that are not final.
     """
 
-    def __init__(self, parameters: Parameters, desk: Desk, pool: BatchPool, chain: Chain) -> None:
+    def __init__(self, parameters: Parameters, desk: SubmissionTracker, pool: BatchPool, chain: Chain) -> None:
         self._limit_bytes = parameters.max_transaction_bytes
-        self._desk = desk
+        self._submissions = desk
         self._pool = pool
         self._chain = chain
         self._clients: set[int] = set()
-        self._told: dict[bytes, list[_Outcome]] = {}
+        self._reported: dict[bytes, list[_Outcome]] = {}
         """By block, the outcomes that were reported as pending or confirmed, and not reverted."""
         self._unconfirmed: dict[bytes, list[_Outcome]] = {}
         """By block, the reported outcomes that still wait for their confirmation depth."""
 
-    def follow(self, client: int, *, wanted: bool) -> None:
+    def set_following(self, client: int, *, wanted: bool) -> None:
         """Start or stop reporting provisional outcomes to this client."""
         if wanted:
             self._clients.add(client)
         else:
             self._clients.discard(client)
 
-    def close(self, client: int) -> None:
+    def close_client(self, client: int) -> None:
         self._clients.discard(client)
 
-    def moved(self, left: list[Entry], joined: list[Entry], head: Entry) -> list[Tell]:
+    def on_head_moved(self, left: list[Entry], joined: list[Entry], head: Entry) -> list[ReportProgress]:
         """Return the reports for a change of head.
 
         ``left`` is newest first and ``joined`` oldest first; all are executed.
         """
         if not self._clients:
-            self._told.clear()
+            self._reported.clear()
             self._unconfirmed.clear()
             return []
-        tells: list[Tell] = []
-        again = {(outcome.client, outcome.id) for entry in joined for outcome in self._join(entry)}
+        tells: list[ReportProgress] = []
+        again = {(outcome.client, outcome.id) for entry in joined for outcome in self._record_joined_block(entry)}
         for entry in left:
             self._unconfirmed.pop(entry.block.id, None)
-            gone = [told for told in self._told.pop(entry.block.id, []) if (told.client, told.id) not in again]
-            tells += self._tell(ProgressStatus.REVERTED, entry, gone)
+            gone = [told for told in self._reported.pop(entry.block.id, []) if (told.client, told.id) not in again]
+            tells += self._build_reports(ProgressStatus.REVERTED, entry, gone)
         for entry in joined:
-            tells += self._tell(ProgressStatus.PENDING, entry, self._told.get(entry.block.id, []))
-        return tells + self._confirm(head)
+            tells += self._build_reports(ProgressStatus.PENDING, entry, self._reported.get(entry.block.id, []))
+        return tells + self._report_confirmed(head)
 
-    def final(self, entry: Entry) -> None:
+    def on_finalised(self, entry: Entry) -> None:
         """Forget a block that has become final."""
-        self._told.pop(entry.block.id, None)
+        self._reported.pop(entry.block.id, None)
         self._unconfirmed.pop(entry.block.id, None)
 
-    def _join(self, entry: Entry) -> list[_Outcome]:
+    def _record_joined_block(self, entry: Entry) -> list[_Outcome]:
         """Compute and store the outcomes to report for a block that joins the followed chain."""
         outcomes: list[_Outcome] = []
         result = entry.outcome
@@ -103,17 +104,17 @@ class Followers:
             count = held.columns.count
             codes = result.codes[4 * at : 4 * (at + count)]
             at += count
-            wanted = self._desk.interested(held, self._clients)
+            wanted = self._submissions.watched_transactions(held, self._clients)
             if wanted:
-                outcomes += self._outcomes(held, codes, wanted, entry, result.rules_of(at - count, count))
+                outcomes += self._batch_outcomes(held, codes, wanted, entry, result.refusing_rules(at - count, count))
         if outcomes:
-            self._told[entry.block.id] = outcomes
+            self._reported[entry.block.id] = outcomes
             waiting = [outcome for outcome in outcomes if outcome.needed is not None]
             if waiting:
                 self._unconfirmed[entry.block.id] = waiting
         return outcomes
 
-    def _outcomes(
+    def _batch_outcomes(
         self,
         held: HeldBatch,
         codes: bytes,
@@ -122,7 +123,7 @@ class Followers:
         rules: Mapping[int, str],
     ) -> list[_Outcome]:
         assert entry.outcome is not None
-        earlier = executed_earlier(held.columns, codes, entry)
+        earlier = find_earlier_outcomes(held.columns, codes, entry)
         has_policies = entry.outcome.version.count(Table.FINALITY) > 0
         needs: dict[int, int | None] = {}
         outcomes = []
@@ -132,12 +133,12 @@ class Followers:
             if row is not None:  # It reached the ledger twice, and its outcome is the first.
                 code, rule = row.code.to_bytes(2, "big") + row.operation.to_bytes(2, "big"), row.rule
             if index not in needs:
-                needs[index] = self._needed(held.columns.transaction(index), entry) if has_policies else None
+                needs[index] = self._required_depth(held.columns.transaction(index), entry) if has_policies else None
             identifier = held.columns.ids[32 * index : 32 * index + 32]
             outcomes.append(_Outcome(client, identifier, code, needs[index], rule))
         return outcomes
 
-    def _needed(self, signed: bytes, entry: Entry) -> int | None:
+    def _required_depth(self, signed: bytes, entry: Entry) -> int | None:
         """Return the greatest confirmation depth among a transaction's assets; None if it needs finality."""
         assert entry.outcome is not None
         try:
@@ -153,9 +154,9 @@ class Followers:
             most = max(most, FinalityRow.decode(row).confirmations)
         return most or None
 
-    def _confirm(self, head: Entry) -> list[Tell]:
+    def _report_confirmed(self, head: Entry) -> list[ReportProgress]:
         """Report the transactions that have reached their confirmation depth at this head."""
-        tells: list[Tell] = []
+        tells: list[ReportProgress] = []
         ancestors: dict[bytes, Entry] | None = None
         for block_id, waiting in list(self._unconfirmed.items()):
             if ancestors is None:
@@ -171,10 +172,10 @@ class Followers:
                     self._unconfirmed[block_id] = left
                 else:
                     del self._unconfirmed[block_id]
-                tells += self._tell(ProgressStatus.CONFIRMED, entry, ready)
+                tells += self._build_reports(ProgressStatus.CONFIRMED, entry, ready)
         return tells
 
-    def _tell(self, status: ProgressStatus, entry: Entry, outcomes: list[_Outcome]) -> list[Tell]:
+    def _build_reports(self, status: ProgressStatus, entry: Entry, outcomes: list[_Outcome]) -> list[ReportProgress]:
         """Return one message for each client that is still following."""
         by_client: dict[int, list[_Outcome]] = {}
         for outcome in outcomes:
@@ -182,7 +183,7 @@ class Followers:
                 by_client.setdefault(outcome.client, []).append(outcome)
         header = entry.block.header
         return [
-            Tell(
+            ReportProgress(
                 client,
                 status,
                 header.height,
@@ -193,3 +194,6 @@ class Followers:
             )
             for client, told in by_client.items()
         ]
+
+
+add_released_names(__name__)

@@ -22,42 +22,45 @@ from collections.abc import Iterator, Sequence, Set
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.chain import ChainEngine
-from p2pledger.engine.node.archive import Recovery, if_intact
+from p2pledger.engine.node.archive import Recovery, read_if_intact
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Effect, Log
-from p2pledger.engine.node.eligibility import Standings
+from p2pledger.engine.node.eligibility import EligibilityCache
 from p2pledger.engine.node.engines import make_chain_engine
-from p2pledger.engine.node.family import Family, Home
+from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["Heaviest"]
+__all__: list[str] = []
 
-_SENDERS: Final = 4_096
+_MAX_REMEMBERED_SENDERS: Final = 4_096
 """The most blocks whose first sender is remembered."""
-_MOST_OPEN_BYTES: Final = 512 * 1_048_576
+_MAX_OPEN_BYTES: Final = 512 * 1_048_576
 """The total bytes of open batches up to which the batches of unaccepted blocks are kept."""
 _HASHES_PER_US: Final = 4
 """The assumed mining rate in hashes per microsecond, for estimating the cost of a nonce search."""
-_STORED_BRANCH: Final = 2_048
+_MAX_STORED_BRANCH_BLOCKS: Final = 2_048
 """The maximum number of blocks of a branch that are read from disk for the engine at once."""
 
 
-class Heaviest(Family):
-    """The ``Family`` of a node that follows the heaviest chain: under work, stake, delegates or authorities."""
+class HeaviestChainFamily(ConsensusFamily):
+    """The ``ConsensusFamily`` of a node that follows the heaviest chain: under work, stake, delegates
+    or authorities.
+    """
 
-    named_bytes = _MOST_OPEN_BYTES
-    voted_view = None
-    batch_wanted_ms = None
+    max_referenced_batch_bytes = _MAX_OPEN_BYTES
+    voting_view = None
+    batch_due_ms = None
     batch_slot = 0
     is_ordering = False
 
-    def __init__(self, home: Home, recovery: Recovery) -> None:
-        self._home = home
+    def __init__(self, home: FamilyHost, recovery: Recovery) -> None:
+        self._host = home
         self._chain = home.chain
         self.tip = home.chain.root
         self.validators = home.genesis.validator_set
@@ -70,11 +73,11 @@ class Heaviest(Family):
             recovery,
             home.archive,
             final=home.final_block.header,
-            ask=Standings(home.genesis, home.chain).ask,
+            ask=EligibilityCache(home.genesis, home.chain).eligibility_after,
         )
-        self._shown_by: dict[bytes, bytes] = {}
+        self._first_senders: dict[bytes, bytes] = {}
         """By block, the peer that sent it first."""
-        self._work: consensus.Work | None = None
+        self._work: consensus.SearchNonces | None = None
 
     # --- for peers ------------------------------------------------------------------------------------------------
 
@@ -85,10 +88,10 @@ class Heaviest(Family):
     def newest_certificates(self) -> tuple[Certificate, ...]:
         return ()
 
-    def has_judged(self, block_id: bytes) -> bool:
-        return self.engine.knows(block_id)
+    def has_seen_block(self, block_id: bytes) -> bool:
+        return self.engine.has_seen_block(block_id)
 
-    def closing(self, height: int) -> None:
+    def epoch_closing_proof(self, height: int) -> None:
         return None
 
     # --- pace -----------------------------------------------------------------------------------------------------
@@ -99,96 +102,96 @@ class Heaviest(Family):
     def build_due_ms(self, parent: Entry, asked_ms: int, *, is_empty: bool = False) -> int:
         return asked_ms
 
-    def adopt(self, parameters: Parameters) -> None:
+    def adopt_parameters(self, parameters: Parameters) -> None:
         """Do nothing: the slot length never changes."""
 
-    def change_waits(self, entry: Entry) -> bool:
+    def has_pending_change(self, entry: Entry) -> bool:
         return False
 
-    def roots_wait(self) -> bool:
-        return self.tip.due_height >= self._home.final_height
+    def has_unpublished_roots(self) -> bool:
+        return self.tip.due_height >= self._host.final_height
 
     def begin_epoch(self) -> bool:
         return False
 
     # --- batches --------------------------------------------------------------------------------------------------
 
-    def under_way(self) -> Set[bytes]:
+    def in_flight_digests(self) -> Set[bytes]:
         """Return the batches that are already ordered. Finality is slow here, so they are not resent."""
-        return self._chain.ordered(self.tip)
+        return self._chain.ordered_digests(self.tip)
 
     # --- blocks ---------------------------------------------------------------------------------------------------
 
-    def came(self, blocks: Sequence[Block], sender: bytes) -> None:
+    def on_blocks_received(self, blocks: Sequence[Block], sender: bytes) -> None:
         for block in blocks:
-            if len(self._shown_by) >= _SENDERS:
-                del self._shown_by[next(iter(self._shown_by))]
-            self._shown_by.setdefault(block.id, sender)
+            if len(self._first_senders) >= _MAX_REMEMBERED_SENDERS:
+                del self._first_senders[next(iter(self._first_senders))]
+            self._first_senders.setdefault(block.id, sender)
 
-    def shown_by(self, block_id: bytes) -> bytes:
-        return self._shown_by.get(block_id, b"")
+    def first_sender(self, block_id: bytes) -> bytes:
+        return self._first_senders.get(block_id, b"")
 
-    def builders(self, block_id: bytes) -> Iterator[bytes]:
-        return self.engine.builders(block_id)
+    def descendant_producers(self, block_id: bytes) -> Iterator[bytes]:
+        return self.engine.descendant_producers(block_id)
 
-    def built(self, block: Block) -> None:
+    def on_built(self, block: Block) -> None:
         """Do nothing: the block is incomplete until the engine seals it or finds its nonce."""
 
-    def accepted(self, entry: Entry) -> None:
+    def on_accepted(self, entry: Entry) -> None:
         """Do nothing: a block can become the head only after it is executed."""
 
-    def executed(self, entry: Entry) -> None:
-        self._home.tell_engine(consensus.Executed(entry.id))
+    def on_executed(self, entry: Entry) -> None:
+        self._host.step_engine(consensus.BlockExecuted(entry.id))
 
-    def cannot_execute(self, fault: PeerFault, sentence: str) -> Effect:
+    def on_execution_failed(self, fault: PeerFault, sentence: str) -> Effect:
         return Log("error", "block_not_executable", (("code", fault.code), ("sentence", sentence)))
 
-    def finalised(self, entry: Entry) -> None:
-        self._shown_by.pop(entry.id, None)
+    def on_finalised(self, entry: Entry) -> None:
+        self._first_senders.pop(entry.id, None)
         if self._chain.get(self.tip.id) is not self.tip:
             self.tip = entry
 
     # --- the engine -----------------------------------------------------------------------------------------------
 
-    def obey(self, effect: consensus.Effect) -> None:
+    def apply_effect(self, effect: consensus.Effect) -> None:
         match effect:
             case consensus.HeadMoved(ref, _, reason):
                 entry = self._chain.get(ref.id)
                 assert entry is not None, "the head is not above the final block"
                 self.tip = entry
-                self._home.move_head(entry, reason)
-                self._home.rules.stops(entry)
-            case consensus.LetGo(names):
+                self._host.move_head(entry, reason)
+                self._host.rules.halt_if_next_unsupported(entry)
+            case consensus.BlocksDropped(names):
                 for name in names:
-                    self._chain.let_go(name)
+                    self._chain.discard_block(name)
             case consensus.RivalSeen(fork_height, tip):
                 fields = (("fork_height", fork_height), ("height", tip.height), ("block", tip.id.hex()))
-                self._home.out.log("warning", "rival_chain", *fields)
-            case consensus.Work():
-                self._search(effect)
-            case consensus.WantBranch(block_id, sender) if branch := self._stored_branch(block_id):
-                self._home.tell_engine(consensus.BranchArrived(branch, sender))
+                self._host.out.log("warning", "rival_chain", *fields)
+            case consensus.SearchNonces():
+                self._search_nonces(effect)
+            case consensus.WantBranch(block_id, sender) if branch := self._load_stored_branch(block_id):
+                self._host.step_engine(consensus.BranchArrived(branch, sender))
             case _:
-                self._home.out.put(effect)
+                self._host.out.put(effect)
 
-    def _stored_branch(self, block_id: bytes) -> tuple[Block, ...]:
+    def _load_stored_branch(self, block_id: bytes) -> tuple[Block, ...]:
         """Return a block that the engine has dropped, and its ancestors down to a held block, oldest first.
 
         It lost to a final block or was evicted. Reading it from the disk saves a request to peers.
         """
         branch: list[Block] = []
-        while len(branch) < _STORED_BRANCH and not self.has_judged(block_id):
-            data = self._home.block(block_id)
+        while len(branch) < _MAX_STORED_BRANCH_BLOCKS and not self.has_seen_block(block_id):
+            data = self._host.block(block_id)
             if data is None:
                 break
             block = Block.decode(data)
-            if if_intact(self._home.archive.final_block, block.height) == data:
+            if read_if_intact(self._host.archive.final_block, block.height) == data:
                 break
             branch.append(block)
             block_id = block.header.parent
         return tuple(reversed(branch))
 
-    def _search(self, work: consensus.Work) -> None:
+    def _search_nonces(self, work: consensus.SearchNonces) -> None:
         """Search one range of nonces. The result is discarded if the search was replaced meanwhile. (Proof of work.)"""
         self._work = work
         prefix, start, count, target = work.prefix, work.start, work.count, work.target
@@ -196,12 +199,15 @@ class Heaviest(Family):
         def run() -> int | None:
             return core.pow_search(prefix, start, count, target)
 
-        def done(nonce: int | None) -> None:
+        def on_searched(nonce: int | None) -> None:
             if self._work is work:
                 self._work = None
-                self._home.tell_engine(consensus.WorkDone(work.view, nonce))
+                self._host.step_engine(consensus.NonceSearchDone(work.view, nonce))
 
-        def hashes(nonce: int | None) -> int:
+        def count_hashes(nonce: int | None) -> int:
             return count if nonce is None else nonce - start + 1
 
-        self._home.out.compute(run, done, cost_us=count // _HASHES_PER_US, hashes=hashes)
+        self._host.out.schedule_job(run, on_searched, cost_us=count // _HASHES_PER_US, hashes=count_hashes)
+
+
+add_released_names(__name__)

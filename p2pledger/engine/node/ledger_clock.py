@@ -21,6 +21,7 @@ The chain engines need one clock that never goes back (``server/clock.py``), so 
 
 from __future__ import annotations
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.chain import Entry
 
 
@@ -33,7 +34,7 @@ class LedgerClock:
         self.offset_ms = 0
         self._started_ms: int | None = None
 
-    def count_from_blocks(self, now_ms: int) -> None:
+    def follow_block_times(self, now_ms: int) -> None:
         """Start counting ledger time from parent blocks too. Blocks loaded from disk count as first seen now."""
         self._started_ms = now_ms
 
@@ -44,7 +45,7 @@ class LedgerClock:
             return unix_ms
         return max(unix_ms, parent.block.header.time_ms + (now_ms - max(parent.executed_ms, self._started_ms)) // 2)
 
-    def reaches_ms(self, parent: Entry, time_ms: int) -> int:
+    def to_steady_ms(self, parent: Entry, time_ms: int) -> int:
         """Return the steady time at which the method ``time_ms`` reaches this ledger time."""
         at_ms = time_ms - self.offset_ms
         if self._started_ms is None or parent.outcome is None:
@@ -59,3 +60,6 @@ class LedgerClock:
             return True
         seen_ms = max(parent.seen_ms or (self._started_ms if parent.outcome else now_ms), self._started_ms)
         return time_ms > parent.block.header.time_ms + 1 + now_ms - seen_ms
+
+
+add_released_names(__name__)

@@ -15,20 +15,25 @@ from itertools import accumulate
 from typing import Final, NamedTuple, overload
 
 from p2pledger import core
-from p2pledger.engine.node.batches import Segment, limits_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.node.batches import ClientSegment, limits_of
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
-from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 
-__all__ = ["CAPACITY_BYTES", "Candidate", "Checked", "Mempool", "check_transactions"]
+__all__ = ["CAPACITY_BYTES", "Candidate", "Mempool", "check_transactions"]
 
 CAPACITY_BYTES: Final = 16 * 1024 * 1024
 CLIENT_SHARE: Final = 2
 """One client may fill at most 1 / ``CLIENT_SHARE`` of the mempool."""
 
-_CODES: Final = {"wrong_network": Reason.WRONG_NETWORK, "too_large": Reason.TOO_LARGE, "too_many": Reason.TOO_LARGE}
+_REASON_BY_CODE: Final = {
+    "wrong_network": Reason.WRONG_NETWORK,
+    "too_large": Reason.TOO_LARGE,
+    "too_many": Reason.TOO_LARGE,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +46,7 @@ class Candidate:
     signatures: int
 
 
-class Checked(Sequence[Candidate | Reason]):
+class CheckedTransactions(Sequence[Candidate | Reason]):
     """The result of checking transactions together: a candidate or a refusal for each.
 
     If none is refused (``reasons`` is empty), the ids, heights and signature counts can be read in bulk.
@@ -84,11 +89,11 @@ class Checked(Sequence[Candidate | Reason]):
         ids = self._columns.ids
         return [ids[at : at + 32] for at in range(0, len(ids), 32)]
 
-    def heights(self) -> list[int]:
+    def expiry_heights(self) -> list[int]:
         """Return the expiry heights of all transactions. Valid only if none was refused."""
         return list(map(self._columns.valid_until, range(len(self))))
 
-    def signatures(self) -> list[int]:
+    def signature_counts(self) -> list[int]:
         """Return the signature counts of all transactions. Valid only if none was refused."""
         return self._columns.signature_counts()
 
@@ -103,29 +108,29 @@ def check_transactions(
     parameters: Parameters,
     rules_version: int = NEWEST_RULES,
     most_work: int = 0,
-) -> Checked:
+) -> CheckedTransactions:
     """Check each transaction, and return a candidate or a refusal for it. Pure; microseconds per signature in C.
 
     ``rules_version`` is the next block's. ``most_work`` is a block's work limit, or 0 for none.
     """
     columns, refused = core.scan_transactions(transactions, network_id, limits_of(parameters))
     verdict = core.verify_columns(columns)
-    reasons = {index: _CODES.get(code, Reason.MALFORMED) for index, code in refused}
+    reasons = {index: _REASON_BY_CODE.get(code, Reason.MALFORMED) for index, code in refused}
     rows: Sequence[int] = range(len(transactions))
     if reasons:
         rows = [index for index in rows if index not in reasons]
     if columns.rules_version > rules_version:
         early = [row for row in range(columns.count) if columns.rules_version_of(row) > rules_version]
         reasons.update((rows[row], Reason.NOT_IN_FORCE) for row in early)
-    if most_work and max(works := columns.work(costs_in(rules_version)), default=0) > most_work:
+    if most_work and max(works := columns.work(cost_tables(rules_version)), default=0) > most_work:
         reasons.update((rows[row], Reason.TOO_LARGE) for row, work in enumerate(works) if work > most_work)
     if not verdict.valid:
         bad = [rows[row] for row, flag in enumerate(verdict.flags) if not flag]
         reasons.update((index, Reason.BAD_SIGNATURE) for index in bad if index not in reasons)
-    return Checked(transactions, columns, rows, reasons)
+    return CheckedTransactions(transactions, columns, rows, reasons)
 
 
-class _Group(NamedTuple):
+class _ClientGroup(NamedTuple):
     """Transactions that one client handed in together, and how many signatures each has."""
 
     client: int
@@ -140,7 +145,7 @@ class Mempool:
     parameters: Parameters
     size_bytes: int = 0
     oldest_ms: int | None = None
-    _queue: deque[_Group] = field(default_factory=deque)
+    _queue: deque[_ClientGroup] = field(default_factory=deque)
     _by_client: dict[int, int] = field(default_factory=dict)
     _count: int = 0
     capacity_bytes: int = 0
@@ -162,7 +167,7 @@ class Mempool:
         if not transactions:
             return
         size_bytes = sum(map(len, transactions))
-        self._queue.append(_Group(client, transactions, signatures))
+        self._queue.append(_ClientGroup(client, transactions, signatures))
         self._count += len(transactions)
         self.size_bytes += size_bytes
         self._by_client[client] = self._by_client.get(client, 0) + size_bytes
@@ -170,37 +175,37 @@ class Mempool:
             self.oldest_ms = now_ms
 
     @property
-    def fills_batch(self) -> bool:
+    def has_full_batch(self) -> bool:
         """Whether a whole batch is waiting."""
         return self.size_bytes + BATCH_OVERHEAD_BYTES >= self.parameters.max_batch_bytes
 
-    def take_batch(self, now_ms: int) -> tuple[list[bytes], tuple[Segment, ...]]:
+    def take_batch(self, now_ms: int) -> tuple[list[bytes], tuple[ClientSegment, ...]]:
         """Remove and return the transactions for the next batch, within its limits, and each client's range of them."""
         room = self.parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
         signatures_left = self.parameters.max_batch_signatures
         transactions: list[bytes] = []
-        segments: list[Segment] = []
+        segments: list[ClientSegment] = []
         is_full = False
         while self._queue and not is_full:
             group = self._queue.popleft()
             size_bytes, signatures = sum(map(len, group.transactions)), sum(group.signatures)
             if size_bytes > room or signatures > signatures_left:
-                group, rest = _divided(group, room, signatures_left)
+                group, rest = _split_group(group, room, signatures_left)
                 self._queue.appendleft(rest)
                 size_bytes, is_full = sum(map(len, group.transactions)), True
             room -= size_bytes
             signatures_left -= signatures
-            self._left(group.client, len(group.transactions), size_bytes)
+            self._release_capacity(group.client, len(group.transactions), size_bytes)
             start = len(transactions)
             transactions += group.transactions
             if segments and segments[-1].client == group.client:
-                segments[-1] = Segment(group.client, segments[-1].start, len(transactions))
+                segments[-1] = ClientSegment(group.client, segments[-1].start, len(transactions))
             elif group.transactions:
-                segments.append(Segment(group.client, start, len(transactions)))
+                segments.append(ClientSegment(group.client, start, len(transactions)))
         self.oldest_ms = now_ms if self._queue else None
         return transactions, tuple(segments)
 
-    def _left(self, client: int, count: int, size_bytes: int) -> None:
+    def _release_capacity(self, client: int, count: int, size_bytes: int) -> None:
         self._count -= count
         self.size_bytes -= size_bytes
         self._by_client[client] -= size_bytes
@@ -208,11 +213,14 @@ class Mempool:
             del self._by_client[client]
 
 
-def _divided(group: _Group, room: int, signatures_left: int) -> tuple[_Group, _Group]:
+def _split_group(group: _ClientGroup, room: int, signatures_left: int) -> tuple[_ClientGroup, _ClientGroup]:
     """Split an oversized group into a prefix within these limits of bytes and signatures, and the rest."""
     by_bytes = bisect_right(list(accumulate(map(len, group.transactions))), room)
     at = min(by_bytes, bisect_right(list(accumulate(group.signatures)), signatures_left))
     return (
-        _Group(group.client, group.transactions[:at], group.signatures[:at]),
-        _Group(group.client, group.transactions[at:], group.signatures[at:]),
+        _ClientGroup(group.client, group.transactions[:at], group.signatures[:at]),
+        _ClientGroup(group.client, group.transactions[at:], group.signatures[at:]),
     )
+
+
+add_released_names(__name__)

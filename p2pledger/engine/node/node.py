@@ -5,16 +5,16 @@ What happens to a transaction here:
 1. A client submits it. It is checked, waits in the mempool, and leaves in a batch, which all validators get at once.
    Batches of others are checked and held likewise (``intake.py``).
 2. When the engine asks for a block (``_try_build``) the leader names the digests of batches that it holds and that the
-   parent's ancestry does not order yet. When it asks for a verdict (``_try_checks``) the node waits until it holds
-   every batch and has executed the parent, and then compares (``proposals.py``).
+   parent's ancestry does not order yet. When it asks for a verdict (``_try_validate_proposals``) the node waits until
+   it holds every batch and has executed the parent, and then compares (``proposals.py``).
 3. A block that the engine has accepted is executed on a branch (``_execute``), when its parent is.
 4. A block that is final and executed becomes the new root (``_finalise``); its clients are told.
 
 The consensus *family* decides the pace, the tip and when verdicts apply. It is ``voting.py`` or ``heaviest.py``, which
 implement one interface (``family.py``).
 
-A node never blocks. Pending work stays in the proposals, in ``_build`` or in the chain. After each relevant event,
-``proceed`` retries all of it until there is no more progress.
+A node never blocks. Pending work stays in the proposals, in ``_build_request`` or in the chain. After each relevant
+event, ``make_progress`` retries all of it until there is no more progress.
 
 Invariants: a node neither proposes nor votes on an unexecuted parent. A notarise vote comes after the records of its
 block and batches in the order of effects. A node whose root differs from that of an accepted block stops with an error.
@@ -29,7 +29,8 @@ from operator import attrgetter
 from typing import Any, Final
 
 from p2pledger import core
-from p2pledger.engine.application import Application, or_default
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.simplex import Simplex
 from p2pledger.engine.ledger.capacity import block_limits
@@ -39,12 +40,12 @@ from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.attester import Attester
 from p2pledger.engine.node.chain import Entry
-from p2pledger.engine.node.effects import Admitted, Halt, Persist, Stage
+from p2pledger.engine.node.effects import Halt, Persist, ReportAdmission, Stage
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.node.evidence_reports import Reports
-from p2pledger.engine.node.family import Family
-from p2pledger.engine.node.followers import Followers
-from p2pledger.engine.node.heaviest import Heaviest
+from p2pledger.engine.node.evidence_reports import EvidenceReporter
+from p2pledger.engine.node.family import ConsensusFamily
+from p2pledger.engine.node.followers import ProgressReporter
+from p2pledger.engine.node.heaviest import HeaviestChainFamily
 from p2pledger.engine.node.intake import Intake
 from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.mempool import Mempool
@@ -55,10 +56,10 @@ from p2pledger.engine.node.recent_streams import RecentStreams
 from p2pledger.engine.node.reorganisation import Head
 from p2pledger.engine.node.replay import replay
 from p2pledger.engine.node.retention import retention_of
-from p2pledger.engine.node.rules import Rules
+from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.engine.node.skipped_time import SkippedTime
-from p2pledger.engine.node.validator_proofs import TurnRecorder
-from p2pledger.engine.node.voting import Voting
+from p2pledger.engine.node.validator_proofs import ValidatorProofRecorder
+from p2pledger.engine.node.voting import SimplexFamily
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -76,7 +77,7 @@ from p2pledger.primitives.reasons import Reason
 __all__ = ["Node"]
 
 _MAX_LOGGED_FAULTS: Final = 32
-_FORGET_EVERY: Final = 256
+_CLEANUP_INTERVAL_BLOCKS: Final = 256
 """The number of heights between two clean-ups of stale records on disk."""
 
 
@@ -95,7 +96,7 @@ class Node:
         application: Application[Any] | None = None,
     ) -> None:
         """Restore the node's state from its archive. ``quorum`` and ``faults`` let tests break consensus on purpose."""
-        self.application = or_default(application)
+        self.application = application_or_default(application)
         self._faults = faults
         self.genesis = genesis
         self.keypair = keypair
@@ -114,11 +115,11 @@ class Node:
         """The chain that this node follows, and the last reorganisations."""
         self.out = Outbox()
         self.clock = LedgerClock()
-        self.recent = RecentStreams(self.application, self.out, self.final_block)
-        self.has_news = False
-        """Whether an input has arrived since the last ``proceed``."""
+        self.recent_streams = RecentStreams(self.application, self.out, self.final_block)
+        self.is_dirty = False
+        """Whether an input has arrived since the last ``make_progress``."""
         self.inline_us = 0
-        """The budget for small jobs that one ``proceed`` runs inline, in microseconds.
+        """The budget for small jobs that one ``make_progress`` runs inline, in microseconds.
 
         Other jobs go to the shell as ``Compute``.
         """
@@ -129,32 +130,34 @@ class Node:
         self.index_port: int | None = None
         """The port of this node's history index; 0 while it is starting, and None if there is none."""
         self._spec = Chainspec.of(genesis, faults)
-        self.rules = Rules(self._spec, self.out)
+        self.rules = RulesVersions(self._spec, self.out)
         """Determines the rules version of each block."""
-        self._family: Family = (
-            Voting(self, recovery, quorum=quorum, faults=faults)
+        self._family: ConsensusFamily = (
+            SimplexFamily(self, recovery, quorum=quorum, faults=faults)
             if genesis.engine == "simplex"
-            else Heaviest(self, recovery)
+            else HeaviestChainFamily(self, recovery)
         )
-        self._turns = TurnRecorder(archive, self._family)
+        self._validator_proofs = ValidatorProofRecorder(archive, self._family)
         urgent = self.application.urgent_operations
         self._intake = Intake(self, self._family, recovery, urgent)
         self.pool = self._intake.pool
-        self._followers = Followers(self.parameters, self._intake.desk, self.pool, self.chain)
-        builders = self._family.builders
+        self._progress_reporter = ProgressReporter(self.parameters, self._intake.submissions, self.pool, self.chain)
+        builders = self._family.descendant_producers
         self._proposals = Proposals(
             genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, builders, urgent, self.clock
         )
-        self.proposal_counts = ProposalCounts(self, self._family, self._intake.lacks, self._intake.has_own_unordered)
-        self._reports = Reports(genesis, keypair)
+        self.proposal_counts = ProposalCounts(
+            self, self._family, self._intake.is_batch_missing, self._intake.has_own_unordered_batch
+        )
+        self._evidence_reporter = EvidenceReporter(genesis, keypair)
         self._attester = Attester(genesis, keypair)
         self._adopt_parameters()
-        self._due: tuple[core.Version, int | None] | None = None
+        self._next_task_cache: tuple[core.Version, int | None] | None = None
         """The cached time of the first scheduled task, with the state version for which it was computed."""
-        self._skipped: SkippedTime | None = None
-        self._build: consensus.Build | None = None
+        self._skipped_time: SkippedTime | None = None
+        self._build_request: consensus.BuildBlock | None = None
         """The engine's pending request for a block."""
-        self._build_asked_ms = 0
+        self._build_requested_ms = 0
         self._build_timer_ms: int | None = None
         self._has_work = False
         self.has_signer_returned = False
@@ -178,7 +181,7 @@ class Node:
     @property
     def at_rest(self) -> bool:
         """Whether all known transactions are final, and no block is needed now."""
-        if self._skipped is not None and self.final_block.header.time_ms < self._skipped.end_ms:
+        if self._skipped_time is not None and self.final_block.header.time_ms < self._skipped_time.end_ms:
             return False  # ``_has_work`` follows only with the next step.
         return not self._has_work and not self.mempool.size_bytes and self.head.entry.block.id == self.final_block.id
 
@@ -195,7 +198,7 @@ class Node:
     @property
     def next_rules_version(self) -> int:
         """The rules version of the block above the final one."""
-        return self.rules.after(self.chain.root)
+        return self.rules.version_after(self.chain.root)
 
     @property
     def validators(self) -> Validators:
@@ -207,12 +210,12 @@ class Node:
         return self._family.engine.view
 
     @property
-    def is_in_doubt(self) -> bool:
+    def has_heavier_rival(self) -> bool:
         """Whether a rival chain outweighs ours, and the node is catching up before it decides whether to stop.
 
         This applies only to the chain family.
         """
-        return isinstance(self._family, Heaviest) and self._family.engine.is_in_doubt
+        return isinstance(self._family, HeaviestChainFamily) and self._family.engine.has_heavier_rival
 
     @property
     def tip(self) -> Entry:
@@ -222,14 +225,14 @@ class Node:
     @property
     def simplex(self) -> Simplex:
         """The engine of the present epoch, for routing votes. (Simplex only.)"""
-        assert isinstance(self._family, Voting)
+        assert isinstance(self._family, SimplexFamily)
         return self._family.engine
 
     @property
     def may_produce(self) -> bool:
         """Whether this node builds blocks when its engine asks.
 
-        In the chain family, only after ``begin_to_produce``.
+        In the chain family, only after ``start_producing``.
         """
         return self._family.may_produce
 
@@ -239,13 +242,13 @@ class Node:
         return self._family.pending_restart
 
     @property
-    def takes_submissions(self) -> bool:
-        return not self.is_read_only and self._intake.makes_batches
+    def accepts_submissions(self) -> bool:
+        return not self.is_read_only and self._intake.can_make_batches
 
     @property
     def validates_proposals(self) -> bool:
         """Whether the node checks the blocks that others propose. Under Simplex only a voting node does."""
-        return self.genesis.engine != "simplex" or self.simplex.votes
+        return self.genesis.engine != "simplex" or self.simplex.is_voting
 
     @property
     def newest_finalisation(self) -> Certificate | None:
@@ -260,41 +263,41 @@ class Node:
         """Return the certificates that bring a newly connected peer to the engine's view."""
         return self._family.newest_certificates()
 
-    def unresent_vote(self) -> Vote | None:
+    def vote_for_new_peer(self) -> Vote | None:
         """Return a vote that a newly connected peer may have missed, and that no timer resends."""
-        return self._family.unresent_vote() if isinstance(self._family, Voting) else None
+        return self._family.vote_for_new_peer() if isinstance(self._family, SimplexFamily) else None
 
     @property
     def dropped_lane_batches(self) -> int:
         """Batches that were not kept because their maker's lane was full."""
-        return self._intake.dropped
+        return self._intake.dropped_batches
 
     @property
     def next_timer_ms(self) -> int | None:
         """When ``tick`` is due."""
         times = [self._engine_timer_ms, self._build_timer_ms, *self._intake.timers_ms()]
-        due_ms = self._next_due_ms(self._family.tip)
-        if due_ms is not None and (at_ms := self.clock.reaches_ms(self._family.tip, due_ms)) > self.out.now_ms:
+        due_ms = self._next_task_ms(self._family.tip)
+        if due_ms is not None and (at_ms := self.clock.to_steady_ms(self._family.tip, due_ms)) > self.out.now_ms:
             times.append(at_ms)  # later it is unfinished work, which has timers of its own
         return min((time for time in times if time is not None), default=None)
 
-    def may_pass_on(self, batch: bytes) -> bool | None:
+    def may_forward(self, batch: bytes) -> bool | None:
         """Return whether a batch may be forwarded, because an authorised maker signed it. None if this is unknown.
 
         Otherwise anybody's junk would reach every node before the first one had checked it.
         """
-        return self._intake.may_pass_on(batch)
+        return self._intake.may_forward(batch)
 
     def block(self, block_id: bytes) -> bytes | None:
         """Return the bytes of a block from memory or disk, to serve a peer; None if it is unknown."""
         entry = self.chain.get(block_id)
         return entry.block.encode() if entry is not None else self.archive.block(block_id)
 
-    def has_judged(self, block_id: bytes) -> bool:
+    def has_seen_block(self, block_id: bytes) -> bool:
         """Return whether the engine already holds this block or has rejected it. (Chain family.)"""
-        return self._family.has_judged(block_id)
+        return self._family.has_seen_block(block_id)
 
-    def knows(self, block_id: bytes) -> bool:
+    def has_block(self, block_id: bytes) -> bool:
         """Return whether this block is in memory or stored, and so need not be fetched."""
         return self.chain.get(block_id) is not None or self.archive.block(block_id) is not None
 
@@ -309,7 +312,7 @@ class Node:
 
     def validators_of(self, epoch: int) -> Validators | None:
         """Return the validators of an epoch; None if they are not fixed yet."""
-        if epoch > self.epochs.after(self.final_height) + 1:
+        if epoch > self.epochs.epoch_after(self.final_height) + 1:
             return None
         return self.epochs.validators(self.final_version, epoch)
 
@@ -318,101 +321,101 @@ class Node:
         """The fork-choice weight of the chain that is followed; under simplex, where nothing is weighed, 0."""
         return self._family.head_weight
 
-    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+    def epoch_closing_proof(self, height: int) -> tuple[list[bytes], bytes] | None:
         """Return the finality proof of an epoch's last block, if a closing block outside the chain finalised it.
 
         The proof is the closing blocks, oldest first, and the finalisation of the last of them. Otherwise return None.
         """
-        return self._family.closing(height)
+        return self._family.epoch_closing_proof(height)
 
     def batch(self, digest: bytes) -> bytes | None:
         """Return the bytes of a pending or final batch, to serve a peer; None if it is unknown."""
-        return self.pool.data(digest) or self.archive.batch(digest)
+        return self.pool.batch_bytes(digest) or self.archive.batch(digest)
 
     @property
     def mempool(self) -> Mempool:
         """The client transactions that are not in a batch yet."""
-        return self._intake.desk.mempool
+        return self._intake.submissions.mempool
 
     # --- inputs ---------------------------------------------------------------------------------------------------
     #
-    # Each says what it brought about at once; what follows from the new state comes from ``proceed``.
+    # Each says what it brought about at once; what follows from the new state comes from ``make_progress``.
 
     def start(self, now_ms: int) -> list[NodeEffect]:
         """Start the node. Call it once, before any other method."""
-        self._begin(now_ms)
+        self._begin_step(now_ms)
         self.proposal_counts.since_ms = now_ms + self.clock.offset_ms
-        if isinstance(self._family, Voting):
-            self.clock.count_from_blocks(now_ms)
-        if not self.rules.stops(self.chain.root):
+        if isinstance(self._family, SimplexFamily):
+            self.clock.follow_block_times(now_ms)
+        if not self.rules.halt_if_next_unsupported(self.chain.root):
             self._intake.start()
-            self._engine_did(self._family.engine.start(now_ms))
-        return self.out.take()
+            self._apply_engine_effects(self._family.engine.start(now_ms))
+        return self.out.drain()
 
     def set_clock(self, offset_ms: int, now_ms: int) -> list[NodeEffect]:
         """Record that the machine's clock was set: Unix time is ``now_ms + offset_ms`` from here on."""
-        self._begin(now_ms)
+        self._begin_step(now_ms)
         step_ms, self.clock.offset_ms = offset_ms - self.clock.offset_ms, offset_ms
         self.proposal_counts.since_ms = max(0, self.proposal_counts.since_ms + step_ms)
         self.out.log("info", "clock_set", ("step_ms", step_ms))
-        return self.out.take()
+        return self.out.drain()
 
-    def rules_read(self, signed: ActivateRules, now_ms: int) -> list[NodeEffect]:
+    def on_rules_file(self, signed: ActivateRules, now_ms: int) -> list[NodeEffect]:
         """Apply the node's rules file, which activates the successor of rules version 1."""
-        self._begin(now_ms)
-        self.rules.read(signed)
-        return self.out.take()
+        self._begin_step(now_ms)
+        self.rules.on_rules_file(signed)
+        return self.out.drain()
 
-    def begin_to_produce(self, now_ms: int) -> list[NodeEffect]:
+    def start_producing(self, now_ms: int) -> list[NodeEffect]:
         """Allow block production, now that the node has heard from enough peers. (Chain family.)"""
-        self._begin(now_ms)
+        self._begin_step(now_ms)
         self._family.may_produce = True
-        return self.out.take()
+        return self.out.drain()
 
     def withhold_votes(self) -> None:
         """Sign no vote until ``release_votes``. (Simplex only.)"""
-        assert isinstance(self._family, Voting)
+        assert isinstance(self._family, SimplexFamily)
         self._family.withhold_votes(withholds=True)
 
     def release_votes(self, now_ms: int) -> list[NodeEffect]:
-        assert isinstance(self._family, Voting)
-        self._begin(now_ms)
+        assert isinstance(self._family, SimplexFamily)
+        self._begin_step(now_ms)
         self._family.withhold_votes(withholds=False)
-        self.tell_engine(consensus.WorkChanged(self._has_work))
-        return self.out.take()
+        self.step_engine(consensus.WorkChanged(self._has_work))
+        return self.out.drain()
 
     def tick(self, now_ms: int) -> list[NodeEffect]:
         """Run the timers that are due. Calling it before ``next_timer_ms`` is harmless."""
-        self._begin(now_ms)
+        self._begin_step(now_ms)
         if self.has_signer_returned:
             self.has_signer_returned = False
-            if isinstance(self._family, Voting):
-                self._family.signer_returned()
-            self.tell_engine(consensus.WorkChanged(self._has_work))
+            if isinstance(self._family, SimplexFamily):
+                self._family.on_signer_returned()
+            self.step_engine(consensus.WorkChanged(self._has_work))
         if self._engine_timer_ms is not None and now_ms >= self._engine_timer_ms:
             self._engine_timer_ms = None
-            self.tell_engine(consensus.TimerFired())
+            self.step_engine(consensus.TimerFired())
         if self._build_timer_ms is not None and now_ms >= self._build_timer_ms:
             self._build_timer_ms = None
         self._intake.tick()
-        return self.out.take()
+        return self.out.drain()
 
-    def engine_input(self, event: consensus.Input, now_ms: int) -> list[NodeEffect]:
+    def on_engine_input(self, event: consensus.Input, now_ms: int) -> list[NodeEffect]:
         """Pass a peer's proposal, vote, certificate, block or request for certificates to the engine."""
         self.out.now_ms = now_ms
         if self._family.pending_restart is not None:
             return []
         match event:
             case consensus.BlockArrived(block, sender):
-                self._family.came((block,), sender)
+                self._family.on_blocks_received((block,), sender)
             case consensus.BranchArrived(blocks, sender):
-                self._family.came(blocks, sender)
+                self._family.on_blocks_received(blocks, sender)
             case _:
-                self.proposal_counts.heard(event)
-        self.tell_engine(event)
-        return self.out.take()
+                self.proposal_counts.on_engine_input(event)
+        self.step_engine(event)
+        return self.out.drain()
 
-    def chain_arrived(
+    def receive_final_blocks(
         self, blocks: list[Block], certificate: Certificate | None, sender: bytes, now_ms: int
     ) -> list[NodeEffect]:
         """Accept final blocks from a peer. The caller has checked that they link to our root and end with a
@@ -420,20 +423,20 @@ class Node:
 
         They are final at once. The engine is notified afterwards, and may already know a much later finalisation.
         """
-        self._begin(now_ms)
-        self._turns.fetched = certificate
-        self._take_as_final(blocks)
+        self._begin_step(now_ms)
+        self._validator_proofs.synced_finalisation = certificate
+        self._accept_as_final(blocks)
         if certificate is not None:  # Else the blocks end with the base of a restart.
-            self.tell_engine(consensus.CertificateArrived(sender, certificate))
-        return self.out.take()
+            self.step_engine(consensus.CertificateArrived(sender, certificate))
+        return self.out.drain()
 
-    def _take_as_final(self, blocks: Sequence[Block]) -> None:
+    def _accept_as_final(self, blocks: Sequence[Block]) -> None:
         records: list[Record] = []
         for block in blocks:
             entry = self.chain.add(block)
             if entry is not None:
                 if not entry.final:
-                    self.out.mark(Stage.FINAL, block.id, is_block=True)
+                    self.out.trace_stage(Stage.FINAL, block.id, is_block=True)
                 entry.accepted = entry.final = True
                 header = block.header
                 records.append(BlockRecord(block.id, header.height, header.view, header.parent, block.encode()))
@@ -442,41 +445,44 @@ class Node:
             self.out.put(Persist(tuple(records)))
 
     def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[NodeEffect]:
-        """Accept signed transactions from a client. The effect ``Admitted`` answers once they have been checked."""
+        """Accept signed transactions from a client.
+
+        The effect ``ReportAdmission`` answers once they have been checked.
+        """
         self.out.now_ms = now_ms
         if self.is_read_only:
-            return [Admitted(client, request, (int(Reason.NOT_READY),) * len(transactions), 0)]
-        self.has_news |= self._intake.submit(client, request, transactions)
-        return self.out.take()
+            return [ReportAdmission(client, request, (int(Reason.NOT_READY),) * len(transactions), 0)]
+        self.is_dirty |= self._intake.submit(client, request, transactions)
+        return self.out.drain()
 
     def receive_batch(
         self, data: bytes, sender: bytes, *, wanted: bool, now_ms: int, digest: bytes | None = None
     ) -> list[NodeEffect]:
         """Handle a batch from a peer. A ``wanted`` one was requested for a block, and may exceed its maker's lane.
 
-        ``digest`` is its ``likely_digest``, if the caller has computed that.
+        ``digest`` is its ``peek_digest``, if the caller has computed that.
         """
         self.out.now_ms = now_ms
-        self._intake.receive(data, sender, wanted=wanted, digest=digest)
-        self.has_news |= bool(self.out.inline_jobs)
-        return self.out.take()
+        self._intake.receive_batch(data, sender, wanted=wanted, digest=digest)
+        self.is_dirty |= bool(self.out.inline_jobs)
+        return self.out.drain()
 
-    def computed(self, job: int, result: Any, now_ms: int) -> list[NodeEffect]:
+    def on_computed(self, job: int, result: Any, now_ms: int) -> list[NodeEffect]:
         """Handle the result of a ``Compute``."""
-        self._begin(now_ms)
-        self.out.computed(job, result)
-        return self.out.take()
+        self._begin_step(now_ms)
+        self.out.on_computed(job, result)
+        return self.out.drain()
 
-    def work_out(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> list[NodeEffect]:
+    def schedule_job(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> list[NodeEffect]:
         """Schedule a heavy, pure computation for the peer. ``done`` gets its result."""
-        self.out.compute(run, done, cost_us=cost_us)
-        return self.out.take()
+        self.out.schedule_job(run, done, cost_us=cost_us)
+        return self.out.drain()
 
-    def proceed(self, now_ms: int) -> list[NodeEffect]:
+    def make_progress(self, now_ms: int) -> list[NodeEffect]:
         """Make all possible progress, after one input or a group of inputs."""
         self.out.now_ms = now_ms
         self._intake.check_submissions()
-        moving = self.has_news or bool(self.out.inline_jobs)
+        moving = self.is_dirty or bool(self.out.inline_jobs)
         while moving:
             self.out.run_inline_jobs()
             moving = self._intake.close_batches()
@@ -485,73 +491,73 @@ class Node:
             moving |= self.out.run_inline_jobs()
             moving |= self._try_finalise()
             moving |= self._try_next_epoch()
-            moving |= self._try_checks()
+            moving |= self._try_validate_proposals()
             moving |= self._try_build()
-            moving |= self._update_work()
-        self.has_news = False
+            moving |= self._update_has_work()
+        self.is_dirty = False
         self.out.inline_left_us = self.inline_us
-        return self.out.take()
+        return self.out.drain()
 
-    settle = proceed  # its earlier name, and that of ``has_news``
-    is_unsettled = property(attrgetter("has_news"))
+    settle = make_progress  # its earlier name, and that of ``is_dirty``
+    is_unsettled = property(attrgetter("is_dirty"))
 
     @property
-    def traces(self) -> bool:
+    def is_tracing(self) -> bool:
         """Whether the node emits trace marks for batches and blocks."""
-        return self.out.traces
+        return self.out.is_tracing
 
-    @traces.setter
-    def traces(self, wanted: bool) -> None:
-        self.out.traces = wanted
+    @is_tracing.setter
+    def is_tracing(self, wanted: bool) -> None:
+        self.out.is_tracing = wanted
 
-    def follow(self, client: int, *, wanted: bool) -> None:
+    def set_following(self, client: int, *, wanted: bool) -> None:
         """Set whether this client gets provisional outcomes before its transactions are final."""
-        self._followers.follow(client, wanted=wanted)
+        self._progress_reporter.set_following(client, wanted=wanted)
 
     def close_client(self, client: int) -> None:
         """Stop reporting to a client whose session has ended."""
-        self._intake.desk.close(client)
-        self._followers.close(client)
+        self._intake.submissions.close_client(client)
+        self._progress_reporter.close_client(client)
 
-    def _begin(self, now_ms: int) -> None:
+    def _begin_step(self, now_ms: int) -> None:
         self.out.now_ms = now_ms
-        self.has_news = True
+        self.is_dirty = True
 
     # --- verdicts and proposals for the engine --------------------------------------------------------------------
 
-    def _try_checks(self) -> bool:
+    def _try_validate_proposals(self) -> bool:
         """Give the engine the available verdicts on proposed blocks. Return whether there were any."""
         answered = False
-        for verdict in self._proposals.verdicts(self.out.now_ms, self._family.voted_view):
+        for verdict in self._proposals.collect_verdicts(self.out.now_ms, self._family.voting_view):
             block, reason = verdict.block, verdict.reason
-            self.proposal_counts.judged(block, reason, verdict.missing)
+            self.proposal_counts.record_verdict(block, reason, verdict.missing)
             if reason is None:
-                self._intake.want(verdict.missing, verdict.holders)
+                self._intake.request_batches(verdict.missing, verdict.holders)
                 continue
             if reason:
                 fields = (("height", block.height), ("view", block.header.view), ("reason", reason))
                 self.out.log("warning", "block_refused", *fields)
             else:
-                self.out.mark_whole(Stage.CHECKED, block)
-            self.tell_engine(consensus.Checked(block.header.view, block.id, not reason))
+                self.out.trace_block(Stage.CHECKED, block)
+            self.step_engine(consensus.BlockChecked(block.header.view, block.id, not reason))
             answered = True
         return answered
 
     def _try_build(self) -> bool:
         """Build the block that the engine asked for, once the parent is executed and its time has come."""
-        build = self._build
+        build = self._build_request
         if build is None or not self.may_produce:
             return False
         parent = self.chain.get(build.parent.id)
         if parent is None or parent.outcome is None:
             return False
-        is_needed = build.needed or self._change_waits(parent) or self._is_due(parent)
-        is_empty = not is_needed and not self._intake.holds_unordered(parent)
-        due_ms = self._family.build_due_ms(parent, self._build_asked_ms, is_empty=is_empty)
+        is_needed = build.needed or self._has_pending_change(parent) or self._has_due_tasks(parent)
+        is_empty = not is_needed and not self._intake.has_unordered_batch(parent)
+        due_ms = self._family.build_due_ms(parent, self._build_requested_ms, is_empty=is_empty)
         if self.out.now_ms < due_ms:
             self._build_timer_ms = due_ms
             return False
-        self._build = None
+        self._build_request = None
         self._build_timer_ms = None
         past_ms = None if build.time_ms else self._skipped_time_ms(parent)  # A slot fixes its block's time.
         time_ms = self.clock.time_ms(parent, self.out.now_ms) if past_ms is None else past_ms
@@ -559,20 +565,20 @@ class Node:
             build, parent, self.validators, time_ms, is_needed=is_needed, is_empty=past_ms is not None
         )
         if block is not None:
-            self._family.built(block)
-            self.proposal_counts.judged(block, "")
-            self._see(self.chain.get(block.id))
-        self.tell_engine(consensus.Built(build.view, block))
+            self._family.on_built(block)
+            self.proposal_counts.record_verdict(block, "")
+            self._record_first_seen(self.chain.get(block.id))
+        self.step_engine(consensus.BlockBuilt(build.view, block))
         return True
 
     # --- execution ------------------------------------------------------------------------------------------------
 
     def _try_execute(self) -> None:
-        for entry in self.chain.ready():
+        for entry in self.chain.executable_entries():
             self._execute(entry)
 
     def _execute(self, entry: Entry) -> None:
-        self._see(entry)
+        self._record_first_seen(entry)
         block, header = entry.block, entry.block.header
         parent = self.chain.parent(entry)
         assert parent is not None
@@ -585,14 +591,14 @@ class Node:
             self.out.put(Halt("foreign_state_root", sentence))
             entry.executing = True
             return
-        if self.rules.stops_at(header.protocol_version, block.height):
+        if self.rules.halt_if_unsupported(header.protocol_version, block.height):
             entry.executing = True
             return
         unheld = (digest for digest in block.digests if digest not in self.pool.open)
-        missing = [digest for digest in unheld if not self._intake.hold_again(digest)]
+        missing = [digest for digest in unheld if not self._intake.reopen_batch(digest)]
         if missing:
             # Who has accepted a block holds its batches; the proposer surely did.
-            self._intake.want(missing, (header.proposer,))
+            self._intake.request_batches(missing, (header.proposer,))
             return
         entry.executing = True
         batches = [self.pool.open[digest] for digest in block.digests]
@@ -600,7 +606,7 @@ class Node:
         begun_ms = self.out.now_ms
         version, spec = parent.outcome.version, self._spec
         if self._faults.forget_undo:
-            version = self._without_undoing(parent) or version
+            version = self._abandoned_head_state(parent) or version
 
         def run() -> Outcome | PeerFault:
             try:
@@ -608,14 +614,14 @@ class Node:
             except PeerFault as fault:
                 return fault
 
-        def done(outcome: Outcome | PeerFault) -> None:
+        def on_executed(outcome: Outcome | PeerFault) -> None:
             if isinstance(outcome, PeerFault):
                 sentence = f"block {block.id.hex()[:16]} at height {block.height} cannot be executed: {outcome}"
-                self.out.put(self._family.cannot_execute(outcome, sentence))
+                self.out.put(self._family.on_execution_failed(outcome, sentence))
                 return
-            self.chain.executed(entry, outcome)
+            self.chain.record_outcome(entry, outcome)
             entry.executed_ms = self.out.now_ms
-            self._proposals.room.executed(size_bytes, self.out.now_ms - begun_ms)
+            self._proposals.size_limit.record_execution(size_bytes, self.out.now_ms - begun_ms)
             for item in outcome.due.dropped:
                 named = (("kind", item.kind.name.lower()), ("reference", item.reference.hex()))
                 self.out.log("error", "due_work_refused", ("height", block.height), *named)
@@ -624,12 +630,12 @@ class Node:
                 details = (("reference", fault.reference.hex()), ("traceback", fault.traceback))
                 self.out.log("error", "fault_contained", *where, *details)
             self.faults_contained += len(outcome.faults)
-            self.out.mark(Stage.EXECUTED, block.id, is_block=True)
-            self._family.executed(entry)
+            self.out.trace_stage(Stage.EXECUTED, block.id, is_block=True)
+            self._family.on_executed(entry)
 
-        self.out.compute_soon(run, done, cost_us=100 + sum(map(self.application.execution_us, columns)))
+        self.out.schedule_inline_job(run, on_executed, cost_us=100 + sum(map(self.application.execution_us, columns)))
 
-    def _without_undoing(self, parent: Entry) -> core.Version | None:
+    def _abandoned_head_state(self, parent: Entry) -> core.Version | None:
         """Return the state of an abandoned head in place of the parent's. Tests inject this fault on purpose."""
         head = self.head.entry
         kept = list(self.chain.ancestry(parent))
@@ -647,7 +653,7 @@ class Node:
             fork = self.head.forks[-1]
             fields = (("height", fork.height), ("depth", fork.depth), ("reverted", len(fork.reverted)))
             self.out.log("warning", "reorganisation", *fields, ("reason", reason))
-        self.out.extend(self._followers.moved(left, joined, entry))
+        self.out.extend(self._progress_reporter.on_head_moved(left, joined, entry))
 
     def _try_restart(self) -> None:
         """Take the blocks of an accepted restart as final, once the chain has reached its base."""
@@ -656,7 +662,7 @@ class Node:
             return
         entry = self.chain.get(restart.header.id)
         if entry is None or not entry.final:
-            self._take_as_final(restart.blocks)
+            self._accept_as_final(restart.blocks)
 
     def _try_finalise(self) -> bool:
         entry = self.chain.next_final()
@@ -671,40 +677,42 @@ class Node:
         self.certified = (self.final_outcome, self.final_height)
         if not any(ancestor is entry for ancestor in self.chain.ancestry(self.head.entry)):
             self.move_head(entry, "the block is final")
-        self.proposal_counts.finalised(self.chain.root, entry)
-        self.chain.advance(entry)
-        self._followers.final(entry)
-        self._family.finalised(entry)
-        turns = self._turns.records(block.header, self.certified[0].version)
-        turns += self._turns.restart_records(self.genesis, block.height)
+        self.proposal_counts.on_finalised(self.chain.root, entry)
+        self.chain.advance_root(entry)
+        self._progress_reporter.on_finalised(entry)
+        self._family.on_finalised(entry)
+        turns = self._validator_proofs.build_records(block.header, self.certified[0].version)
+        turns += self._validator_proofs.restart_records(self.genesis, block.height)
         ref = consensus.BlockRef.of(block.header)
         if ref.height > self._family.engine.final.height:
-            self.tell_engine(consensus.FinalReached(ref))
+            self.step_engine(consensus.FinalReached(ref))
         records = (FinalRecord(block.height, block.id), ReceiptsRecord(block.height, block.id, outcome.codes))
         self.out.put(Persist((*records, *turns)))
         self.transactions_final += len(outcome)
         batches = [self.pool.open[digest].columns for digest in block.digests]
-        self.recent.finalised(block, self.certified[0].version, outcome, batches)
-        self._intake.finalised(entry)
+        self.recent_streams.on_finalised(block, self.certified[0].version, outcome, batches)
+        self._intake.on_finalised(entry)
         self._adopt_parameters()
-        if self._has_seat and (attestation := self._attester.finalised(entry, self.out.now_ms, self.clock.offset_ms)):
-            self._intake.hand_in(attestation)
-        if block.height % _FORGET_EVERY == 0:
-            self._intake.forget()
+        if self._has_seat and (
+            attestation := self._attester.on_finalised(entry, self.out.now_ms, self.clock.offset_ms)
+        ):
+            self._intake.submit_own(attestation)
+        if block.height % _CLEANUP_INTERVAL_BLOCKS == 0:
+            self._intake.prune_stale_records()
 
     def _adopt_parameters(self) -> None:
         """Take timing and pool limits from the final state. Each block itself follows its parent's parameters."""
         self.parameters = parameters_in_force(self.final_version)
-        self._family.adopt(self.parameters)
-        self._intake.adopt(self.parameters, block_limits(self.final_version))
+        self._family.adopt_parameters(self.parameters)
+        self._intake.adopt_parameters(self.parameters, block_limits(self.final_version))
 
-    def _see(self, entry: Entry | None) -> None:
+    def _record_first_seen(self, entry: Entry | None) -> None:
         if entry is not None and not entry.seen_ms:
             entry.seen_ms = self.out.now_ms
 
     @property
     def _has_seat(self) -> bool:
-        return self.pending_restart is None and self.validators.signer_of(self.keypair.public_key) is not None
+        return self.pending_restart is None and self.validators.signer_index(self.keypair.public_key) is not None
 
     # --- the engine -----------------------------------------------------------------------------------------------
 
@@ -712,54 +720,59 @@ class Node:
         if not self._family.begin_epoch():
             return False
         self._engine_timer_ms = None
-        self._build = None
+        self._build_request = None
         if self.genesis.restart_at(self.final_height):  # This engine has no predecessor to inherit from.
             self._has_work = False
             self._adopt_parameters()
-        self._engine_did(self._family.engine.start(self.out.now_ms))
+        self._apply_engine_effects(self._family.engine.start(self.out.now_ms))
         return True
 
-    def tell_engine(self, event: consensus.Input) -> None:
+    def step_engine(self, event: consensus.Input) -> None:
         """Give the engine an input. Inputs that its effects cause are queued until all those effects are executed."""
         self._engine_inputs.append(event)
         if len(self._engine_inputs) > 1:
             return
         while self._engine_inputs:
-            self._engine_did(self._family.engine.step(self._engine_inputs[0], self.out.now_ms))
+            self._apply_engine_effects(self._family.engine.step(self._engine_inputs[0], self.out.now_ms))
             self._engine_inputs.popleft()
 
-    def _engine_did(self, effects: Sequence[consensus.Effect]) -> None:
+    def _apply_engine_effects(self, effects: Sequence[consensus.Effect]) -> None:
         if effects:
-            self.has_news = True
+            self.is_dirty = True
         for effect in effects:
             match effect:
                 case consensus.Persist(records):
-                    self._know_blocks(records)
-                    self.proposal_counts.persisted(records, self.parameters.view_timeout_ms)
+                    self._add_persisted_blocks(records)
+                    self.proposal_counts.on_persisted(records, self.parameters.view_timeout_ms)
                     self.out.put(Persist(records))
                 case consensus.SetTimer(at_ms):
                     self._engine_timer_ms = at_ms
-                case consensus.Check(block):
+                case consensus.CheckBlock(block):
                     entry = self.chain.add(block)
                     if not self._proposals.is_ahead(block, self.out.now_ms):
-                        self._see(entry)
-                    self._proposals.ask(block, self._family.shown_by(block.id))
-                case consensus.Build():
-                    self._build, self._build_asked_ms = effect, self.out.now_ms
-                case consensus.Notarised(ref, _) | consensus.Accepted(ref):
-                    self._accept(ref, final=False)
+                        self._record_first_seen(entry)
+                    self._proposals.request_verdict(block, self._family.first_sender(block.id))
+                case consensus.BuildBlock():
+                    self._build_request, self._build_requested_ms = effect, self.out.now_ms
+                case consensus.Notarised(ref, _) | consensus.BlockAccepted(ref):
+                    self._accept_block(ref, final=False)
                 case consensus.Finalised(ref, certificate):
                     self._family.newest_finalisation = certificate
-                    self._accept(ref, final=True)
+                    self._accept_block(ref, final=True)
                 case consensus.Evidence():
-                    self._report(effect)
+                    self._report_evidence(effect)
                 case consensus.Contradiction(first, second, fork_height):
                     fork = "" if fork_height is None else f"; their last common block is at height {fork_height}"
-                    self.out.put(Halt("finality_violated", f"{_said(first)} and {_said(second)} conflict{fork}"))
+                    self.out.put(
+                        Halt(
+                            "finality_violated",
+                            f"{_describe_conflict_side(first)} and {_describe_conflict_side(second)} conflict{fork}",
+                        )
+                    )
                 case _:
-                    self._family.obey(effect)
+                    self._family.apply_effect(effect)
 
-    def _know_blocks(self, records: Sequence[Record]) -> None:
+    def _add_persisted_blocks(self, records: Sequence[Record]) -> None:
         """Add the blocks among these records to the chain.
 
         The engine has voted for them or is about to deliver them.
@@ -768,7 +781,7 @@ class Node:
             if isinstance(record, BlockRecord) and self.chain.get(record.id) is None:
                 self.chain.add(Block.decode(record.data))
 
-    def _accept(self, ref: consensus.BlockRef, *, final: bool) -> None:
+    def _accept_block(self, ref: consensus.BlockRef, *, final: bool) -> None:
         entry = self.chain.get(ref.id)
         if entry is None:
             return  # at or below the root
@@ -776,28 +789,30 @@ class Node:
         if final:
             for ancestor in self.chain.ancestry(entry):
                 if not ancestor.final:
-                    self.out.mark(Stage.FINAL, ancestor.id, is_block=True)
+                    self.out.trace_stage(Stage.FINAL, ancestor.id, is_block=True)
                 ancestor.accepted = ancestor.final = True
-        self._family.accepted(entry)
+        self._family.on_accepted(entry)
 
-    def _report(self, evidence: consensus.Evidence) -> None:
+    def _report_evidence(self, evidence: consensus.Evidence) -> None:
         """Submit evidence of equivocation to the ledger."""
-        if self.takes_submissions:
+        if self.accepts_submissions:
             is_free = self._has_seat and Gate.FREE_VALIDATOR_REPORTS.applies(self.final_block.header.protocol_version)
             fee = 0 if is_free else self.parameters.least_fee
             with suppress(SignerFailed):  # The other validators report it too.
-                if report := self._reports.report(evidence.first, evidence.second, self.final_height, fee):
-                    self._intake.hand_in(report)
+                if report := self._evidence_reporter.build_report(
+                    evidence.first, evidence.second, self.final_height, fee
+                ):
+                    self._intake.submit_own(report)
         self.out.put(evidence)
 
     # --- unfinished work ------------------------------------------------------------------------------------------
 
-    def _next_due_ms(self, tip: Entry) -> int | None:
+    def _next_task_ms(self, tip: Entry) -> int | None:
         """Return the time of the ledger's next scheduled task; None if there is none."""
         version = (tip.outcome or self.final_outcome).version
-        if self._due is None or self._due[0] is not version:
-            self._due = version, self.application.next_task_ms(version)
-        due_ms, skipped = self._due[1], self._skipped
+        if self._next_task_cache is None or self._next_task_cache[0] is not version:
+            self._next_task_cache = version, self.application.next_task_ms(version)
+        due_ms, skipped = self._next_task_cache[1], self._skipped_time
         if skipped is None or self.final_block.header.time_ms >= skipped.end_ms:
             return due_ms
         return skipped.end_ms if due_ms is None else min(due_ms, skipped.end_ms)  # A final block records the new time.
@@ -807,7 +822,7 @@ class Node:
 
         See ``skipped_time.py``.
         """
-        self._skipped = SkippedTime(start_ms, end_ms, self.final_height)
+        self._skipped_time = SkippedTime(start_ms, end_ms, self.final_height)
 
     def _skipped_time_ms(self, parent: Entry) -> int | None:
         """Return the next block's time if it falls in a period that the clock has skipped, else None.
@@ -815,38 +830,45 @@ class Node:
         It is always None under rules versions before ``Gate.NO_FAULT_NO_PENALTY``, which ignore outages.
         """
         header = parent.block.header
-        if self._skipped is None or parent.outcome is None or header.time_ms >= self._skipped.end_ms:
+        if self._skipped_time is None or parent.outcome is None or header.time_ms >= self._skipped_time.end_ms:
             return None
         if not Gate.NO_FAULT_NO_PENALTY.applies(header.protocol_version):
             return None
-        time_ms = self._skipped.block_time_ms(self.application, parent.outcome.version, header.height, header.time_ms)
+        time_ms = self._skipped_time.block_time_ms(
+            self.application, parent.outcome.version, header.height, header.time_ms
+        )
         return time_ms if time_ms is not None and time_ms <= self.clock.time_ms(parent, self.out.now_ms) else None
 
-    def _is_due(self, tip: Entry) -> bool:
+    def _has_due_tasks(self, tip: Entry) -> bool:
         """Return whether scheduled tasks are due after this block, so that a child is needed even without batches."""
-        due_ms = self._next_due_ms(tip)
+        due_ms = self._next_task_ms(tip)
         return due_ms is not None and due_ms <= self.clock.time_ms(tip, self.out.now_ms)
 
-    def _change_waits(self, entry: Entry) -> bool:
+    def _has_pending_change(self, entry: Entry) -> bool:
         """Return whether a change of validators or rules is pending, so that blocks must be made until its epoch."""
-        return self._family.change_waits(entry) or self.rules.change_waits(entry)
+        return self._family.has_pending_change(entry) or self.rules.has_pending_change(entry)
 
-    def _update_work(self) -> bool:
+    def _update_has_work(self) -> bool:
         """Notify the engine when pending work outside its view begins or ends. Return whether it was notified."""
         family, tip = self._family, self._family.tip
-        ordering = bool(tip.digests) or self._intake.holds_unordered(tip)
-        has_work = ordering or self._change_waits(tip) or family.roots_wait() or self._is_due(tip)
+        ordering = bool(tip.digests) or self._intake.has_unordered_batch(tip)
+        has_work = (
+            ordering or self._has_pending_change(tip) or family.has_unpublished_roots() or self._has_due_tasks(tip)
+        )
         if has_work == self._has_work:
             return False
         self._has_work = has_work
-        self.tell_engine(consensus.WorkChanged(has_work))
+        self.step_engine(consensus.WorkChanged(has_work))
         return True
 
 
-def _said(thing: Certificate | consensus.BlockRef | None) -> str:
-    if thing is None:
+def _describe_conflict_side(side: Certificate | consensus.BlockRef | None) -> str:
+    if side is None:
         return "the final block"
-    if isinstance(thing, consensus.BlockRef):
-        return f"the chain with block {thing.id.hex()[:16]} at height {thing.height}"
-    what = f"block {thing.block.hex()[:16]}" if thing.block != ZERO_HASH else "no block"
-    return f"view {thing.view} {thing.kind.name.lower()}d {what}"
+    if isinstance(side, consensus.BlockRef):
+        return f"the chain with block {side.id.hex()[:16]} at height {side.height}"
+    what = f"block {side.block.hex()[:16]}" if side.block != ZERO_HASH else "no block"
+    return f"view {side.view} {side.kind.name.lower()}d {what}"
+
+
+add_released_names(__name__)

@@ -8,8 +8,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable
 from typing import Any
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
-from p2pledger.engine.node.effects import Compute, Effect, Log, Mark, Stage, marks_of
+from p2pledger.engine.node.effects import Compute, Effect, Log, Stage, TraceMark, block_trace_marks
 from p2pledger.primitives.chain.blocks import Block
 
 __all__ = ["NodeEffect", "Outbox"]
@@ -22,7 +23,7 @@ class Outbox:
 
     def __init__(self) -> None:
         self.now_ms = 0
-        self.traces = False
+        self.is_tracing = False
         """Whether trace marks are emitted for batches and blocks."""
         self._effects: list[NodeEffect] = []
         self._jobs: dict[int, Callable[[Any], None]] = {}
@@ -37,12 +38,12 @@ class Outbox:
     def extend(self, effects: Iterable[NodeEffect]) -> None:
         self._effects += effects
 
-    def take(self) -> list[NodeEffect]:
+    def drain(self) -> list[NodeEffect]:
         """Return and clear the queued effects."""
         effects, self._effects = self._effects, []
         return effects
 
-    def compute(
+    def schedule_job(
         self,
         run: Callable[[], Any],
         done: Callable[[Any], None],
@@ -55,13 +56,15 @@ class Outbox:
         self._jobs[self._job_count] = done
         self.put(Compute(self._job_count, run, cost_us, hashes))
 
-    def compute_soon(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> None:
-        """Like ``compute``, but keep a small job for ``run_inline_jobs``, which saves the node a second ``proceed``."""
+    def schedule_inline_job(self, run: Callable[[], Any], done: Callable[[Any], None], *, cost_us: int) -> None:
+        """Like ``schedule_job``, but keep a small job for ``run_inline_jobs``, which saves the node a second
+        ``proceed``.
+        """
         if cost_us < self.inline_left_us:
             self.inline_left_us -= cost_us
             self.inline_jobs.append((run, done))
         else:
-            self.compute(run, done, cost_us=cost_us)
+            self.schedule_job(run, done, cost_us=cost_us)
 
     def run_inline_jobs(self) -> bool:
         """Run the queued inline jobs. Return whether there were any."""
@@ -72,24 +75,27 @@ class Outbox:
             done(run())
         return True
 
-    def computed(self, job: int, result: Any) -> None:
+    def on_computed(self, job: int, result: Any) -> None:
         """Pass the result of a ``Compute`` to its callback."""
         self._jobs.pop(job)(result)
 
     def log(self, level: str, event: str, *fields: tuple[str, str | int]) -> None:
         self.put(Log(level, event, fields))
 
-    def offend(self, sender: bytes, code: str, sentence: str) -> None:
+    def report_offence(self, sender: bytes, code: str, sentence: str) -> None:
         """Log and report a peer's protocol violation."""
         self.log("warning", code, ("peer", sender.hex()[:16]), ("sentence", sentence))
         self.put(consensus.Offence(sender, code))
 
-    def mark(self, stage: Stage, item: bytes, size_bytes: int = 0, *, is_block: bool = False) -> None:
+    def trace_stage(self, stage: Stage, item: bytes, size_bytes: int = 0, *, is_block: bool = False) -> None:
         """Emit the trace mark of a batch's or block's stage."""
-        if self.traces:
-            self.put(Mark(stage, item, size_bytes, is_block))
+        if self.is_tracing:
+            self.put(TraceMark(stage, item, size_bytes, is_block))
 
-    def mark_whole(self, stage: Stage, block: Block) -> None:
+    def trace_block(self, stage: Stage, block: Block) -> None:
         """Emit the trace marks of a complete block's stage."""
-        if self.traces:
-            self.extend(marks_of(stage, block))
+        if self.is_tracing:
+            self.extend(block_trace_marks(stage, block))
+
+
+add_released_names(__name__)

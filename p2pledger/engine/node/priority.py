@@ -19,9 +19,9 @@ from p2pledger.engine.node.batches import HeldBatch
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
 from p2pledger.primitives.chain.transactions import CORE_OPERATIONS
 
-_OWN_URGENT: Final = frozenset({0, *(kind.code for kind in CORE_OPERATIONS if kind.is_urgent)})
+_ENGINE_URGENT_OPERATIONS: Final = frozenset({0, *(kind.code for kind in CORE_OPERATIONS if kind.is_urgent)})
 _MAX_TRANSACTIONS: Final = 4
-_PER_SECOND: Final = 64
+_MAX_SUBMISSIONS_PER_S: Final = 64
 """The most submissions per second that may skip a node's queues. One client may use half of them."""
 
 
@@ -30,13 +30,13 @@ def is_urgent(columns: core.Columns, urgent: frozenset[int]) -> bool:
 
     ``urgent`` has the codes of the application's priority operations.
     """
-    return 0 < columns.count <= _MAX_TRANSACTIONS and not any(columns.work(_others(urgent)))
+    return 0 < columns.count <= _MAX_TRANSACTIONS and not any(columns.work(_non_urgent_cost_table(urgent)))
 
 
 @cache
-def _others(urgent: frozenset[int]) -> bytes:
+def _non_urgent_cost_table(urgent: frozenset[int]) -> bytes:
     """Return a cost table that charges 1 for each non-urgent operation, so that a transaction's work counts them."""
-    return b"".join(struct.pack(">II", code not in urgent | _OWN_URGENT, 0) for code in range(256))
+    return b"".join(struct.pack(">II", code not in urgent | _ENGINE_URGENT_OPERATIONS, 0) for code in range(256))
 
 
 class FastLane:
@@ -46,10 +46,10 @@ class FastLane:
         self._urgent = urgent
         self._network_id, self._limits = network_id, limits_of(parameters)
         self._max_bytes = parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
-        self._second = 0
-        self._taken = Counter[int]()
+        self._current_second = 0
+        self._admitted_by_client = Counter[int]()
 
-    def takes(self, client: int, transactions: Sequence[bytes], now_ms: int) -> bool:
+    def try_admit(self, client: int, transactions: Sequence[bytes], now_ms: int) -> bool:
         """Return whether a submission may skip, and count it if so. Its signatures are not checked yet."""
         if len(transactions) > _MAX_TRANSACTIONS:
             return False
@@ -58,15 +58,18 @@ class FastLane:
             return False
         if len(columns.data) > self._max_bytes or columns.signature_count > self._limits.max_batch_signatures:
             return False
-        if self._second != now_ms // 1_000:
-            self._second, self._taken = now_ms // 1_000, Counter()
-        if self._taken.total() >= _PER_SECOND or 2 * self._taken[client] >= _PER_SECOND:
+        if self._current_second != now_ms // 1_000:
+            self._current_second, self._admitted_by_client = now_ms // 1_000, Counter()
+        if (
+            self._admitted_by_client.total() >= _MAX_SUBMISSIONS_PER_S
+            or 2 * self._admitted_by_client[client] >= _MAX_SUBMISSIONS_PER_S
+        ):
             return False
-        self._taken[client] += 1
+        self._admitted_by_client[client] += 1
         return True
 
 
-def choose(
+def choose_batches(
     waiting: Sequence[HeldBatch], limits: BlockLimits, size_bytes: int, rules_version: int, urgent: frozenset[int]
 ) -> list[bytes]:
     """Return the digests for a block of at most ``size_bytes``, from batches in their order of arrival.
@@ -75,33 +78,33 @@ def choose(
     quarter of the bytes and batches, and half of the work because a proposal is expensive. The rest is oldest first.
     """
 
-    def fitting(batches: Iterable[HeldBatch]) -> list[bytes]:
+    def fill_block(batches: Iterable[HeldBatch]) -> list[bytes]:
         digests: list[bytes] = []
         room, work = size_bytes, 0
         for held in batches:
-            work += held.work_in(rules_version) if limits.work else 0
+            work += held.work_for_version(rules_version) if limits.work else 0
             if held.size_bytes > room or len(digests) == limits.batches or (digests and work > limits.work):
                 break
             room -= held.size_bytes
             digests.append(held.digest)
         return digests
 
-    oldest = fitting(waiting)
+    oldest = fill_block(waiting)
     if len(oldest) in (0, len(waiting)):
         return oldest
     first, *others = waiting
     room = min(size_bytes // 4, size_bytes - first.size_bytes)
-    work_left = min(limits.work // 2, limits.work - first.work_in(rules_version)) if limits.work else 0
+    work_left = min(limits.work // 2, limits.work - first.work_for_version(rules_version)) if limits.work else 0
     ahead: list[HeldBatch] = []
     rest: list[HeldBatch] = []
     passed_over: set[bytes] = set()  # A vote must not overtake its proposal from the same node.
     for held in others:
         if is_urgent(held.columns, urgent) and held.columns.maker not in passed_over:
-            work = held.work_in(rules_version) if limits.work else 0
+            work = held.work_for_version(rules_version) if limits.work else 0
             if held.size_bytes <= room and work <= work_left and len(ahead) < limits.batches // 4:
                 room, work_left = room - held.size_bytes, work_left - work
                 ahead.append(held)
                 continue
             passed_over.add(held.columns.maker)
         rest.append(held)
-    return fitting([first, *ahead, *rest])
+    return fill_block([first, *ahead, *rest])

@@ -24,6 +24,7 @@ from itertools import chain
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -32,28 +33,28 @@ from p2pledger.engine.node.archive import Archive, has_batch
 from p2pledger.engine.node.batches import BatchPool, HeldBatch
 from p2pledger.engine.node.chain import Chain, Entry
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.node.flow_control import BlockRoom
+from p2pledger.engine.node.flow_control import BlockSizeLimit
 from p2pledger.engine.node.ledger_clock import LedgerClock
 from p2pledger.engine.node.outbox import Outbox
-from p2pledger.engine.node.priority import choose
+from p2pledger.engine.node.priority import choose_batches
 from p2pledger.engine.node.retention import retention_of
-from p2pledger.engine.node.rules import Rules
+from p2pledger.engine.node.rules import RulesVersions
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["Proposals", "Verdict"]
 
-_MOST_OPEN: Final = 1_024
+_MAX_PENDING_CHECKS: Final = 1_024
 """The most blocks that may wait for a verdict under Simplex. Beyond that, the oldest is rejected.
 
 A chain engine bounds its own requests. There a rejection is permanent and penalises the block's sender, so it is never
 given for lack of room."""
-_WANTED_AT_ONCE: Final = 64
+_MAX_REQUESTED_BATCHES: Final = 64
 """The most batches of one block that are requested at once. The rest are requested when these arrive."""
-_WANTING_OF_ONE: Final = 16
+_MAX_FETCHING_BLOCKS_PER_SENDER: Final = 16
 """The most blocks of one sender whose batches are requested at once."""
-_MOST_ABSENT: Final = 65_536
+_MAX_ABSENT_DIGESTS: Final = 65_536
 """The most batches that are remembered as absent from the disk."""
 
 
@@ -70,7 +71,7 @@ class Verdict:
 
 
 @dataclass(slots=True)
-class _Question:
+class _PendingCheck:
     """A block that waits to be validated.
 
     ``missing`` has its batches that were absent at the last check, in reverse order.
@@ -81,18 +82,18 @@ class _Question:
     missing: list[bytes] = field(default_factory=list)
 
 
-def is_admitted(genesis: Genesis, proposer: bytes) -> bool:
+def is_proposer_admitted(genesis: Genesis, proposer: bytes) -> bool:
     """Return False for a miner without a seat in a network that is not public. Other engines check their proposers."""
     is_open = genesis.engine != "pow" or genesis.profile == "public"
-    return is_open or genesis.validator_set.signer_of(proposer) is not None
+    return is_open or genesis.validator_set.signer_index(proposer) is not None
 
 
-def batches_fault(block: Block, state: core.Version, batches: Sequence[HeldBatch]) -> str:
+def find_batches_fault(block: Block, state: core.Version, batches: Sequence[HeldBatch]) -> str:
     """Return why a block on this state may not order these checked batches, or "" if it may."""
     version = block.header.protocol_version
     if any(held.columns.rules_version > version for held in batches):
         return "rules_not_in_force"
-    size_bytes, works = sum(held.size_bytes for held in batches), (held.work_in(version) for held in batches)
+    size_bytes, works = sum(held.size_bytes for held in batches), (held.work_for_version(version) for held in batches)
     return block_limits(state).exceeded_by(len(block.digests), size_bytes, works)
 
 
@@ -106,7 +107,7 @@ class Proposals:
         chain: Chain,
         pool: BatchPool,
         archive: Archive,
-        rules: Rules | None = None,
+        rules: RulesVersions | None = None,
         builders: Callable[[bytes], Iterable[bytes]] = lambda block_id: (),
         urgent: frozenset[int] = frozenset(),
         clock: LedgerClock | None = None,
@@ -122,56 +123,58 @@ class Proposals:
         self._pool = pool
         self._archive = archive
         self._retention = retention_of(archive)
-        self._rules = rules or Rules(Chainspec.of(genesis), Outbox())
-        self._builders = builders
+        self._rules = rules or RulesVersions(Chainspec.of(genesis), Outbox())
+        self._descendant_producers = builders
         self._urgent = urgent
         self._clock = clock or LedgerClock()
-        self._has_epochs = not Epochs(genesis).is_endless
+        self._has_epochs = not Epochs(genesis).has_single_epoch
         """Whether a block's epoch is read from its header, rather than derived from its height."""
         parameters = genesis.parameters
-        self.room = BlockRoom(parameters.block_bytes, parameters.max_batch_bytes, parameters.view_timeout_ms // 4)
-        self._questions: dict[bytes, _Question] = {}
-        self._absent: set[bytes] = set()
+        self.size_limit = BlockSizeLimit(
+            parameters.block_bytes, parameters.max_batch_bytes, parameters.view_timeout_ms // 4
+        )
+        self._pending_checks: dict[bytes, _PendingCheck] = {}
+        self._absent_digests: set[bytes] = set()
         """The batches that pending blocks name, and that were not found on disk."""
 
     # --- verdicts -------------------------------------------------------------------------------------------------
 
-    def ask(self, block: Block, sender: bytes) -> None:
+    def request_verdict(self, block: Block, sender: bytes) -> None:
         """Queue a block for a verdict. ``sender`` sent the block, and so holds its batches."""
-        self._questions[block.id] = _Question(block, sender)
+        self._pending_checks[block.id] = _PendingCheck(block, sender)
 
-    def verdicts(self, now_ms: int, view: int | None) -> list[Verdict]:
+    def collect_verdicts(self, now_ms: int, view: int | None) -> list[Verdict]:
         """Return the verdicts that are available now. Answered and obsolete requests are removed.
 
         ``view`` is the current view, and blocks of earlier views are obsolete. It is None in the chain family, where a
         block needs a verdict as long as it is in the tree.
         """
-        if not self._questions:
-            if self._absent:
-                self._absent.clear()
+        if not self._pending_checks:
+            if self._absent_digests:
+                self._absent_digests.clear()
             return []
         answers: list[Verdict] = []
         wanting: Counter[bytes] = Counter()
-        while len(self._questions) > _MOST_OPEN and view is not None:
-            oldest = self._questions.pop(next(iter(self._questions)))
+        while len(self._pending_checks) > _MAX_PENDING_CHECKS and view is not None:
+            oldest = self._pending_checks.pop(next(iter(self._pending_checks)))
             answers.append(Verdict(oldest.block, "too_many_open"))
-        for block_id, question in list(self._questions.items()):
+        for block_id, question in list(self._pending_checks.items()):
             block = question.block
             is_past = self._chain.get(block_id) is None if view is None else block.header.view < view
             if is_past:
-                del self._questions[block_id]  # nobody follows it, or votes for it, any more
+                del self._pending_checks[block_id]  # nobody follows it, or votes for it, any more
                 continue
-            verdict = self._judge_again(question, now_ms)
+            verdict = self._retry_validation(question, now_ms)
             if verdict.reason is not None:
-                del self._questions[block_id]
+                del self._pending_checks[block_id]
                 answers.append(verdict)
             elif verdict.missing:
                 wanting[question.sender] += 1
-                if wanting[question.sender] <= _WANTING_OF_ONE:
+                if wanting[question.sender] <= _MAX_FETCHING_BLOCKS_PER_SENDER:
                     holders = tuple(key for key in (question.sender, block.header.proposer) if key)
                     answers.append(replace(verdict, holders=holders))
-        if not self._questions or len(self._absent) > _MOST_ABSENT:
-            self._absent.clear()
+        if not self._pending_checks or len(self._absent_digests) > _MAX_ABSENT_DIGESTS:
+            self._absent_digests.clear()
         return answers
 
     def is_ahead(self, block: Block, now_ms: int) -> bool:
@@ -179,21 +182,21 @@ class Proposals:
         parent = self._chain.get(block.header.parent)
         return self._clock.is_ahead(block.header.time_ms, parent, now_ms, self._parameters.max_drift_ms)
 
-    def _judge_again(self, question: _Question, now_ms: int) -> Verdict:
+    def _retry_validation(self, check: _PendingCheck, now_ms: int) -> Verdict:
         """Retry a verdict. This runs in every step, so it returns early while the awaited batch is missing."""
-        missing = question.missing
+        missing = check.missing
         while missing and missing[-1] in self._pool.open:
             missing.pop()
         if not missing or missing[-1] in self._pool.recent:
-            verdict = self._judge(question.block, now_ms)
-            question.missing = missing = list(reversed(verdict.missing))
+            verdict = self._validate_block(check.block, now_ms)
+            check.missing = missing = list(reversed(verdict.missing))
             if verdict.reason is not None or not missing:
                 return verdict
-        return Verdict(question.block, None, tuple(reversed(missing[-_WANTED_AT_ONCE:])))
+        return Verdict(check.block, None, tuple(reversed(missing[-_MAX_REQUESTED_BATCHES:])))
 
-    def _judge(self, block: Block, now_ms: int) -> Verdict:
+    def _validate_block(self, block: Block, now_ms: int) -> Verdict:
         header = block.header
-        if not is_admitted(self._genesis, header.proposer):
+        if not is_proposer_admitted(self._genesis, header.proposer):
             return Verdict(block, "not_admitted")
         if block.height <= self._chain.root.block.height:
             return Verdict(block, "old_height")
@@ -206,13 +209,13 @@ class Proposals:
             return Verdict(block, "time_not_after_parent")
         if (header.parent_state_root, header.parent_receipts_root) != parent.outcome.roots:
             return Verdict(block, "foreign_state_root")
-        builders = chain((header.proposer,), self._builders(block.id))
-        fits = self._rules.fits(header, parent, builders, header.epoch if self._has_epochs else None)
+        builders = chain((header.proposer,), self._descendant_producers(block.id))
+        fits = self._rules.has_valid_version(header, parent, builders, header.epoch if self._has_epochs else None)
         if not fits:
             return Verdict(block, None if fits is None else "foreign_rules")
-        return self._judge_batches(block, parent)
+        return self._validate_batches(block, parent)
 
-    def _judge_batches(self, block: Block, parent: Entry) -> Verdict:
+    def _validate_batches(self, block: Block, parent: Entry) -> Verdict:
         assert parent.outcome is not None
         missing, batches = [], []
         for digest in block.digests:
@@ -220,17 +223,17 @@ class Proposals:
             if digest in self._pool.recent:
                 return Verdict(block, "batch_already_ordered")
             if held is None:
-                if digest not in self._absent:
+                if digest not in self._absent_digests:
                     # The disk is asked once: what gets there later comes through the pool.
                     if has_batch(self._archive, digest) or self._retention.is_pruned(digest):
                         return Verdict(block, "batch_already_ordered")
-                    self._absent.add(digest)
+                    self._absent_digests.add(digest)
                 missing.append(digest)
             else:
                 batches.append(held)
-                if self._chain.orders(parent, digest):
+                if self._chain.has_ordered_batch(parent, digest):
                     return Verdict(block, "batch_already_ordered")
-        if why := batches_fault(block, parent.outcome.version, batches):
+        if why := find_batches_fault(block, parent.outcome.version, batches):
             return Verdict(block, why)
         return Verdict(block, None, tuple(missing)) if missing else Verdict(block, "")
 
@@ -238,7 +241,7 @@ class Proposals:
 
     def build(
         self,
-        build: consensus.Build,
+        build: consensus.BuildBlock,
         parent: Entry,
         validators: Validators,
         now_ms: int,
@@ -249,11 +252,11 @@ class Proposals:
         """Build a block on an executed parent. Return None if it would be empty and is not needed."""
         assert parent.outcome is not None
         # What closes an epoch stands above it, and still belongs to it.
-        version = self._rules.after(parent, validators.epoch if self._has_epochs else None)
+        version = self._rules.version_after(parent, validators.epoch if self._has_epochs else None)
         limits = block_limits(parent.outcome.version)
-        self.room.resize(limits.size_bytes, parameters_in_force(parent.outcome.version).view_timeout_ms // 4)
-        digests = [] if build.closing or is_empty else self._digests_for(parent, version, limits)
-        if not digests and not parent.is_loaded and not is_needed:
+        self.size_limit.resize(limits.size_bytes, parameters_in_force(parent.outcome.version).view_timeout_ms // 4)
+        digests = [] if build.closing or is_empty else self._choose_digests(parent, version, limits)
+        if not digests and not parent.changes_state and not is_needed:
             return None
         state_root, receipts_root = parent.outcome.roots
         header = Header(
@@ -273,15 +276,18 @@ class Proposals:
         )
         return Block(header, tuple(digests))
 
-    def _digests_for(self, parent: Entry, version: int, limits: BlockLimits) -> list[bytes]:
+    def _choose_digests(self, parent: Entry, version: int, limits: BlockLimits) -> list[bytes]:
         """Choose held batches for a child of ``parent``, within a block's capacity.
 
         It skips batches that an ancestor orders, or that have an operation which the block's rules version lacks.
         """
-        ordered = self._chain.ordered(parent)
+        ordered = self._chain.ordered_digests(parent)
         waiting = [
             held
             for digest, held in self._pool.open.items()
             if digest not in ordered and digest not in self._pool.doubtful and held.columns.rules_version <= version
         ]
-        return choose(waiting, limits, self.room.size_bytes, version, self._urgent)
+        return choose_batches(waiting, limits, self.size_limit.size_bytes, version, self._urgent)
+
+
+add_released_names(__name__)

@@ -18,8 +18,8 @@ from p2pledger.engine.node.chain import Chain, Entry
 
 __all__ = ["Fork", "Head"]
 
-_REMEMBERED: Final = 32
-_REVERTED_IDS: Final = 512
+_MAX_REMEMBERED_FORKS: Final = 32
+_MAX_REVERTED_IDS: Final = 512
 """The most reverted ids kept for one reorganisation, so that all reorganisations fit one message."""
 
 
@@ -45,7 +45,7 @@ class Head:
         self.entry = chain.root
         self.reason = ""
         """The engine's explanation of the last change of head."""
-        self.forks: deque[Fork] = deque(maxlen=_REMEMBERED)
+        self.forks: deque[Fork] = deque(maxlen=_MAX_REMEMBERED_FORKS)
         self.forks_count = 0
         """Reorganisations since the node started."""
 
@@ -56,11 +56,16 @@ class Head:
         """
         assert new.outcome is not None
         old, self.entry, self.reason = self.entry, new, reason
-        left, joined = self._chain.fork(old, new)
+        left, joined = self._chain.reorganisation_path(old, new)
         if left:
             self.forks_count += 1
-            kept = {identifier for entry in joined for identifier in _ids(entry)}
-            gone = [identifier for entry in reversed(left) for identifier in _ids(entry) if identifier not in kept]
+            kept = {identifier for entry in joined for identifier in _transaction_ids(entry)}
+            gone = [
+                identifier
+                for entry in reversed(left)
+                for identifier in _transaction_ids(entry)
+                if identifier not in kept
+            ]
             ancestor = left[-1].block.header.parent
             self.forks.append(
                 Fork(
@@ -70,13 +75,13 @@ class Head:
                     ancestor,
                     reason,
                     len(left),
-                    tuple(dict.fromkeys(gone[:_REVERTED_IDS])),
+                    tuple(dict.fromkeys(gone[:_MAX_REVERTED_IDS])),
                 )
             )
         return left, joined
 
 
-def _ids(entry: Entry) -> list[bytes]:
+def _transaction_ids(entry: Entry) -> list[bytes]:
     """Return the ids of an executed block's transactions."""
     assert entry.outcome is not None
     ids = entry.outcome.ids

@@ -9,9 +9,9 @@ from __future__ import annotations
 from typing import Any
 
 from p2pledger import core
-from p2pledger.engine.application import Application, or_default
+from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.outcome import NOTHING_DUE, PERHAPS_DUE, Outcome
+from p2pledger.engine.ledger.outcome import NO_TASKS_RUN, TASKS_POSSIBLY_RUN, Outcome
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.node.batches import limits_of
 from p2pledger.engine.node.chain import Chain
@@ -30,32 +30,34 @@ def replay(
     Also return the outcome and height of the root's parent, if the replay computed them.
     """
     limits, spec = limits_of(genesis.parameters), Chainspec.of(genesis)
-    application = or_default(application)
+    application = application_or_default(application)
     version, height = application.genesis_state(genesis), 0
     block, block_id = genesis.block, genesis.block.id
     receipts_root = core.merkle_root([])
-    due = NOTHING_DUE
+    due = NO_TASKS_RUN
     if recovery.state is not None:
         version, height = recovery.state, recovery.state_height
     if recovery.state is not None and height < recovery.final_height:
-        above = _final_block(archive, height + 1).header  # The snapshot's own block may be lost.
+        above = _read_final_block(archive, height + 1).header  # The snapshot's own block may be lost.
         block_id, receipts_root = above.parent, above.parent_receipts_root
     elif recovery.state is not None:
-        block = _final_block(archive, height)
+        block = _read_final_block(archive, height)
         codes = archive.receipts(height) or b""
         ids = b"".join(
-            core.scan_batch(_final_batch(archive, digest), genesis.network_id, limits).ids for digest in block.digests
+            core.scan_batch(_read_final_batch(archive, digest), genesis.network_id, limits).ids
+            for digest in block.digests
         )
         receipts_root = core.receipts_root(ids, codes)
         if not block.digests and version.root() != block.header.parent_state_root:
-            due = PERHAPS_DUE
+            due = TASKS_POSSIBLY_RUN
     outcome = Outcome(version, b"", b"", version.root(), receipts_root, due=due)
     certified = None
     for next_height in range(height + 1, recovery.final_height + 1):
-        following = _final_block(archive, next_height)
-        _compare(block_id, outcome, following)
+        following = _read_final_block(archive, next_height)
+        _check_against_next_header(block_id, outcome, following)
         columns = [
-            core.scan_batch(_final_batch(archive, digest), genesis.network_id, limits) for digest in following.digests
+            core.scan_batch(_read_final_batch(archive, digest), genesis.network_id, limits)
+            for digest in following.digests
         ]
         certified = (outcome, next_height - 1)
         outcome = application.execute(outcome.version, columns, following.header, spec)
@@ -63,7 +65,7 @@ def replay(
     return Chain(block, outcome), certified
 
 
-def _compare(block_id: bytes, outcome: Outcome, following: Block) -> None:
+def _check_against_next_header(block_id: bytes, outcome: Outcome, following: Block) -> None:
     header = following.header
     if header.parent != block_id or (header.parent_state_root, header.parent_receipts_root) != outcome.roots:
         raise NodeStopped(
@@ -74,14 +76,14 @@ def _compare(block_id: bytes, outcome: Outcome, following: Block) -> None:
         )
 
 
-def _final_block(archive: Archive, height: int) -> Block:
+def _read_final_block(archive: Archive, height: int) -> Block:
     data = archive.final_block(height)
     if data is None:
         raise NodeStopped(f"final block {height} is missing from the block log", code="missing_block")
     return Block.decode(data)
 
 
-def _final_batch(archive: Archive, digest: bytes) -> bytes:
+def _read_final_batch(archive: Archive, digest: bytes) -> bytes:
     data = archive.batch(digest)
     if data is None:
         raise NodeStopped(f"batch {digest.hex()} of a final block is missing from the block log", code="missing_batch")

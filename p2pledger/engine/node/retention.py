@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.archive import Archive
 
 __all__ = ["Retention", "retention_of"]
@@ -10,7 +11,7 @@ __all__ = ["Retention", "retention_of"]
 class Retention:
     """The default retention: every block, but no snapshots or validator-set proofs. The server's archive extends it."""
 
-    keeps_turns = False
+    keeps_validator_proofs = False
 
     @property
     def first_height(self) -> int:
@@ -31,28 +32,31 @@ class Retention:
         """Return whether this batch belonged to a block that has been pruned."""
         return False
 
-    def turn(self, epoch: int) -> bytes | None:
+    def validator_proof(self, epoch: int) -> bytes | None:
         """Return the encoded validator-set proof of an epoch, or None."""
         return None
 
-    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+    def epoch_closing_proof(self, height: int) -> tuple[list[bytes], bytes] | None:
         """Return the closing blocks and the finalisation that ended an earlier epoch at this height, or None.
 
         Those of epoch 0 are kept only for a while, because no validator-set proof contains them.
         """
         return None
 
-    def want_turns(self) -> None:
+    def request_validator_proofs(self) -> None:
         """Note that a peer needs missing validator-set proofs, so that old blocks are replayed to rebuild them."""
 
     def snapshots(self) -> list[tuple[int, int]]:
         """Return (height, size in bytes) of each snapshot, newest first."""
         return []
 
-    def chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
+    def snapshot_chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
         """Return a snapshot's chunk and the next cursor; None if there is no such chunk. It is thread-safe."""
         return None
 
 
 def retention_of(archive: Archive) -> Retention:
     return archive if isinstance(archive, Retention) else Retention()
+
+
+add_released_names(__name__)

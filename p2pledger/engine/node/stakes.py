@@ -21,10 +21,10 @@ from p2pledger.engine.ledger.tables import Stake, Staked, Table
 
 __all__ = ["StakeFinder"]
 
-_PAGE: Final = 1_000
-_PAGES: Final = 4
+_PAGE_ROWS: Final = 1_000
+_PAGES_PER_LOOKUP: Final = 4
 """The pages of the table that one lookup reads."""
-_MOST_ROWS: Final = 1_024
+_MAX_ROWS: Final = 1_024
 _MAX_KEYS: Final = 8_192
 
 
@@ -40,29 +40,29 @@ class StakeFinder:
     """The known stake rows of some keys, from any fork."""
 
     def __init__(self) -> None:
-        self._known: dict[bytes, set[bytes]] = {}
-        self._after: dict[bytes, bytes] = {}
+        self._stake_ids: dict[bytes, set[bytes]] = {}
+        self._scan_cursors: dict[bytes, bytes] = {}
         """By key, the position at which the scan resumes; absent if it starts at the beginning of the table."""
 
     def stakes_of(self, version: core.Version, key: bytes) -> tuple[tuple[bytes, Stake], ...]:
         """Return (identifier, row) of a key's known stakes in this state, ordered by identifier."""
         counted = version.get(Table.STAKED, key)
         wanted = 0 if counted is None else Staked.decode(counted).rows
-        known = self._known.setdefault(key, set())
+        known = self._stake_ids.setdefault(key, set())
         found: dict[bytes, Stake] = {}
         for name in sorted(known):
             row = stake_of(version, name)
             if row is not None and row.key == key:
                 found[name] = row
-        for _ in range(_PAGES):
+        for _ in range(_PAGES_PER_LOOKUP):
             if len(found) >= wanted:
                 break
-            page = version.scan(Table.STAKES, after=self._after.pop(key, None), limit=_PAGE)
+            page = version.scan(Table.STAKES, after=self._scan_cursors.pop(key, None), limit=_PAGE_ROWS)
             found.update((name, row) for name, data in page if (row := Stake.decode(data)).key == key)
-            if len(page) == _PAGE:
-                self._after[key] = page[-1][0]
-        if len(known | found.keys()) > _MOST_ROWS:
-            best = sorted(found, key=lambda name: (-found[name].amount, name))[:_MOST_ROWS]
+            if len(page) == _PAGE_ROWS:
+                self._scan_cursors[key] = page[-1][0]
+        if len(known | found.keys()) > _MAX_ROWS:
+            best = sorted(found, key=lambda name: (-found[name].amount, name))[:_MAX_ROWS]
             found = {name: found[name] for name in best}
             known.clear()
         known.update(found)

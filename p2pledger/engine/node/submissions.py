@@ -19,24 +19,25 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.engine.node.archive import Archive, Damaged
-from p2pledger.engine.node.batches import HeldBatch, Segment
+from p2pledger.engine.node.batches import ClientSegment, HeldBatch
 from p2pledger.engine.node.chain import Entry
-from p2pledger.engine.node.effects import Admitted, TellFinal
-from p2pledger.engine.node.mempool import Candidate, Checked, Mempool
+from p2pledger.engine.node.effects import ReportAdmission, ReportFinal
+from p2pledger.engine.node.mempool import Candidate, CheckedTransactions, Mempool
 from p2pledger.engine.node.retention import retention_of
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.messages import Rules
+from p2pledger.primitives.chain.messages import RuleNamesByIndex
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
-__all__ = ["NO_RULES", "Desk", "HandedIn", "executed_earlier", "rules_among"]
+__all__ = ["NO_RULES"]
 
 NO_RULES: Final[Mapping[int, str]] = MappingProxyType({})
-_SUBMISSION_BYTES: Final = 64
+_SUBMISSION_OVERHEAD_BYTES: Final = 64
 """The bytes charged for each submission and transaction beyond its size, since even empty ones are checked."""
-_OF_COPIES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
+_DUPLICATE_CODES: Final = (Reason.DUPLICATE.to_bytes(2, "big"), Reason.BLOCK_FULL.to_bytes(2, "big"))
 """The receipt codes that a repeated transaction can get.
 
 They include ``block_full`` because execution checks the block's capacity before it checks for duplicates.
@@ -44,7 +45,7 @@ They include ``block_full`` because execution checks the block's capacity before
 
 
 @dataclass(frozen=True, slots=True)
-class HandedIn:
+class SubmissionGroup:
     """Submissions that are checked together.
 
     ``submissions`` has (client, request, number of transactions) for each, and ``transactions`` joins their contents.
@@ -54,7 +55,7 @@ class HandedIn:
     transactions: tuple[bytes, ...]
 
 
-class Desk:
+class SubmissionTracker:
     """Tracks one node's client submissions. In its methods ``root`` is the newest final, executed block."""
 
     def __init__(self, parameters: Parameters, archive: Archive) -> None:
@@ -83,9 +84,9 @@ class Desk:
         """How many transactions wait to be checked."""
         return self._waiting_count
 
-    def hand_in(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[Admitted]:
+    def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[ReportAdmission]:
         """Queue a submission for checking, or refuse it as *busy* at once."""
-        size_bytes = _SUBMISSION_BYTES * (1 + len(transactions)) + sum(map(len, transactions))
+        size_bytes = _SUBMISSION_OVERHEAD_BYTES * (1 + len(transactions)) + sum(map(len, transactions))
         if not self.mempool.has_room(client, size_bytes + self._waiting_bytes):
             return [self.refuse(client, request, len(transactions))]
         if not self._waiting:
@@ -95,26 +96,28 @@ class Desk:
         self._waiting.append((client, request, transactions))
         return []
 
-    def admit_ahead(
-        self, client: int, request: int, checked: Checked, root: Entry, now_ms: int
-    ) -> tuple[list[Admitted | TellFinal], list[bytes]]:
+    def admit_urgent(
+        self, client: int, request: int, checked: CheckedTransactions, root: Entry, now_ms: int
+    ) -> tuple[list[ReportAdmission | ReportFinal], list[bytes]]:
         """Answer a submission that skips the queues. The caller makes a batch of the returned transactions."""
         queues = self.mempool, self.is_checking, self._checking_bytes
         self.mempool = ahead = Mempool(self._parameters)
-        answers = self.admit(HandedIn(((client, request, len(checked)),), checked.transactions), checked, root, now_ms)
+        answers = self.admit(
+            SubmissionGroup(((client, request, len(checked)),), checked.transactions), checked, root, now_ms
+        )
         self.mempool, self.is_checking, self._checking_bytes = queues
         return answers, ahead.take_batch(now_ms)[0]
 
-    def refuse(self, client: int, request: int, count: int, *, retry_after_ms: int = 0) -> Admitted:
+    def refuse(self, client: int, request: int, count: int, *, retry_after_ms: int = 0) -> ReportAdmission:
         """Refuse a submission as *busy*, without checking it."""
-        return Admitted(client, request, (int(Reason.BUSY),) * count, retry_after_ms or self._retry_after_ms)
+        return ReportAdmission(client, request, (int(Reason.BUSY),) * count, retry_after_ms or self._retry_after_ms)
 
     @property
     def size_bytes(self) -> int:
         """The bytes of all submitted transactions that are not in a batch yet."""
         return self._waiting_bytes + self._checking_bytes + self.mempool.size_bytes
 
-    def take(self) -> HandedIn | None:
+    def take_unchecked(self) -> SubmissionGroup | None:
         """Remove and return all submissions that wait for a check, unless one is running."""
         if self.is_checking or not self._waiting:
             return None
@@ -122,17 +125,19 @@ class Desk:
         self._checking_bytes = self._waiting_bytes
         self._waiting_bytes = self._waiting_count = 0
         self.is_checking = True
-        return HandedIn(
+        return SubmissionGroup(
             tuple([(client, request, len(transactions)) for client, request, transactions in waiting]),
             tuple(chain.from_iterable([transactions for _, _, transactions in waiting])),
         )
 
-    def admit(self, handed_in: HandedIn, results: Checked, root: Entry, now_ms: int) -> list[Admitted | TellFinal]:
+    def admit(
+        self, handed_in: SubmissionGroup, results: CheckedTransactions, root: Entry, now_ms: int
+    ) -> list[ReportAdmission | ReportFinal]:
         """Admit the checked transactions to the mempool or refuse them, and answer each submission."""
         self.is_checking = False
         self._checking_bytes = 0
-        answers: list[Admitted | TellFinal] = []
-        signatures = results.signatures() if self._are_new(results, root) else None
+        answers: list[ReportAdmission | ReportFinal] = []
+        signatures = results.signature_counts() if self._are_all_new(results, root) else None
         at = 0
         for client, request, count in handed_in.submissions:
             end = at + count
@@ -140,40 +145,40 @@ class Desk:
             if signatures is not None and self.mempool.has_room(client, sum(map(len, transactions))):
                 self.mempool.add_all(client, transactions, signatures[at:end], now_ms)
                 self._pending.update(transactions)
-                answers.append(Admitted(client, request, (0,) * count, 0))
+                answers.append(ReportAdmission(client, request, (0,) * count, 0))
             else:
                 answers += self._admit_each(client, request, results[at:end], root, now_ms)
             at = end
         return answers
 
-    def _are_new(self, checked: Checked, root: Entry) -> bool:
+    def _are_all_new(self, checked: CheckedTransactions, root: Entry) -> bool:
         """Return whether all transactions are admissible and new, so that they can be admitted in bulk."""
         transactions = checked.transactions
         if checked.reasons or not self._pending.isdisjoint(transactions) or len(set(transactions)) < len(transactions):
             return False
-        height, heights = root.block.height, checked.heights()
-        if heights and not height < min(heights) <= max(heights) <= self._last_height(height):
+        height, heights = root.block.height, checked.expiry_heights()
+        if heights and not height < min(heights) <= max(heights) <= self._max_valid_until(height):
             return False
         assert root.outcome is not None
         return not root.outcome.version.has_any(Table.REPLAY, checked.replay_keys())
 
     def _admit_each(
         self, client: int, request: int, results: Sequence[Candidate | Reason], root: Entry, now_ms: int
-    ) -> list[Admitted | TellFinal]:
+    ) -> list[ReportAdmission | ReportFinal]:
         """Admit or refuse the transactions of one submission individually."""
         codes: list[int] = []
-        executed: list[TellFinal] = []
+        executed: list[ReportFinal] = []
         for result in results:
-            reason = result if isinstance(result, Reason) else self._judge(client, result, root, executed)
+            reason = result if isinstance(result, Reason) else self._admission_code(client, result, root, executed)
             if reason is Reason.OK:
                 assert isinstance(result, Candidate)
                 self.mempool.add(client, result, now_ms)
                 self._pending.add(result.data)
             codes.append(int(reason))
         retry_after_ms = self._retry_after_ms if Reason.BUSY in codes else 0
-        return [Admitted(client, request, tuple(codes), retry_after_ms), *executed]
+        return [ReportAdmission(client, request, tuple(codes), retry_after_ms), *executed]
 
-    def _judge(self, client: int, candidate: Candidate, root: Entry, executed: list[TellFinal]) -> Reason:
+    def _admission_code(self, client: int, candidate: Candidate, root: Entry, executed: list[ReportFinal]) -> Reason:
         """Return the admission code of a checked transaction."""
         if candidate.data in self._pending:
             watchers = self._watchers.setdefault(candidate.data, [])
@@ -183,15 +188,15 @@ class Desk:
         height = root.block.height
         if candidate.valid_until <= height:
             return Reason.EXPIRED
-        if candidate.valid_until > self._last_height(height):
+        if candidate.valid_until > self._max_valid_until(height):
             return Reason.TOO_FAR_AHEAD
-        row = _remembered(root, candidate.valid_until, candidate.id)
+        row = _read_replay_row(root, candidate.valid_until, candidate.id)
         if row is not None:
-            executed.append(self._executed(client, candidate.id, row, root))
+            executed.append(self._report_earlier_outcome(client, candidate.id, row, root))
             return Reason.DUPLICATE
         return Reason.OK if self.mempool.has_room(client, len(candidate.data)) else Reason.BUSY
 
-    def _last_height(self, height: int) -> int:
+    def _max_valid_until(self, height: int) -> int:
         """Return the greatest acceptable ``valid_until``. It allows one extra height, since this node may lag."""
         return height + 1 + self._parameters.replay_window
 
@@ -201,30 +206,32 @@ class Desk:
 
     # --- what goes out --------------------------------------------------------------------------------------------
 
-    def tell(self, held: HeldBatch, codes: bytes, root: Entry, rules: Mapping[int, str] = NO_RULES) -> list[TellFinal]:
+    def report_final(
+        self, held: HeldBatch, codes: bytes, root: Entry, rules: Mapping[int, str] = NO_RULES
+    ) -> list[ReportFinal]:
         """Report the outcomes of one of this node's batches to its clients.
 
         ``codes`` are the batch's receipt codes in the block ``root``. ``rules`` names the refusing rules, by index in
         the batch.
         """
-        ids, earlier = held.columns.ids, executed_earlier(held.columns, codes, root)
+        ids, earlier = held.columns.ids, find_earlier_outcomes(held.columns, codes, root)
         height, time_ms = root.block.height, root.block.header.time_ms
-        told: list[TellFinal] = []
-        for client, segments in _by_client(held.segments):
+        told: list[ReportFinal] = []
+        for client, segments in _group_by_client(held.segments):
             if earlier or rules:
                 indexes = [index for segment in segments for index in range(segment.start, segment.end)]
                 fresh = [index for index in indexes if index not in earlier]
                 cut_ids = b"".join([ids[32 * index : 32 * index + 32] for index in fresh])
                 cut_codes = b"".join([codes[4 * index : 4 * index + 4] for index in fresh])
-                cut_rules = rules_among(rules, fresh)
+                cut_rules = select_refusing_rules(rules, fresh)
                 for index in sorted(earlier.keys() & set(indexes)):
-                    told.append(self._executed(client, ids[32 * index :][:32], earlier[index], root))
+                    told.append(self._report_earlier_outcome(client, ids[32 * index :][:32], earlier[index], root))
             else:
                 cut_ids = b"".join([ids[32 * segment.start : 32 * segment.end] for segment in segments])
                 cut_codes = b"".join([codes[4 * segment.start : 4 * segment.end] for segment in segments])
                 cut_rules = ()
             if cut_codes:
-                told.append(TellFinal(client, height, time_ms, cut_ids, cut_codes, cut_rules))
+                told.append(ReportFinal(client, height, time_ms, cut_ids, cut_codes, cut_rules))
         transactions = _transactions_in(held.columns)
         self._pending.difference_update(transactions)
         if self._watchers:
@@ -232,21 +239,21 @@ class Desk:
                 identifier = ids[32 * index : 32 * index + 32]
                 for client in self._watchers.pop(data, ()):
                     if index in earlier:
-                        told.append(self._executed(client, identifier, earlier[index], root))
+                        told.append(self._report_earlier_outcome(client, identifier, earlier[index], root))
                     else:
                         code = codes[4 * index : 4 * index + 4]
-                        named = rules_among(rules, (index,))
-                        told.append(TellFinal(client, height, time_ms, identifier, code, named))
+                        named = select_refusing_rules(rules, (index,))
+                        told.append(ReportFinal(client, height, time_ms, identifier, code, named))
         return told
 
-    settle = tell  # its earlier name
+    settle = report_final  # its earlier name
 
-    def expire(self, held: HeldBatch, root: Entry) -> list[TellFinal]:
+    def report_expired(self, held: HeldBatch, root: Entry) -> list[ReportFinal]:
         """Report ``expired`` to the clients of one of this node's batches that was never ordered."""
         expired = Reason.EXPIRED.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")
-        return self.tell(held, expired * held.columns.count, root)
+        return self.report_final(held, expired * held.columns.count, root)
 
-    def interested(self, held: HeldBatch, clients: Set[int]) -> list[tuple[int, int]]:
+    def watched_transactions(self, held: HeldBatch, clients: Set[int]) -> list[tuple[int, int]]:
         """Return (client, index) for each transaction of a batch that one of these clients waits for."""
         found = [
             (segment.client, index)
@@ -259,13 +266,13 @@ class Desk:
                 found += [(client, index) for client in self._watchers.get(data, ()) if client in clients]
         return found
 
-    def close(self, client: int) -> None:
+    def close_client(self, client: int) -> None:
         """Stop reporting to a client whose session has ended."""
         for watchers in self._watchers.values():
             if client in watchers:
                 watchers.remove(client)
 
-    def _executed(self, client: int, identifier: bytes, row: ReplayRow, root: Entry) -> TellFinal:
+    def _report_earlier_outcome(self, client: int, identifier: bytes, row: ReplayRow, root: Entry) -> ReportFinal:
         """Return a transaction's outcome and the height at which it was executed, which may be long ago."""
         time_ms = 0  # The block is pruned or damaged.
         with suppress(Damaged):
@@ -273,37 +280,37 @@ class Desk:
                 data = self._archive.final_block(row.height)
                 time_ms = (root.block if data is None else Block.decode(data)).header.time_ms
         code = row.code.to_bytes(2, "big") + row.operation.to_bytes(2, "big")
-        return TellFinal(client, row.height, time_ms, identifier, code, ((0, row.rule),) if row.rule else ())
+        return ReportFinal(client, row.height, time_ms, identifier, code, ((0, row.rule),) if row.rule else ())
 
 
-def rules_among(rules: Mapping[int, str], indexes: Sequence[int]) -> Rules:
+def select_refusing_rules(rules: Mapping[int, str], indexes: Sequence[int]) -> RuleNamesByIndex:
     """Return the names of the refusing rules, indexed by position among the reported transactions."""
     if not rules:
         return ()
     return tuple((at, rules[index]) for at, index in enumerate(indexes) if index in rules)
 
 
-def executed_earlier(columns: core.Columns, codes: bytes, root: Entry) -> dict[int, ReplayRow]:
+def find_earlier_outcomes(columns: core.Columns, codes: bytes, root: Entry) -> dict[int, ReplayRow]:
     """Return the first outcome of each transaction in a batch that was executed before, by index."""
     rows: dict[int, ReplayRow] = {}
-    if any(code[1] in codes[1::4] for code in _OF_COPIES):
+    if any(code[1] in codes[1::4] for code in _DUPLICATE_CODES):
         for index in range(columns.count):
-            if codes[4 * index : 4 * index + 2] in _OF_COPIES:
-                row = _remembered(root, columns.valid_until(index), columns.ids[32 * index : 32 * index + 32])
+            if codes[4 * index : 4 * index + 2] in _DUPLICATE_CODES:
+                row = _read_replay_row(root, columns.valid_until(index), columns.ids[32 * index : 32 * index + 32])
                 if row is not None:
                     rows[index] = row
     return rows
 
 
-def _remembered(root: Entry, valid_until: int, identifier: bytes) -> ReplayRow | None:
+def _read_replay_row(root: Entry, valid_until: int, identifier: bytes) -> ReplayRow | None:
     assert root.outcome is not None
     row = root.outcome.version.get(Table.REPLAY, replay_key(valid_until, identifier))
     return None if row is None else ReplayRow.decode(row)
 
 
-def _by_client(segments: Sequence[Segment]) -> list[tuple[int, list[Segment]]]:
+def _group_by_client(segments: Sequence[ClientSegment]) -> list[tuple[int, list[ClientSegment]]]:
     """Group a batch's transactions by client, in order."""
-    found: dict[int, list[Segment]] = {}
+    found: dict[int, list[ClientSegment]] = {}
     for segment in segments:
         found.setdefault(segment.client, []).append(segment)
     return list(found.items())
@@ -311,3 +318,6 @@ def _by_client(segments: Sequence[Segment]) -> list[tuple[int, list[Segment]]]:
 
 def _transactions_in(columns: core.Columns) -> list[bytes]:
     return list(map(columns.transaction, range(columns.count)))
+
+
+add_released_names(__name__)

@@ -9,55 +9,65 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger import core
-from p2pledger.engine.ledger.finality import NO_TURN, restarted_epochs, turn_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.finality import NO_VALIDATOR_PROOF, build_validator_proof, restarted_epochs
 from p2pledger.engine.node.archive import Archive
-from p2pledger.engine.node.family import Family
+from p2pledger.engine.node.family import ConsensusFamily
 from p2pledger.engine.node.retention import retention_of
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.chain.records import ValidatorProofRecord
 from p2pledger.primitives.chain.votes import Certificate
 
-__all__ = ["TurnRecorder"]
+__all__: list[str] = []
 
 
-class TurnRecorder:
+class ValidatorProofRecorder:
     """Records validator-set proofs, each from the epoch's first block whose finalisation the node holds.
 
     Peers supply the missing ones.
     """
 
-    def __init__(self, archive: Archive, family: Family) -> None:
-        self._is_wanted = retention_of(archive).keeps_turns
+    def __init__(self, archive: Archive, family: ConsensusFamily) -> None:
+        self._is_enabled = retention_of(archive).keeps_validator_proofs
         self._family = family
         self._epoch = 0
-        self.fetched: Certificate | None = None
+        self.synced_finalisation: Certificate | None = None
         """The finalisation of the last piece of the chain that a peer has sent."""
 
-    def restart_records(self, genesis: Genesis, height: int) -> tuple[TurnRecord, ...]:
+    def restart_records(self, genesis: Genesis, height: int) -> tuple[ValidatorProofRecord, ...]:
         """Return the placeholder validator-set proofs to store with a restart block.
 
         They do not replace stored proofs.
         """
-        restart = genesis.restart_at(height) if self._is_wanted and genesis.restarts else None
+        restart = genesis.restart_at(height) if self._is_enabled and genesis.restarts else None
         epochs = () if restart is None else restarted_epochs(restart, genesis)
-        return tuple(TurnRecord(epoch, NO_TURN.encode()) for epoch in epochs if epoch > 1)
+        return tuple(ValidatorProofRecord(epoch, NO_VALIDATOR_PROOF.encode()) for epoch in epochs if epoch > 1)
 
-    def records(self, header: Header, before: core.Version) -> tuple[TurnRecord, ...]:
+    def build_records(self, header: Header, before: core.Version) -> tuple[ValidatorProofRecord, ...]:
         """Return the validator-set proofs to store with a newly final block.
 
         ``before`` is the state after its parent.
         """
-        if not self._is_wanted or header.epoch <= self._epoch:
+        if not self._is_enabled or header.epoch <= self._epoch:
             return ()
-        for certificate in (self._family.newest_finalisation, self.fetched):
+        for certificate in (self._family.newest_finalisation, self.synced_finalisation):
             if certificate is not None and certificate.block == header.id:
-                return self._record([header], certificate, before)
+                return self._build_record([header], certificate, before)
         newest = self._family.newest_finalisation
-        if newest is not None and newest.epoch == header.epoch and (above := self._family.closing(header.height)):
-            return self._record([header, *(Block.decode(block).header for block in above[0])], newest, before)
+        if (
+            newest is not None
+            and newest.epoch == header.epoch
+            and (above := self._family.epoch_closing_proof(header.height))
+        ):
+            return self._build_record([header, *(Block.decode(block).header for block in above[0])], newest, before)
         return ()
 
-    def _record(self, headers: Sequence[Header], certificate: Certificate, before: core.Version) -> tuple[TurnRecord]:
+    def _build_record(
+        self, headers: Sequence[Header], certificate: Certificate, before: core.Version
+    ) -> tuple[ValidatorProofRecord]:
         self._epoch = certificate.epoch
-        return (TurnRecord(self._epoch + 1, turn_of(before, headers, certificate).encode()),)
+        return (ValidatorProofRecord(self._epoch + 1, build_validator_proof(before, headers, certificate).encode()),)
+
+
+add_released_names(__name__)

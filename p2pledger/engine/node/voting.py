@@ -26,14 +26,15 @@ from dataclasses import replace
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.consensus.simplex import Simplex
-from p2pledger.engine.ledger.outcome import PERHAPS_DUE
+from p2pledger.engine.ledger.outcome import TASKS_POSSIBLY_RUN
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Effect, Halt, Stage
 from p2pledger.engine.node.engines import make_simplex
-from p2pledger.engine.node.family import Family, Home
+from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
@@ -41,42 +42,42 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import NodeStopped, PeerFault
 from p2pledger.primitives.faults import Faults
 
-__all__ = ["Voting"]
+__all__: list[str] = []
 
 MANY_VALIDATORS: Final = 16
 """The number of validators from which a node avoids all-to-all messages, even at the cost of latency."""
-_UNDER_WAY_MS: Final = 6
+_BATCH_TRANSIT_MS: Final = 6
 """The time allowed for a batch to reach the next leader and be checked; at most half the block interval."""
-_STEADY_MS: Final = 25
+_STEADY_LOAD_GAP_MS: Final = 25
 """The longest gap between non-empty blocks that counts as steady load.
 
 Under such load an empty block waits this long.
 """
-_MOST_CLOSING: Final = 64
+_MAX_CLOSING_BLOCKS: Final = 64
 """The most closing blocks that are sent to prove an epoch's last block final."""
 
 
-class Voting(Family):
-    """The ``Family`` of a node under Simplex. ``quorum`` and ``faults`` are for tests only."""
+class SimplexFamily(ConsensusFamily):
+    """The ``ConsensusFamily`` of a node under Simplex. ``quorum`` and ``faults`` are for tests only."""
 
     head_weight = 0
-    named_bytes = None
+    max_referenced_batch_bytes = None
 
-    def __init__(self, home: Home, recovery: Recovery, *, quorum: int | None, faults: Faults) -> None:
-        self._home = home
+    def __init__(self, home: FamilyHost, recovery: Recovery, *, quorum: int | None, faults: Faults) -> None:
+        self._host = home
         self._chain = home.chain
         self._interval_ms = home.genesis.parameters.block_interval_ms
         self._empty_pause_ms = 0
         self.tip = home.chain.root
-        self._tip_ms = 0
+        self._tip_changed_ms = 0
         """When the tip last changed."""
-        self._loaded_ms = 0, 0
+        self._non_empty_block_times_ms = 0, 0
         """The times of the last two blocks with batches."""
         self.may_produce = True
         self._quorum, self._faults = quorum, faults
-        self._recovery = _since_last_restart(replace(recovery, state=None, batches=()), home.genesis)
-        self._withholds = False
-        self._ended: consensus.EpochEnded | None = None
+        self._recovery = _recovery_since_restart(replace(recovery, state=None, batches=()), home.genesis)
+        self._withholds_votes = False
+        self._epoch_end: consensus.EpochEnded | None = None
         """Set when the epoch has ended and the next engine cannot start yet."""
         if home.genesis.excludes(home.final_block.header):
             raise NodeStopped(
@@ -85,18 +86,18 @@ class Voting(Family):
                 code="abandoned_block",
             )
         self._make_engine()
-        self._waits: tuple[core.Version, int, bool] | None = None
-        """A state and an epoch, with the cached result of ``change_waits``."""
+        self._pending_change_cache: tuple[core.Version, int, bool] | None = None
+        """A state and an epoch, with the cached result of ``has_pending_change``."""
 
     def _make_engine(self) -> None:
         """Make the engine above the final block: at the start, and after each restart block."""
-        home = self._home
+        home = self._host
         self.pending_restart = home.genesis.restart_above(home.final_height)
         recovery = Recovery(may_vote=False)
         if self.pending_restart is None:
             recovery, self._recovery = self._recovery, recovery
         self.newest_finalisation = _newest_finalisation(recovery, home.final_block)
-        self.validators = home.epochs.validators(home.final_version, home.epochs.after(home.final_height))
+        self.validators = home.epochs.validators(home.final_version, home.epochs.epoch_after(home.final_height))
         self.engine: Simplex = make_simplex(
             home.genesis,
             home.keypair,
@@ -106,18 +107,18 @@ class Voting(Family):
             quorum=self._quorum,
             faults=self._faults,
         )
-        if self._withholds:
+        if self._withholds_votes:
             self.engine.withhold_votes()
 
     def withhold_votes(self, *, withholds: bool) -> None:
-        self._withholds = withholds
+        self._withholds_votes = withholds
         if withholds:
             self.engine.withhold_votes()
         else:
             self.engine.release_votes()
 
-    def signer_returned(self) -> None:
-        if not self._withholds:
+    def on_signer_returned(self) -> None:
+        if not self._withholds_votes:
             self.engine.release_votes()
 
     # --- for peers ------------------------------------------------------------------------------------------------
@@ -125,18 +126,18 @@ class Voting(Family):
     def newest_certificates(self) -> tuple[Certificate, ...]:
         return self.engine.newest_certificates()
 
-    def has_judged(self, block_id: bytes) -> bool:
+    def has_seen_block(self, block_id: bytes) -> bool:
         return False
 
-    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        certificate, boundary = self.newest_finalisation, self._home.final_block
+    def epoch_closing_proof(self, height: int) -> tuple[list[bytes], bytes] | None:
+        certificate, boundary = self.newest_finalisation, self._host.final_block
         if certificate is None or height != boundary.height or certificate.block == boundary.id:
             return None
         blocks: list[bytes] = []
         wanted = certificate.block
         while wanted != boundary.id:
-            data = self._home.block(wanted)
-            if data is None or len(blocks) == _MOST_CLOSING:
+            data = self._host.block(wanted)
+            if data is None or len(blocks) == _MAX_CLOSING_BLOCKS:
                 return None
             blocks.append(data)
             wanted = Block.decode(data).header.parent
@@ -145,13 +146,13 @@ class Voting(Family):
     # --- pace -----------------------------------------------------------------------------------------------------
 
     @property
-    def batch_wanted_ms(self) -> int:
+    def batch_due_ms(self) -> int:
         """Return when to send a batch: just before the block interval ends, since no leader builds earlier."""
-        offset_ms = self._home.clock.offset_ms
-        begun_ms = min(self.tip.block.header.time_ms - offset_ms, self._tip_ms)
-        if (proposed := self.engine.proposed) is not None and (entry := self._chain.get(proposed.id)) is not None:
+        offset_ms = self._host.clock.offset_ms
+        begun_ms = min(self.tip.block.header.time_ms - offset_ms, self._tip_changed_ms)
+        if (proposed := self.engine.proposed_block) is not None and (entry := self._chain.get(proposed.id)) is not None:
             begun_ms = max(begun_ms, min(proposed.header.time_ms - offset_ms, entry.seen_ms))
-        return begun_ms + self._interval_ms - min(_UNDER_WAY_MS, self._interval_ms // 2)
+        return begun_ms + self._interval_ms - min(_BATCH_TRANSIT_MS, self._interval_ms // 2)
 
     @property
     def batch_slot(self) -> int:
@@ -181,124 +182,131 @@ class Voting(Family):
         The wait counts from ``asked_ms`` at the latest, since the parent's proposer may have a fast clock.
         """
         parent_ms, pause_ms = parent.block.header.time_ms, self._interval_ms
-        if is_empty and parent_ms - self._loaded_ms[0] <= _STEADY_MS:
+        if is_empty and parent_ms - self._non_empty_block_times_ms[0] <= _STEADY_LOAD_GAP_MS:
             pause_ms = max(pause_ms, self._empty_pause_ms)
-        return min(parent_ms - self._home.clock.offset_ms, asked_ms) + pause_ms
+        return min(parent_ms - self._host.clock.offset_ms, asked_ms) + pause_ms
 
-    def adopt(self, parameters: Parameters) -> None:
+    def adopt_parameters(self, parameters: Parameters) -> None:
         self._interval_ms = parameters.block_interval_ms
-        self._empty_pause_ms = min(_STEADY_MS, parameters.view_timeout_ms // 8)
+        self._empty_pause_ms = min(_STEADY_LOAD_GAP_MS, parameters.view_timeout_ms // 8)
         self.engine.set_timeouts(parameters.view_timeout_ms, parameters.view_timeout_cap_ms)
 
     @property
-    def _is_perhaps_due(self) -> bool:
-        return self.tip.outcome is not None and self.tip.outcome.due is PERHAPS_DUE
+    def _may_have_unpublished_roots(self) -> bool:
+        return self.tip.outcome is not None and self.tip.outcome.due is TASKS_POSSIBLY_RUN
 
-    def unresent_vote(self) -> Vote | None:
-        """Return the vote that asks for a block that is perhaps needed. No timer resends it (``roots_wait``)."""
-        return self.engine.nullify_vote if self._is_perhaps_due else None
+    def vote_for_new_peer(self) -> Vote | None:
+        """Return the vote that asks for a block that is perhaps needed.
 
-    def roots_wait(self) -> bool:
-        if self._is_perhaps_due:
+        No timer resends it (``has_unpublished_roots``).
+        """
+        return self.engine.nullify_vote if self._may_have_unpublished_roots else None
+
+    def has_unpublished_roots(self) -> bool:
+        if self._may_have_unpublished_roots:
             # The peers may know that no block is needed. Asking them once in a view lets an idle network stay silent.
-            return self.engine.votes and self.engine.nullify_vote is None
+            return self.engine.is_voting and self.engine.nullify_vote is None
         return self.tip.due_height >= self.tip.block.height
 
     # --- batches --------------------------------------------------------------------------------------------------
 
-    def under_way(self) -> Set[bytes]:
+    def in_flight_digests(self) -> Set[bytes]:
         """Return no batches. After a stall under Simplex, the other validators may lack any of them."""
         return frozenset()
 
     # --- blocks ---------------------------------------------------------------------------------------------------
 
-    def came(self, blocks: Sequence[Block], sender: bytes) -> None:
+    def on_blocks_received(self, blocks: Sequence[Block], sender: bytes) -> None:
         """Add requested blocks to the chain. A proposal is added only after the engine has validated it."""
-        self._home.has_news = True
+        self._host.is_dirty = True
         for block in blocks:
             self._chain.add(block)
 
-    def shown_by(self, block_id: bytes) -> bytes:
+    def first_sender(self, block_id: bytes) -> bytes:
         return b""
 
-    def builders(self, block_id: bytes) -> Iterator[bytes]:
+    def descendant_producers(self, block_id: bytes) -> Iterator[bytes]:
         return iter(())
 
     @property
-    def voted_view(self) -> int:
+    def voting_view(self) -> int:
         return self.engine.view
 
-    def built(self, block: Block) -> None:
+    def on_built(self, block: Block) -> None:
         self._chain.add(block)
-        self._home.out.mark_whole(Stage.MADE, block)
+        self._host.out.trace_block(Stage.MADE, block)
 
-    def accepted(self, entry: Entry) -> None:
-        if entry.block.header.view > self.tip.block.header.view and not self._is_closing(entry.block.height):
-            self.tip, self._tip_ms = entry, self._home.out.now_ms
+    def on_accepted(self, entry: Entry) -> None:
+        if entry.block.header.view > self.tip.block.header.view and not self._is_past_epoch_end(entry.block.height):
+            self.tip, self._tip_changed_ms = entry, self._host.out.now_ms
             if entry.digests:
-                self._loaded_ms = self._loaded_ms[1], entry.block.header.time_ms
+                self._non_empty_block_times_ms = self._non_empty_block_times_ms[1], entry.block.header.time_ms
 
-    def executed(self, entry: Entry) -> None:
-        header, head = entry.block.header, self._home.head.entry.block.header
-        if header.view > head.view and not self._is_closing(header.height):
-            self._home.move_head(entry, "the newest notarised block that is executed")
+    def on_executed(self, entry: Entry) -> None:
+        header, head = entry.block.header, self._host.head.entry.block.header
+        if header.view > head.view and not self._is_past_epoch_end(header.height):
+            self._host.move_head(entry, "the newest notarised block that is executed")
 
-    def cannot_execute(self, fault: PeerFault, sentence: str) -> Effect:
+    def on_execution_failed(self, fault: PeerFault, sentence: str) -> Effect:
         return Halt("block_not_executable", sentence)
 
-    def finalised(self, entry: Entry) -> None:
+    def on_finalised(self, entry: Entry) -> None:
         if self._chain.get(self.tip.id) is not self.tip:
             self.tip = entry
 
     # --- epochs ---------------------------------------------------------------------------------------------------
 
     def begin_epoch(self) -> bool:
-        home, ended = self._home, self._ended
+        home, ended = self._host, self._epoch_end
         if self.pending_restart is not None and home.final_height == self.pending_restart.header.height:
-            self._ended, self.tip = None, self._chain.root
+            self._epoch_end, self.tip = None, self._chain.root
             self._make_engine()
             home.out.log("info", "restarted", ("height", home.final_height), ("validators", len(self.validators)))
             return True
-        if ended is None or home.final_height < ended.block.height or home.rules.stops(self._chain.root):
+        if (
+            ended is None
+            or home.final_height < ended.block.height
+            or home.rules.halt_if_next_unsupported(self._chain.root)
+        ):
             return False
-        self._ended = None
-        epoch = home.epochs.after(ended.block.height)
+        self._epoch_end = None
+        epoch = home.epochs.epoch_after(ended.block.height)
         self.validators = home.epochs.validators(home.final_version, epoch)
-        self.engine = self.engine.succeed(self.validators, home.epochs.last_height(epoch))
-        seat = self.validators.signer_of(home.keypair.public_key) is not None
+        self.engine = self.engine.next_epoch_engine(self.validators, home.epochs.last_height(epoch))
+        seat = self.validators.signer_index(home.keypair.public_key) is not None
         fields = (("epoch", epoch), ("height", ended.block.height), ("validators", len(self.validators)))
         home.out.log("info", "epoch", *fields, ("votes", str(seat).lower()))
         return True
 
-    def _is_closing(self, height: int) -> bool:
+    def _is_past_epoch_end(self, height: int) -> bool:
         """Return whether blocks of this height are closing blocks, which finalise the epoch's last block and are
         dropped.
         """
-        last_height = self._home.epochs.last_height(self.validators.epoch)
+        last_height = self._host.epochs.last_height(self.validators.epoch)
         return last_height is not None and height > last_height
 
-    def change_waits(self, entry: Entry) -> bool:
-        if self._home.genesis.restarts and self._home.genesis.restart_at(entry.block.height):
+    def has_pending_change(self, entry: Entry) -> bool:
+        if self._host.genesis.restarts and self._host.genesis.restart_at(entry.block.height):
             return True  # Proofs need a finalisation above the restart block.
-        version = self._home.final_version if entry.outcome is None else entry.outcome.version
+        version = self._host.final_version if entry.outcome is None else entry.outcome.version
         epoch = self.validators.epoch
-        if self._waits is None or self._waits[:2] != (version, epoch):
-            self._waits = version, epoch, self._home.epochs.change_waits(version, epoch)
-        return self._waits[2]
+        if self._pending_change_cache is None or self._pending_change_cache[:2] != (version, epoch):
+            self._pending_change_cache = version, epoch, self._host.epochs.has_pending_change(version, epoch)
+        return self._pending_change_cache[2]
 
     # --- the engine -----------------------------------------------------------------------------------------------
 
-    def obey(self, effect: consensus.Effect) -> None:
+    def apply_effect(self, effect: consensus.Effect) -> None:
         match effect:
             case consensus.EpochEnded():
-                self._ended = effect
-            case consensus.WantBlock(block_id, _) if (data := self._home.block(block_id)) is not None:
-                self._home.tell_engine(consensus.BlockArrived(Block.decode(data)))
+                self._epoch_end = effect
+            case consensus.WantBlock(block_id, _) if (data := self._host.block(block_id)) is not None:
+                self._host.step_engine(consensus.BlockArrived(Block.decode(data)))
             case _:
-                self._home.out.put(effect)
+                self._host.out.put(effect)
 
 
-def _since_last_restart(recovery: Recovery, genesis: Genesis) -> Recovery:
+def _recovery_since_restart(recovery: Recovery, genesis: Genesis) -> Recovery:
     if not genesis.restarts:
         return recovery
     view = genesis.restarts[-1].header.view
@@ -320,3 +328,6 @@ def _newest_finalisation(recovery: Recovery, final: Block) -> Certificate | None
     own = [certificate for certificate in finalisations if certificate.block == final.id]
     newest = max(finalisations, key=lambda certificate: certificate.view, default=None)
     return own[0] if own else newest
+
+
+add_released_names(__name__)

@@ -11,28 +11,29 @@ from inspect import Signature, signature, unwrap
 from types import SimpleNamespace
 from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.chain.transactions import Operation, read_operation
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["checked", "readable", "signers"]
+__all__: list[str] = []
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
-_SHOWN: Final = 60
+_MAX_SHOWN_CHARACTERS: Final = 60
 """The most characters of an invalid value that an error message shows."""
 
 
-def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
+def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Coroutine[Any, Any, _T]]:
     """Decorate a method so that an argument that violates its annotation raises RequestFailed ``bad_arguments``.
 
     Schema types such as ``Account`` give the length in bytes. The method checks unions itself.
     """
 
     @cache
-    def declared() -> tuple[Signature, dict[str, Any], list[str]]:
+    def parameter_hints() -> tuple[Signature, dict[str, Any], list[str]]:
         """Return the annotations, read at the first call. The return type is omitted, so it need not be imported."""
         parameters = {name: hint for name, hint in method.__annotations__.items() if name != "return"}
         holder = SimpleNamespace(__annotations__=parameters)
@@ -41,10 +42,10 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
         return known, get_type_hints(holder, unwrap(method).__globals__, include_extras=True), positional
 
     @wraps(method)
-    async def call(*given: _P.args, **named: _P.kwargs) -> _T:
-        known, hints, positional = declared()
+    async def check_and_call(*given: _P.args, **named: _P.kwargs) -> _T:
+        known, hints, positional = parameter_hints()
         for name, value in (*zip(positional, given, strict=False), *named.items()):
-            wanted = name in hints and _lacking(hints[name], value)
+            wanted = name in hints and _type_mismatch(hints[name], value)
             if wanted and value != known.parameters[name].default:
                 try:
                     if known.bind(*given, **named).arguments.get(name) is not value:
@@ -53,19 +54,19 @@ def checked(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[_P, Corou
                     break  # Python says it better.
                 is_name = wanted.endswith("bytes") and isinstance(value, str)
                 hint = "To pass names instead of bytes, use p2pledger.Ledger" if is_name else ""
-                what = f"{name} is {repr(value)[:_SHOWN]}"
+                what = f"{name} is {repr(value)[:_MAX_SHOWN_CHARACTERS]}"
                 raise RequestFailed(what, why=f"it must be {wanted}", hint=hint, code="bad_arguments")
         return await method(*given, **named)
 
-    return call
+    return check_and_call
 
 
-def same_arguments(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
+def copy_signature(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Callable[..., _T]], Callable[_P, _T]]:
     """Give a blocking wrapper the parameters of ``model``, for type checkers."""
     return lambda blocking: blocking
 
 
-def _lacking(hint: Any, value: Any) -> str:
+def _type_mismatch(hint: Any, value: Any) -> str:
     """Return a description of the expected type, if the value does not match the annotation."""
     if hint in (str, bytes, bool) and type(value) is hint:
         return ""
@@ -81,7 +82,7 @@ def _lacking(hint: Any, value: Any) -> str:
         items = tuple(value) if isinstance(value, Collection) else ()  # An iterator can be read only once.
         if get_origin(hint) is tuple and len(items) != len(parts):
             return f"{len(parts)} values"
-        wanted = [_lacking(parts[number % len(parts)], item) for number, item in enumerate(items)]
+        wanted = [_type_mismatch(parts[number % len(parts)], item) for number, item in enumerate(items)]
         return next((f"a list of {each}" for each in wanted if each), "")
     if hint in (int, float) and isinstance(value, bool):
         return "a number"
@@ -96,12 +97,14 @@ def _lacking(hint: Any, value: Any) -> str:
     return "" if kind not in words or isinstance(value, kind) else words[kind]
 
 
-def readable(operations: Iterable[object]) -> None:
+def require_valid_operations(operations: Iterable[object]) -> None:
     """Raise InvalidInput, naming the field, if an operation is malformed."""
     for number, operation in enumerate(operations, start=1):
         if not isinstance(operation, Operation):
             hint = "Make one, such as p2pledger.Transfer(...)"
-            raise InvalidInput(f"{repr(operation)[:_SHOWN]} is not an operation", hint=hint, code="bad_field")
+            raise InvalidInput(
+                f"{repr(operation)[:_MAX_SHOWN_CHARACTERS]} is not an operation", hint=hint, code="bad_field"
+            )
         try:
             read_operation(operation.values())
         except (PeerFault, TypeError, ValueError, AttributeError) as fault:
@@ -109,7 +112,7 @@ def readable(operations: Iterable[object]) -> None:
             raise InvalidInput(str(fault), where=f"operation {number}", hint=hint, code="bad_field") from None
 
 
-def signers(keypairs: object) -> tuple[Keypair, ...]:
+def require_keypairs(keypairs: object) -> tuple[Keypair, ...]:
     """Return the keypairs as a tuple. Raises InvalidInput for any other value."""
     found = []
     for keypair in keypairs if isinstance(keypairs, Iterable) else (keypairs,):
@@ -120,3 +123,6 @@ def signers(keypairs: object) -> tuple[Keypair, ...]:
             )
         found.append(keypair)
     return tuple(found)
+
+
+add_released_names(__name__)

@@ -47,31 +47,31 @@ class Batcher(Generic[_Item, _Result]):
         self._connection, self._send = connection, send
         self._max_items, self._max_in_flight = max_items, max_in_flight
         self._queue: deque[_Call[_Item, _Result]] = deque()
-        self._room = trio.lowlevel.ParkingLot()
-        self._senders = 0
+        self._queue_waiters = trio.lowlevel.ParkingLot()
+        self._sender_count = 0
 
     async def run(self, items: Sequence[_Item], size_bytes: int) -> Sequence[_Result]:
         """Return the results of these items, or raise the error of their request."""
         self._connection.check_loop()
         while len(self._queue) >= MAX_QUEUED:
-            await self._room.park()
+            await self._queue_waiters.park()
         await trio.lowlevel.checkpoint_if_cancelled()
-        if self._senders < self._max_in_flight and len(self._queue) % self._max_items == 0:
+        if self._sender_count < self._max_in_flight and len(self._queue) % self._max_items == 0:
             if not self._connection.start_task(self._send_queued):
                 return await self._send(list(items))
-            self._senders += 1
+            self._sender_count += 1
         self._queue.append(call := _Call[_Item, _Result](items, size_bytes))
         try:
             await call.done.wait()
         finally:
             call.is_abandoned = True
         if call.results is None:
-            raise self._connection.lost()
+            raise self._connection.connection_lost_error()
         if isinstance(call.results, Exception):
             raise call.results
         return call.results
 
-    def _take(self) -> list[_Call[_Item, _Result]]:
+    def _pop_batch(self) -> list[_Call[_Item, _Result]]:
         calls: list[_Call[_Item, _Result]] = []
         count = size_bytes = 0
         while self._queue:
@@ -82,13 +82,13 @@ class Batcher(Generic[_Item, _Result]):
                     break
                 calls.append(call)
             self._queue.popleft()
-        self._room.unpark(count=MAX_QUEUED - len(self._queue))
+        self._queue_waiters.unpark(count=MAX_QUEUED - len(self._queue))
         return calls
 
     async def _send_queued(self) -> None:
         calls: list[_Call[_Item, _Result]] = []
         try:
-            while calls := self._take():
+            while calls := self._pop_batch():
                 try:
                     results, at = await self._send([item for call in calls for item in call.items]), 0
                 except Exception as error:  # It belongs to the callers.
@@ -100,8 +100,8 @@ class Batcher(Generic[_Item, _Result]):
                 for call in calls:
                     call.done.set()
         finally:  # Calls are left only if the connection is closing.
-            self._senders -= 1
+            self._sender_count -= 1
             for call in (*calls, *self._queue):
                 call.done.set()
             self._queue.clear()
-            self._room.unpark_all()
+            self._queue_waiters.unpark_all()

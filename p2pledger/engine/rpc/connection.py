@@ -10,13 +10,14 @@ from typing import Any, Final, Self, TypeVar
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.transport import (
     CLIENT,
     CannotConnect,
     Counters,
     Identity,
-    LocalEnd,
+    LocalIdentity,
     Refused,
     Session,
     connect,
@@ -29,11 +30,11 @@ from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Message, Q
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 
-__all__ = ["Connection", "ConnectionLost", "NodeRefused", "Place", "Question", "RequestFailed", "TimedOut", "loss_of"]
+__all__ = ["Connection", "ConnectionLost", "NodeRefused", "RequestFailed", "TimedOut"]
 
-_HINTS: Final = {
+_REFUSAL_HINTS: Final = {
     "wrong_network": "The node and the genesis belong to different networks",
     "wrong_genesis": "The side that has not accepted the restart must run: p2pledger network restart accept",
     "stranger": "Use the key of a member of the network",
@@ -41,12 +42,12 @@ _HINTS: Final = {
 }
 
 
-_MOST_NAME_BYTES: Final = 64
+_MAX_NAME_BYTES: Final = 64
 """The maximum length of a session's name, in bytes."""
 _BACKOFF_S: Final = Backoff(0.05, 1.0)
 """The longest pause between two rounds in which no node could be reached."""
-_WAKE_S: Final = 10.0
-"""How long a call searches for a node after ``Connection.rest``."""
+_RESUME_TIMEOUT_S: Final = 10.0
+"""How long a call searches for a node after ``Connection.suspend_session``."""
 
 
 class NodeRefused(P2PLedgerError):
@@ -80,7 +81,7 @@ _ConnectionT = TypeVar("_ConnectionT", bound="Connection")
 
 
 @dataclass(frozen=True, slots=True)
-class Place:
+class Endpoint:
     """A node's address. ``node_key`` pins its key, and ``keypair`` replaces the client's key for this node."""
 
     host: str
@@ -90,7 +91,7 @@ class Place:
 
 
 @dataclass(slots=True)
-class Question:
+class PendingRequest:
     """A request that waits for its answer."""
 
     done: trio.Event
@@ -105,17 +106,17 @@ class Connection:
         self._loop = trio.lowlevel.current_trio_token()
         self._session = session
         self._genesis = genesis
-        self._requests = count(1)
-        self._questions: dict[int, Question] = {}
+        self._request_ids = count(1)
+        self._pending_requests: dict[int, PendingRequest] = {}
         self._is_lost = False
-        self._over = trio.Event()
+        self._session_ended = trio.Event()
         """Set when the session has ended and all waiting calls have been notified."""
-        self._opening: Callable[[], Awaitable[Session]] | None = None
+        self._session_factory: Callable[[], Awaitable[Session]] | None = None
         """Opens a new session; None if reconnecting is impossible."""
         self._nursery: trio.Nursery | None = None
-        self._renewing = trio.Lock()
-        self._is_resting = False
-        self._submitted_in: Session | None = None
+        self._reconnect_lock = trio.Lock()
+        self._is_suspended = False
+        self._submission_session: Session | None = None
         """The session in which transactions were last submitted; None after ``reconnect`` has replaced it.
 
         Only the node of that session reports their outcomes.
@@ -127,18 +128,18 @@ class Connection:
         self._task_scopes: set[trio.CancelScope] = set()
         self.seen_height = 0
         """The greatest final height that any node has shown this client."""
-        self._preferred: Place | None = None
+        self._preferred_endpoint: Endpoint | None = None
         """The node to try first for the next session."""
-        self.unreachable = ""
+        self.unreachable_reason = ""
         """Why the last search for a node failed."""
-        self._trouble: Callable[[], str] = lambda: ""
-        self._local: LocalEnd | None = None
-        self._beside: list[Connection] = []
+        self._describe_faults: Callable[[], str] = lambda: ""
+        self._local_end: LocalIdentity | None = None
+        self._secondary_connections: list[Connection] = []
         """Other sessions that end with this client."""
-        self.places: Callable[[], Sequence[Place]] = lambda: ()
+        self.endpoints: Callable[[], Sequence[Endpoint]] = lambda: ()
         """Returns the current addresses of alternative nodes."""
-        self._has_places = False
-        """Whether ``connect`` was given ``places``, and not just one address."""
+        self._has_endpoints = False
+        """Whether ``connect`` was given ``endpoints``, and not just one address."""
         self.before_submit: Callable[[], Awaitable[None]] | None = None
         """Called before each submission, so that the client can leave a node that accepts none."""
         self.is_closed = False
@@ -156,7 +157,7 @@ class Connection:
         *,
         name: str = "client",
         node_key: bytes | None = None,
-        places: Callable[[], Sequence[Place]] | None = None,
+        places: Callable[[], Sequence[Endpoint]] | None = None,
         trouble: Callable[[], str] = lambda: "",
     ) -> AsyncIterator[Self]:
         """Open a session with the node at an address. ``node_key`` pins the node's key.
@@ -169,24 +170,24 @@ class Connection:
         groups.
         """
         require_trio()
-        if len(name.encode()) > _MOST_NAME_BYTES:  # it is told by the account of who is called so
-            name = account_named(name).hex()
+        if len(name.encode()) > _MAX_NAME_BYTES:  # it is told by the account of who is called so
+            name = genesis_account_id(name).hex()
         keypair.unlock()  # A handshake has no time for a prompt.
-        local, first = LocalEnd(genesis.hash, keypair, CLIENT, name), Place(host, port, node_key)
-        client = cls(await _session_at(first, genesis, local), genesis)
+        local, first = LocalIdentity(genesis.hash, keypair, CLIENT, name), Endpoint(host, port, node_key)
+        client = cls(await _open_session(first, genesis, local), genesis)
 
-        async def open_again() -> Session:
+        async def reopen_session() -> Session:
             failure: P2PLedgerError | None = None
-            preferred, client._preferred = client._preferred, None
-            for place in (*([preferred] if preferred else []), *client.places()):
+            preferred, client._preferred_endpoint = client._preferred_endpoint, None
+            for place in (*([preferred] if preferred else []), *client.endpoints()):
                 try:
-                    return await _session_at(place, genesis, client._local or local)
+                    return await _open_session(place, genesis, client._local_end or local)
                 except (CannotConnect, NodeRefused) as error:
                     failure = error
             raise failure or CannotConnect("no node is running")
 
-        client._opening, client._trouble, client._local = open_again, trouble, local
-        client.places, client._has_places = places or (lambda: (first,)), places is not None
+        client._session_factory, client._describe_faults, client._local_end = reopen_session, trouble, local
+        client.endpoints, client._has_endpoints = places or (lambda: (first,)), places is not None
         failure: BaseException | None = None
         async with trio.open_nursery() as nursery:
             client._nursery = nursery
@@ -203,18 +204,18 @@ class Connection:
         """Close the client before its ``async with`` block or its cluster ends. Closing twice is harmless."""
         self.check_loop()
         self._shut_down()
-        for connection in (self, *self._beside):
-            await connection._over.wait()
+        for connection in (self, *self._secondary_connections):
+            await connection._session_ended.wait()
 
     async def wait_closed(self) -> None:
         """Wait until the client is closed. A lost session does not close it."""
         await self._closed.wait()
 
     def _shut_down(self) -> None:
-        self._opening, self.is_closed = None, True
+        self._session_factory, self.is_closed = None, True
         self._closed.set()
-        for connection in (self, *self._beside):
-            connection.hang_up()
+        for connection in (self, *self._secondary_connections):
+            connection.disconnect()
         for scope in self._task_scopes:
             scope.cancel()
         self._close()
@@ -224,52 +225,57 @@ class Connection:
 
         Streams that have ended stay closed. Raises ConnectionLost if the client is closed.
         """
-        await _repeat(self.try_reconnect)
+        await _retry_until_success(self.try_reconnect)
 
     async def try_reconnect(self) -> bool:
         """Like ``reconnect``, but ask each node only once. Return whether there is a session."""
-        has_session = await self._renew()
-        if has_session and self._submitted_in is not self._session:
-            self._submitted_in = None
+        has_session = await self._renew_session()
+        if has_session and self._submission_session is not self._session:
+            self._submission_session = None
         return has_session
 
-    async def _renew(self) -> bool:
+    async def _renew_session(self) -> bool:
         """Replace a lost session for a read, trying each node once. ``wait_settled`` still reports the loss later."""
         self.check_loop()
-        async with self._renewing:
-            if self._session.ending is not None:
-                await self._over.wait()
+        async with self._reconnect_lock:
+            if self._session.close_reason is not None:
+                await self._session_ended.wait()
             if self._is_lost:
-                if self._opening is None or self._nursery is None:
-                    raise self.lost()
+                if self._session_factory is None or self._nursery is None:
+                    raise self.connection_lost_error()
                 try:
-                    session = await self._opening()
+                    session = await self._session_factory()
                 except (CannotConnect, NodeRefused) as error:
-                    self.unreachable = str(error)
+                    self.unreachable_reason = str(error)
                     return False
                 self._require_open(session)
-                self._session, self._is_lost, self._over, self.unreachable = session, False, trio.Event(), ""
+                self._session, self._is_lost, self._session_ended, self.unreachable_reason = (
+                    session,
+                    False,
+                    trio.Event(),
+                    "",
+                )
                 self._nursery.start_soon(self._run)
-            self._is_resting = False
+            self._is_suspended = False
             return True
 
-    async def move(self, places: Callable[[], Sequence[Place]], keypair: Keypair) -> None:
+    async def switch_endpoints(self, places: Callable[[], Sequence[Endpoint]], keypair: Keypair) -> None:
         """End the session, and connect to one of ``places`` using ``keypair``. It waits like ``reconnect``."""
-        assert self._local is not None
+        assert self._local_end is not None
         keypair.unlock()
-        self.places, self._local = places, replace(self._local, keypair=keypair)
-        self.hang_up()
+        self.endpoints, self._local_end = places, replace(self._local_end, keypair=keypair)
+        self.disconnect()
         await self.reconnect()
 
-    def rest(self) -> None:
+    def suspend_session(self) -> None:
         """End the session because the nodes are about to close briefly. The next call opens a new session."""
-        self._is_resting = True
-        self.hang_up()
+        self._is_suspended = True
+        self.disconnect()
 
-    async def _wake(self) -> None:
-        if self._is_resting:
-            with trio.move_on_after(_WAKE_S):  # Then the call fails, as it does where a session is lost.
-                await _repeat(self._renew)
+    async def _resume_session(self) -> None:
+        if self._is_suspended:
+            with trio.move_on_after(_RESUME_TIMEOUT_S):  # Then the call fails, as it does where a session is lost.
+                await _retry_until_success(self._renew_session)
 
     def check_loop(self) -> None:
         """Raise InvalidInput ``wrong_loop`` outside the session's Trio run, where a waiting task would never wake."""
@@ -295,32 +301,32 @@ class Connection:
         self._nursery.start_soon(run)
         return True
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         """End the session. ``reconnect`` opens a new one."""
         self._session.end("closed", "the client hangs up")
 
-    def hang_up_soon(self) -> None:
-        """Like ``hang_up``, from any thread or from a finaliser."""
+    def disconnect_soon(self) -> None:
+        """Like ``disconnect``, from any thread or from a finaliser."""
         with suppress(trio.RunFinishedError):
-            self._loop.run_sync_soon(self.hang_up)
+            self._loop.run_sync_soon(self.disconnect)
 
-    async def go_back(self, height: int) -> None:
+    async def roll_back(self, height: int) -> None:
         """Reset the client after the network was restored to this height, abandoning its pending transactions."""
         self.times_restored += 1
-        self._submitted_in = None
+        self._submission_session = None
         self.seen_height = min(self.seen_height, height)
 
-    async def beside(self, kind: type[_ConnectionT], place: Place) -> _ConnectionT:
+    async def open_secondary(self, kind: type[_ConnectionT], place: Endpoint) -> _ConnectionT:
         """Open a second session with the same identity, which ends with this client.
 
         Raises CannotConnect, NodeRefused, or ConnectionLost if the client is closed.
         """
-        if self._local is None or self._nursery is None:
-            raise self.lost()
-        session = await _session_at(place, self._genesis, self._local)
+        if self._local_end is None or self._nursery is None:
+            raise self.connection_lost_error()
+        session = await _open_session(place, self._genesis, self._local_end)
         self._require_open(session)
         other = kind(session, self._genesis)
-        self._beside = [one for one in self._beside if not one._is_lost] + [other]
+        self._secondary_connections = [one for one in self._secondary_connections if not one._is_lost] + [other]
         other.seen_height = self.seen_height
         self._nursery.start_soon(other._run)
         return other
@@ -329,12 +335,12 @@ class Connection:
         """Drop a new session if the client was closed during its handshake."""
         if self.is_closed:
             new.close()
-            raise self.lost()
+            raise self.connection_lost_error()
 
     @property
-    def why_late(self) -> str:
+    def delay_reason(self) -> str:
         """Return the known reason why transactions are not becoming final, or ""."""
-        return " | ".join(filter(None, (self.unreachable, self._trouble())))
+        return " | ".join(filter(None, (self.unreachable_reason, self._describe_faults())))
 
     @property
     def genesis(self) -> Genesis:
@@ -350,19 +356,19 @@ class Connection:
     def counters(self) -> Counters:
         return self._session.counters
 
-    def lost(self) -> ConnectionLost:
+    def connection_lost_error(self) -> ConnectionLost:
         """Return the error that describes how the session ended."""
-        return loss_of(self._session)
+        return session_end_error(self._session)
 
-    def _broken(self, sentence: str) -> PeerFault:
-        self._session.end("malformed", sentence)
-        return PeerFault(sentence, where=self._session.address, code="malformed")
+    def _protocol_error(self, message: str) -> PeerFault:
+        self._session.end("malformed", message)
+        return PeerFault(message, where=self._session.address, code="malformed")
 
-    def _ask(self, kind: type[Submit] | type[Query], *values: Any) -> Question:
+    def _send_request(self, kind: type[Submit] | type[Query], *values: Any) -> PendingRequest:
         self.check_loop()
         if self._is_lost:
-            raise self.lost()
-        request = next(self._requests)
+            raise self.connection_lost_error()
+        request = next(self._request_ids)
         try:
             payload = kind(request, *values).encode()
             if kind is Query:
@@ -372,37 +378,37 @@ class Connection:
             code = "bad_arguments" if isinstance(error, TypeError) else "too_large"
             raise InvalidInput("the request cannot be encoded as one message", why=str(error), code=code) from None
         if not is_queued:
-            raise self.lost()
-        question = self._questions[request] = Question(trio.Event())
+            raise self.connection_lost_error()
+        question = self._pending_requests[request] = PendingRequest(trio.Event())
         return question
 
-    async def _answer(self, question: Question) -> Submitted | Answer | MarkedAnswer:
-        await question.done.wait()
-        if question.answer is None:
-            raise self.lost()
-        return question.answer
+    async def _wait_for_response(self, request: PendingRequest) -> Submitted | Answer | MarkedAnswer:
+        await request.done.wait()
+        if request.answer is None:
+            raise self.connection_lost_error()
+        return request.answer
 
-    def _hear(self, message: Message) -> bool:
+    def _handle_notification(self, message: Message) -> bool:
         """Handle a message that is not an answer to a request. Return whether it is valid for a client to receive."""
         return False
 
     def _close(self) -> None:
         """Release a subclass's resources when the client is closed. The base class has none."""
 
-    def _end(self) -> None:
+    def _end_session(self) -> None:
         """End the session, and wake all waiting calls."""
         self._is_lost = True
         self.times_lost += 1
-        for question in self._questions.values():
+        for question in self._pending_requests.values():
             question.done.set()
-        self._questions.clear()
-        self._over.set()
+        self._pending_requests.clear()
+        self._session_ended.set()
 
     async def _run(self) -> None:
         try:
             await self._session.run(self._receive)
         finally:
-            self._end()
+            self._end_session()
 
     async def _receive(self, payloads: list[bytes]) -> None:
         for payload in payloads:
@@ -412,16 +418,16 @@ class Connection:
                 self._session.end(fault.code, str(fault))
                 return
             if isinstance(message, Submitted | Answer | MarkedAnswer):
-                question = self._questions.pop(message.request, None)
+                question = self._pending_requests.pop(message.request, None)
                 if question is not None:  # Else the node answers what nobody asked.
                     question.answer = message
                     question.done.set()
-            elif not self._hear(message):
+            elif not self._handle_notification(message):
                 self._session.end("malformed", f"a node sent {type(message).__name__} to a client")
                 return
 
 
-async def _repeat(attempt: Callable[[], Awaitable[bool]]) -> None:
+async def _retry_until_success(attempt: Callable[[], Awaitable[bool]]) -> None:
     """Repeat an attempt until it succeeds, with growing pauses."""
     pause_s = _BACKOFF_S.first
     while not await attempt():
@@ -429,13 +435,13 @@ async def _repeat(attempt: Callable[[], Awaitable[bool]]) -> None:
         pause_s = _BACKOFF_S.after(pause_s)
 
 
-def loss_of(session: Session) -> ConnectionLost:
+def session_end_error(session: Session) -> ConnectionLost:
     """Return the error that describes how a session ended."""
-    what, why = f"the session with node {session.identity.name} ended", session.ending
+    what, why = f"the session with node {session.identity.name} ended", session.close_reason
     return ConnectionLost(what, where=session.address, why="" if why is None else why.sentence, hint="Connect again")
 
 
-async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Session:
+async def _open_session(endpoint: Endpoint, genesis: Genesis, local: LocalIdentity) -> Session:
     """Open a session. Raises CannotConnect if no node answers, or NodeRefused if either side rejects the other."""
     validators = {seat.key for seat in genesis.validator_set.members} | {stake.key for stake in genesis.stakes}
     validators |= {seat.key for restart in genesis.restarts for seat in restart.validators.members}
@@ -444,20 +450,23 @@ async def _session_at(place: Place, genesis: Genesis, local: LocalEnd) -> Sessio
     def admit(identity: Identity) -> tuple[str, str] | None:
         # In a public network any node will do; under simplex validators may have changed since the genesis, and
         # who wants one in particular names it.
-        known = identity.node_key in validators or is_open or place.node_key == identity.node_key
+        known = identity.node_key in validators or is_open or endpoint.node_key == identity.node_key
         return None if known else ("unknown_node", "the node at this address is not a validator of the genesis")
 
-    if place.keypair is not None:
+    if endpoint.keypair is not None:
         try:
-            place.keypair.unlock()  # A handshake has no time for a prompt.
+            endpoint.keypair.unlock()  # A handshake has no time for a prompt.
         except P2PLedgerError as error:
             raise CannotConnect(error.what, where=error.where, why=error.why, hint=error.hint) from None
-        local = replace(local, keypair=place.keypair)
-    raw = await connect((place.host, place.port))
+        local = replace(local, keypair=endpoint.keypair)
+    raw = await connect((endpoint.host, endpoint.port))
     try:
         return await open_session(
-            raw, local, NodeCertificate.fresh(), is_server=False, admit=admit, expected_key=place.node_key
+            raw, local, NodeCertificate.fresh(), is_server=False, admit=admit, expected_key=endpoint.node_key
         )
     except (Refused, PeerFault) as error:
-        hint = _HINTS.get(error.code, "")
-        raise NodeRefused(error.what, where=f"{place.host}:{place.port}", hint=hint, code=error.code) from None
+        hint = _REFUSAL_HINTS.get(error.code, "")
+        raise NodeRefused(error.what, where=f"{endpoint.host}:{endpoint.port}", hint=hint, code=error.code) from None
+
+
+add_released_names(__name__)

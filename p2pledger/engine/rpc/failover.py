@@ -5,8 +5,8 @@ has been silent for some seconds. It asks the other nodes over sessions of their
 that is current, so it keeps its session when the whole network lacks a quorum. An answer from below a height that the
 client has already seen counts as stale.
 
-A read whose session is lost tries each known node once, and is repeated there. Use ``answered`` for calls that must
-also survive a restart of their only node.
+A read whose session is lost tries each known node once, and is repeated there. Use ``read_with_retry`` for calls that
+must also survive a restart of their only node.
 """
 
 from __future__ import annotations
@@ -18,44 +18,47 @@ from typing import Any, Final, TypeAlias, TypeVar
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.background import background_tasks
-from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Place, Question, TimedOut
-from p2pledger.engine.rpc.staleness import accept, is_allowed
+from p2pledger.engine.rpc.connection import Connection, ConnectionLost, Endpoint, PendingRequest, TimedOut
+from p2pledger.engine.rpc.staleness import accept_stale, is_stale_allowed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, Submitted
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.responses.freshness import OF_THE_PRESENT, Staleness
+from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES, Staleness
 
-PATIENCE_S: Final = 6.0
+FAILOVER_TIMEOUT_S: Final = 6.0
 """How long a read searches for a current node."""
-SILENCE_S: Final = 3.0
+SILENCE_TIMEOUT_S: Final = 3.0
 """How long a node may leave a request unanswered before the client suspects that it hangs.
 
 It is longer than a node itself waits for a quorum's confirmation.
 """
-_LAG_S: Final = 1.0
+_MAX_LAG_S: Final = 1.0
 """How long an up-to-date node is given to reach a height that the client has already seen at another node."""
-_SEARCH_S: Final = 5.0
+_SEARCH_TIMEOUT_S: Final = 5.0
 _STAGGER_S: Final = 0.1
 """The delay between dialling one node and the next, in a search for an up-to-date node."""
 _SEARCH_PAUSE_S: Final = 1.0
 _STALE_BACKOFF_S: Final = Backoff(0.01, 0.25)
 _RECONNECT_BACKOFF_S: Final = Backoff(0.02, _SEARCH_PAUSE_S)
-_LEARN_EVERY_S: Final = 60.0
-_MAX_LOSSES: Final = 3
+_DISCOVERY_INTERVAL_S: Final = 60.0
+_MAX_SESSION_LOSSES: Final = 3
 """The maximum number of reconnections for one read, since a node may accept each session and then drop it."""
 _T = TypeVar("_T")
 _Answer: TypeAlias = Answer | MarkedAnswer
-_HEIGHT_FIRST: Final = frozenset({"holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"})
+_QUERIES_WITH_LEADING_HEIGHT: Final = frozenset(
+    {"holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"}
+)
 """Queries whose result begins with the node's final height."""
 
 
 @dataclass(frozen=True, slots=True)
-class NodeStanding:
+class NodeFreshness:
     """A node's final height, its staleness report if it is not up to date, and whether it takes submissions."""
 
     height: int
@@ -68,201 +71,205 @@ class Failover(Connection):
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
-        self.learn_places: Callable[[Failover], Awaitable[None]] | None = None
-        """A callback that asks a node for the addresses of the others, and adds them to ``places``."""
-        self._learn_due_s = trio.current_time() + _LEARN_EVERY_S
-        self._searching = trio.Lock()
+        self.discover_endpoints: Callable[[Failover], Awaitable[None]] | None = None
+        """A callback that asks a node for the addresses of the others, and adds them to ``endpoints``."""
+        self._discovery_due_s = trio.current_time() + _DISCOVERY_INTERVAL_S
+        self._search_lock = trio.Lock()
         self._search_due_s = -inf
-        self._moves = 0
-        self._unmarked: tuple[Session, int] = session, 0
+        self._failover_count = 0
+        self._legacy_session_height: tuple[Session, int] = session, 0
         """A session of wire version 1, whose answers cannot be marked as stale, and its node's last reported height."""
 
-    async def ask_node(self, kind: str, *arguments: Value) -> _Answer:
+    async def query_connected_node(self, kind: str, *arguments: Value) -> _Answer:
         """Return the answer of this client's node, current or not. The client stays with the node."""
-        await self._wake()
-        return self._checked(await self._answer(self._ask(Query, kind, arguments)))
+        await self._resume_session()
+        return self._validate_answer(await self._wait_for_response(self._send_request(Query, kind, arguments)))
 
-    async def standing(self) -> NodeStanding:
+    async def standing(self) -> NodeFreshness:
         """Ask this client's node whether it is current. A node of an earlier release always counts as current."""
-        await self._wake()
+        await self._resume_session()
         name = self.node.name
         if self.node.wire_version == 1:
-            return NodeStanding(await self._status_height(), None, True)
-        answer = await self.ask_node("current")
+            return NodeFreshness(await self._status_height(), None, True)
+        answer = await self.query_connected_node("current")
         if not isinstance(answer, MarkedAnswer):
-            raise self._broken("the node's answer does not say whether the node is up to date")
-        return NodeStanding(answer.height, _mark_of(name, answer), answer.result[1:2] == (True,))
+            raise self._protocol_error("the node's answer does not say whether the node is up to date")
+        return NodeFreshness(answer.height, _staleness_of(name, answer), answer.result[1:2] == (True,))
 
     async def _status_height(self) -> int:
-        match (await self.ask_node("status")).result:
+        match (await self.query_connected_node("status")).result:
             case (_, int(height), *_):
                 return height
-        raise self._broken("the node's status has no height")
+        raise self._protocol_error("the node's status has no height")
 
-    def _checked(self, answer: Submitted | _Answer) -> _Answer:
+    def _validate_answer(self, answer: Submitted | _Answer) -> _Answer:
         if not isinstance(answer, Answer | MarkedAnswer):
-            raise self._broken("the node replied to a query with a message that is not an answer")
+            raise self._protocol_error("the node replied to a query with a message that is not an answer")
         return answer
 
     async def _read(self, kind: str, arguments: tuple[Value, ...]) -> _Answer:
         """Return the answer of a current node. Raises ``StaleAnswer`` outside of ``allow_stale`` if there is none."""
         began_s, pause_s, losses = trio.current_time(), _STALE_BACKOFF_S.first, 0
         while True:
-            moves, seen = self._moves, self.seen_height
+            moves, seen = self._failover_count, self.seen_height
             try:
                 answer, mark = await self._read_once(kind, arguments, seen)
             except ConnectionLost:
                 if self.is_closed:
                     raise
-                if moves == self._moves:
+                if moves == self._failover_count:
                     losses += 1
-                    if losses > _MAX_LOSSES or not (self._has_places or self._others()):
+                    if losses > _MAX_SESSION_LOSSES or not (self._has_endpoints or self._other_endpoints()):
                         raise
-                    if not await self._renew():
+                    if not await self._renew_session():
                         raise
                 continue
             if mark is None:
                 return answer
             waited_s = trio.current_time() - began_s
-            is_lagging = mark.height < seen and not getattr(answer, "stale", "") and waited_s < _LAG_S
+            is_lagging = mark.height < seen and not getattr(answer, "stale", "") and waited_s < _MAX_LAG_S
             if not is_lagging:
-                if waited_s < 2 * PATIENCE_S and await self._move_on(moves):
+                if waited_s < 2 * FAILOVER_TIMEOUT_S and await self._fail_over(moves):
                     continue
-                if is_allowed() or waited_s >= PATIENCE_S:
-                    accept(mark)
+                if is_stale_allowed() or waited_s >= FAILOVER_TIMEOUT_S:
+                    accept_stale(mark)
                     return answer
             await trio.sleep(pause_s)
             pause_s = _STALE_BACKOFF_S.after(pause_s)
 
     async def _read_once(self, kind: str, arguments: tuple[Value, ...], seen: int) -> tuple[_Answer, Staleness | None]:
-        await self._wake()
-        session, is_present = self._session, kind in OF_THE_PRESENT
-        height = self._unmarked[1] if self._unmarked[0] is session else 0
+        await self._resume_session()
+        session, is_present = self._session, kind in CURRENT_STATE_QUERIES
+        height = self._legacy_session_height[1] if self._legacy_session_height[0] is session else 0
         if is_present and session.identity.wire_version == 1 and (height < seen or kind == "current"):
             height = await self._status_height()
         if kind == "current" and session.identity.wire_version == 1:
             answer: _Answer = Answer(0, "", (height, True))
         else:
-            answer = self._checked(await self._watched(self._ask(Query, kind, arguments)))
+            answer = self._validate_answer(await self._wait_with_watchdog(self._send_request(Query, kind, arguments)))
         if not is_present or answer.code == "unknown_query":  # An earlier release marks only the queries that it has.
             return answer, None
         mark = None
         if isinstance(answer, MarkedAnswer):
-            height, mark = answer.height, _mark_of(session.identity.name, answer)
+            height, mark = answer.height, _staleness_of(session.identity.name, answer)
         else:
-            if kind in _HEIGHT_FIRST and answer.result and type(answer.result[0]) is int:
+            if kind in _QUERIES_WITH_LEADING_HEIGHT and answer.result and type(answer.result[0]) is int:
                 height = answer.result[0]
-            self._unmarked = session, height
+            self._legacy_session_height = session, height
         self.seen_height = max(self.seen_height, height)
-        if self.learn_places is not None and trio.current_time() >= self._learn_due_s and self._nursery is not None:
-            self._learn_due_s = trio.current_time() + _LEARN_EVERY_S
-            self._nursery.start_soon(self._learn_from, self)
+        if (
+            self.discover_endpoints is not None
+            and trio.current_time() >= self._discovery_due_s
+            and self._nursery is not None
+        ):
+            self._discovery_due_s = trio.current_time() + _DISCOVERY_INTERVAL_S
+            self._nursery.start_soon(self._discover_endpoints_from, self)
         return answer, mark or (Staleness(session.identity.name, "behind", height) if height < seen else None)
 
-    async def _watched(self, question: Question) -> Submitted | _Answer:
+    async def _wait_with_watchdog(self, request: PendingRequest) -> Submitted | _Answer:
         """Wait for an answer. Raises ConnectionLost if the session ends, or the client leaves a hanging node."""
-        while not question.done.is_set():
-            await self._wait_or_move(question.done.wait)
-        if question.answer is None:
-            raise self.lost()
-        return question.answer
+        while not request.done.is_set():
+            await self._wait_or_fail_over(request.done.wait)
+        if request.answer is None:
+            raise self.connection_lost_error()
+        return request.answer
 
-    async def _wait_or_move(
-        self, wait: Callable[[], Awaitable[Any]], *, to_submit: bool = False, within_s: float = inf
+    async def _wait_or_fail_over(
+        self, wait: Callable[[], Awaitable[Any]], *, to_submit: bool = False, timeout_s: float = inf
     ) -> None:
-        """Run ``wait`` for at most ``within_s``. Meanwhile, move away from a node that hangs or is not current."""
-        with trio.move_on_after(SILENCE_S):
+        """Run ``wait`` for at most ``timeout_s``. Meanwhile, move away from a node that hangs or is not current."""
+        with trio.move_on_after(SILENCE_TIMEOUT_S):
             await wait()
             return
 
-        async def watch() -> None:
+        async def monitor_node() -> None:
             while True:
-                await self.leave_if_unfit(to_submit=to_submit)
-                await trio.sleep(SILENCE_S)
+                await self.fail_over_if_needed(to_submit=to_submit)
+                await trio.sleep(SILENCE_TIMEOUT_S)
 
-        with trio.move_on_after(max(0, within_s - SILENCE_S)):
+        with trio.move_on_after(max(0, timeout_s - SILENCE_TIMEOUT_S)):
             async with background_tasks() as nursery:
-                nursery.start_soon(watch)
+                nursery.start_soon(monitor_node)
                 await wait()
 
-    async def leave_if_unfit(self, *, to_submit: bool = False) -> None:
+    async def fail_over_if_needed(self, *, to_submit: bool = False) -> None:
         """Move to another node unless this one is current and, with ``to_submit``, takes submissions."""
-        moves = self._moves
-        if self.learn_places is None and not self._others():
+        moves = self._failover_count
+        if self.discover_endpoints is None and not self._other_endpoints():
             return
-        with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
-            if _is_fit(await self.standing(), to_submit):
+        with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
+            if _is_usable(await self.standing(), to_submit):
                 return
-        await self._move_on(moves, to_submit=to_submit)
+        await self._fail_over(moves, to_submit=to_submit)
 
-    async def _move_on(self, moves: int, *, to_submit: bool = False) -> bool:
+    async def _fail_over(self, moves: int, *, to_submit: bool = False) -> bool:
         """Move the client to an up-to-date node. Return False if none is found.
 
         ``moves`` is the client's count of moves as the caller last saw it. If another task has moved the client since,
         this does nothing and returns True.
         """
-        async with self._searching:
-            if moves != self._moves:
+        async with self._search_lock:
+            if moves != self._failover_count:
                 return True
-            if self._opening is None or trio.current_time() < self._search_due_s:
+            if self._session_factory is None or trio.current_time() < self._search_due_s:
                 return False
-            place = await self._search(to_submit)
+            place = await self._find_usable_node(to_submit)
             if place is None:
                 self._search_due_s = trio.current_time() + _SEARCH_PAUSE_S
                 return False
-            self._moves, self._preferred, self._learn_due_s = moves + 1, place, -inf
-            self.rest()
+            self._failover_count, self._preferred_endpoint, self._discovery_due_s = moves + 1, place, -inf
+            self.suspend_session()
             return True
 
-    def _others(self) -> list[Place]:
-        places = self.places()
+    def _other_endpoints(self) -> list[Endpoint]:
+        places = self.endpoints()
         if len(places) == 1 and places[0].node_key is None:  # The address at which the client began.
             return []
         return [place for place in places if place.node_key != self.node.node_key]
 
-    async def _search(self, to_submit: bool) -> Place | None:
+    async def _find_usable_node(self, to_submit: bool) -> Endpoint | None:
         """Return the first other node that is suitable. Unsuitable ones are asked for further addresses."""
-        found: list[Place] = []
-        asked: set[Place] = set()
+        found: list[Endpoint] = []
+        asked: set[Endpoint] = set()
 
-        def ask_others() -> None:
-            for number, place in enumerate([place for place in self._others() if place not in asked]):
+        def probe_others() -> None:
+            for number, place in enumerate([place for place in self._other_endpoints() if place not in asked]):
                 asked.add(place)
-                nursery.start_soon(ask, place, number * _STAGGER_S)
+                nursery.start_soon(probe_endpoint, place, number * _STAGGER_S)
 
-        async def learn_from(node: Failover) -> None:
-            with trio.move_on_after(SILENCE_S):
-                await self._learn_from(node)
-            ask_others()
+        async def discover_and_probe(node: Failover) -> None:
+            with trio.move_on_after(SILENCE_TIMEOUT_S):
+                await self._discover_endpoints_from(node)
+            probe_others()
 
-        async def ask(place: Place, delay_s: float) -> None:
+        async def probe_endpoint(endpoint: Endpoint, delay_s: float) -> None:
             await trio.sleep(delay_s)
             with suppress(P2PLedgerError):
-                other = await self.beside(Failover, place)
+                other = await self.open_secondary(Failover, endpoint)
                 try:
                     standing = await other.standing()
                     # A node of an earlier release does not say whether it is current, so it must not be behind.
                     is_level = other.node.wire_version > 1 or standing.height >= self.seen_height
-                    if _is_fit(standing, to_submit) and is_level and other.node.node_key != self.node.node_key:
-                        found.append(place)
+                    if _is_usable(standing, to_submit) and is_level and other.node.node_key != self.node.node_key:
+                        found.append(endpoint)
                         nursery.cancel_scope.cancel()
-                    await learn_from(other)
+                    await discover_and_probe(other)
                 finally:
-                    other.hang_up()
+                    other.disconnect()
 
-        with trio.move_on_after(_SEARCH_S):
+        with trio.move_on_after(_SEARCH_TIMEOUT_S):
             async with trio.open_nursery() as nursery:
-                ask_others()
-                await learn_from(self)
+                probe_others()
+                await discover_and_probe(self)
         return found[0] if found else None
 
-    async def _learn_from(self, node: Failover) -> None:
-        if self.learn_places is not None and not node._is_lost:
+    async def _discover_endpoints_from(self, node: Failover) -> None:
+        if self.discover_endpoints is not None and not node._is_lost:
             with suppress(P2PLedgerError):
-                await self.learn_places(node)
+                await self.discover_endpoints(node)
 
 
-async def answered(
+async def read_with_retry(
     clients: Sequence[Connection], ask: Callable[[], Awaitable[_T]], timeout_s: float = 60.0, *, has_sent: bool = False
 ) -> _T:
     """Return the result of ``ask``, which must only read. After a lost session it waits for a node and asks again.
@@ -277,16 +284,19 @@ async def answered(
             try:
                 return await ask()
             except ConnectionLost:
-                if not all([await client._renew() for client in clients]):
+                if not all([await client._renew_session() for client in clients]):
                     await trio.sleep(pause_s := _RECONNECT_BACKOFF_S.after(pause_s))
-    why = " | ".join(filter(None, (client.why_late for client in clients)))
+    why = " | ".join(filter(None, (client.delay_reason for client in clients)))
     hint = "The transaction is final: do not send it again" if has_sent else "Try again: nothing was sent"
     raise TimedOut(f"no node answered within {timeout_s:g} s", why=why, hint=hint)
 
 
-def _is_fit(standing: NodeStanding, to_submit: bool) -> bool:
-    return standing.mark is None and (standing.takes_submissions or not to_submit)
+def _is_usable(freshness: NodeFreshness, to_submit: bool) -> bool:
+    return freshness.mark is None and (freshness.takes_submissions or not to_submit)
 
 
-def _mark_of(name: str, answer: MarkedAnswer) -> Staleness | None:
+def _staleness_of(name: str, answer: MarkedAnswer) -> Staleness | None:
     return Staleness(name, answer.stale, answer.height, answer.age_ms or None) if answer.stale else None
+
+
+add_released_names(__name__)

@@ -7,72 +7,79 @@ from typing import Final, TypeVar
 
 import trio
 
-from p2pledger.engine.ledger.finality import Finality, Turn
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.finality import Finality, ValidatorSetProof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.rpc.connection import RequestFailed, TimedOut
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["ANSWER_S", "fetch_certified", "fetch_finality", "fetch_turns", "in_time"]
+__all__ = ["fetch_finality"]
 
 _T = TypeVar("_T")
 
-ANSWER_S: Final = 8.0
+RESPONSE_TIMEOUT_S: Final = 8.0
 """The timeout for one answer of a node."""
-_TURNS_S: Final = 5.0
+_VALIDATOR_PROOFS_TIMEOUT_S: Final = 5.0
 """How long a node is given to obtain a validator-set proof that it lacks."""
 _PAUSE_S: Final = 0.1
-_MOST_HEADERS: Final = 1_024
+_MAX_HEADERS: Final = 1_024
 """The most blocks after a height that are searched for a finalisation."""
-_HEADERS_AT_ONCE: Final = 16
+_HEADER_BATCH_SIZE: Final = 16
 """The number of headers that must arrive within the timeout of one answer."""
 
 
-async def in_time(answer: Awaitable[_T]) -> _T:
+async def await_with_timeout(answer: Awaitable[_T]) -> _T:
     """Limit the wait for an answer. Raises TimedOut if the node stays silent."""
-    with trio.move_on_after(ANSWER_S):
+    with trio.move_on_after(RESPONSE_TIMEOUT_S):
         return await answer
-    raise TimedOut(f"the node gave no answer in {ANSWER_S:g} s")
+    raise TimedOut(f"the node gave no answer in {RESPONSE_TIMEOUT_S:g} s")
 
 
-async def fetch_turns(
-    client: NodeQueries, chain: ValidatorChain, epoch: int, keep: Callable[[Turn], None] = lambda turn: None
+async def fetch_validator_proofs(
+    client: NodeQueries,
+    chain: ValidatorChain,
+    epoch: int,
+    keep: Callable[[ValidatorSetProof], None] = lambda turn: None,
 ) -> None:
     """Fetch and verify validator-set proofs until ``chain`` reaches ``epoch``. ``keep`` gets each verified proof."""
-    until_s = trio.current_time() + _TURNS_S
+    until_s = trio.current_time() + _VALIDATOR_PROOFS_TIMEOUT_S
     while chain.epoch < epoch:
         try:
-            answer = await in_time(client.turns(chain.epoch + 1))
+            answer = await await_with_timeout(client.turns(chain.epoch + 1))
         except RequestFailed as error:
             if error.code != "no_turns" or trio.current_time() > until_s:
                 raise
             await trio.sleep(_PAUSE_S)
             continue
-        for turn in map(Turn.decode, answer.turns[: epoch - chain.epoch]):
-            chain.add(turn)
+        for turn in map(ValidatorSetProof.decode, answer.turns[: epoch - chain.epoch]):
+            chain.add_proof(turn)
             keep(turn)
-        until_s = trio.current_time() + _TURNS_S
+        until_s = trio.current_time() + _VALIDATOR_PROOFS_TIMEOUT_S
 
 
 async def fetch_finality(
-    client: NodeQueries, chain: ValidatorChain, height: int, keep: Callable[[Turn], None] = lambda turn: None
+    client: NodeQueries,
+    chain: ValidatorChain,
+    height: int,
+    keep: Callable[[ValidatorSetProof], None] = lambda turn: None,
 ) -> Finality:
     """Fetch and verify the header at a height. Raises RequestFailed ``pruned``, ``unknown_height`` or ``no_turns``."""
-    headers, certificate, epoch = await fetch_certified(client, height)
-    await fetch_turns(client, chain, epoch, keep)
-    return chain.check(headers, certificate)
+    headers, certificate, epoch = await fetch_certified_headers(client, height)
+    await fetch_validator_proofs(client, chain, epoch, keep)
+    return chain.check_finality(headers, certificate)
 
 
-async def fetch_certified(client: NodeQueries, height: int) -> tuple[tuple[bytes, ...], bytes, int]:
+async def fetch_certified_headers(client: NodeQueries, height: int) -> tuple[tuple[bytes, ...], bytes, int]:
     """Fetch the headers from a height up to the first with a finalisation.
 
     Return them, the finalisation and its epoch, unverified.
     """
     headers: list[bytes] = []
 
-    async def climb() -> tuple[int, bytes] | None:
-        for _ in range(_HEADERS_AT_ONCE):
+    async def fetch_until_finalised() -> tuple[int, bytes] | None:
+        for _ in range(_HEADER_BATCH_SIZE):
             answer = await client.block(height + len(headers))
             header = Block.decode(answer.block).header
             if header.height != height + len(headers):
@@ -84,7 +91,10 @@ async def fetch_certified(client: NodeQueries, height: int) -> tuple[tuple[bytes
                 return header.epoch, answer.finalisation
         return None
 
-    while len(headers) < _MOST_HEADERS:
-        if found := await in_time(climb()):
+    while len(headers) < _MAX_HEADERS:
+        if found := await await_with_timeout(fetch_until_finalised()):
             return tuple(headers), found[1], found[0]
     raise RequestFailed(f"the node has no finality certificate above height {height}", code="no_certificate")
+
+
+add_released_names(__name__)

@@ -16,9 +16,9 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 
-HEALTHY: Final = ("voting", "following")
-SIGNER_AWAY: Final = "its signer is away"
-STATES: Final = (*HEALTHY, "waiting", "connecting", "catching_up", "observing", "stalled", "damaged")
+HEALTHY_STATES: Final = ("voting", "following")
+SIGNER_UNAVAILABLE: Final = "its signer is away"
+STATES: Final = (*HEALTHY_STATES, "waiting", "connecting", "catching_up", "observing", "stalled", "damaged")
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,4 +65,4 @@ class Health:
 
     @property
     def is_healthy(self) -> bool:
-        return self.state in HEALTHY
+        return self.state in HEALTHY_STATES

@@ -8,7 +8,7 @@ from typing import TypeVar
 import trio
 
 from p2pledger.engine.network.transport import Session
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.failover import Failover
 from p2pledger.primitives.chain.genesis import Genesis
@@ -45,9 +45,9 @@ class NodeQueries(Failover):
 
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
-        self._viewing = trio.Lock()
+        self._view_lock = trio.Lock()
 
-    @checked
+    @checks_arguments
     async def query(self, kind: str, *arguments: Value) -> tuple[Value, ...]:
         """Return the raw result of a query (docs/reference/protocol/queries.md).
 
@@ -56,63 +56,63 @@ class NodeQueries(Failover):
         self.check_loop()
         answer = await self._read(kind, arguments)
         if answer.code:
-            raise failure_of(kind, answer.code, answer.result)
+            raise request_error(kind, answer.code, answer.result)
         return answer.result
 
-    async def _reply(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
+    async def _query_and_decode(self, kind: type[_ReplyT], name: str, *arguments: Value) -> _ReplyT:
         """Send a query by name, and decode its answer as the given type."""
-        return reply_of(kind, name, await self.query(name, *arguments))
+        return decode_reply(kind, name, await self.query(name, *arguments))
 
     async def status(self) -> NodeStatus:
         """Return the connected node's status, even if that node is not up to date."""
-        return await self._reply(NodeStatus, "status")
+        return await self._query_and_decode(NodeStatus, "status")
 
     async def final_height(self) -> int:
         """Return the network's final height, as reported by an up-to-date node."""
-        return (await self._reply(CurrentAnswer, "current")).height
+        return (await self._query_and_decode(CurrentAnswer, "current")).height
 
-    @checked
+    @checks_arguments
     async def next_block(self, height: int) -> int:
         """Return the final height as soon as it is above ``height``, or else after two seconds.
 
         A node of an earlier release answers at once.
         """
-        return (await self._reply(CurrentAnswer, "current", height)).height
+        return (await self._query_and_decode(CurrentAnswer, "current", height)).height
 
-    @checked
+    @checks_arguments
     async def holdings(self, account: Account) -> HoldingsAnswer:
         """Return the holdings of an account, given by its 32-byte id."""
-        return await self._reply(HoldingsAnswer, "holdings", account)
+        return await self._query_and_decode(HoldingsAnswer, "holdings", account)
 
-    @checked
+    @checks_arguments
     async def holders(self, asset: AssetName, *, after: bytes = b"", limit: int = 1_000) -> HoldersAnswer:
         """Return a page of an asset's holders, ordered by account. ``after`` is the previous page's last account.
 
         ``asset`` is the asset's 16-byte id.
         """
-        return await self._reply(HoldersAnswer, "holders", asset, after, limit)
+        return await self._query_and_decode(HoldersAnswer, "holders", asset, after, limit)
 
-    @checked
+    @checks_arguments
     async def assets(self, *, after: bytes = b"", limit: int = 1_000) -> AssetsAnswer:
         """Return a page of assets, ordered by identifier. ``after`` is the previous page's last asset."""
-        return await self._reply(AssetsAnswer, "assets", after, limit)
+        return await self._query_and_decode(AssetsAnswer, "assets", after, limit)
 
-    @checked
+    @checks_arguments
     async def party(self, account: Account) -> PartyAnswer:
         """Return an account's signing policy and its registered party."""
-        return await self._reply(PartyAnswer, "party", account)
+        return await self._query_and_decode(PartyAnswer, "party", account)
 
-    @checked
+    @checks_arguments
     async def block(self, height: int) -> BlockAnswer:
         """Return the final block at a height."""
-        return await self._reply(BlockAnswer, "block", height)
+        return await self._query_and_decode(BlockAnswer, "block", height)
 
-    @checked
+    @checks_arguments
     async def batch(self, digest: Digest) -> bytes:
         """Return the signed batch with this digest."""
-        return (await self._reply(BatchAnswer, "batch", digest)).batch
+        return (await self._query_and_decode(BatchAnswer, "batch", digest)).batch
 
-    @checked
+    @checks_arguments
     async def transactions(
         self, height: int, identifiers: Sequence[Digest] = (), *, first: int = 0
     ) -> TransactionsAnswer:
@@ -121,83 +121,83 @@ class NodeQueries(Failover):
         ``first`` is the previous page's ``next``.
         """
         self.check_loop()
-        async with self._viewing:
-            return await self._reply(TransactionsAnswer, "transactions", height, first, tuple(identifiers))
+        async with self._view_lock:
+            return await self._query_and_decode(TransactionsAnswer, "transactions", height, first, tuple(identifiers))
 
-    @checked
+    @checks_arguments
     async def lookup(self, transactions: Sequence[tuple[int, Digest]]) -> LookupAnswer:
         """Return the stored receipts of up to 4,096 transactions, each given as (valid_until, id)."""
-        return await self._reply(LookupAnswer, "lookup", tuple(tuple(pair) for pair in transactions))
+        return await self._query_and_decode(LookupAnswer, "lookup", tuple(tuple(pair) for pair in transactions))
 
-    @checked
+    @checks_arguments
     async def simulate(self, transaction: bytes) -> SimulationAnswer:
         """Return the result that a signed transaction would have if it ran next. Nothing is changed."""
         self.check_loop()
-        async with self._viewing:
-            return await self._reply(SimulationAnswer, "simulate", transaction)
+        async with self._view_lock:
+            return await self._query_and_decode(SimulationAnswer, "simulate", transaction)
 
-    @checked
+    @checks_arguments
     async def row(self, table: int, key: bytes) -> RowAnswer:
         """Return a row of the newest certified state with its Merkle proof, or a proof that the row is absent."""
-        return await self._reply(RowAnswer, "row", int(table), key)
+        return await self._query_and_decode(RowAnswer, "row", int(table), key)
 
-    @checked
+    @checks_arguments
     async def rows(self, table: int, *, after: bytes = b"", limit: int = 1_000) -> RowsAnswer:
         """Return a page of a table's final rows in key order, without proof.
 
         ``after`` is the previous page's last key.
         """
-        return await self._reply(RowsAnswer, "rows", int(table), after, limit)
+        return await self._query_and_decode(RowsAnswer, "rows", int(table), after, limit)
 
-    @checked
+    @checks_arguments
     async def proofs(self, rows: Sequence[tuple[int, bytes]]) -> ProofsAnswer:
         """Return proofs of presence or absence for up to 64 rows (table, key), all in the newest certified state.
 
         A node of an earlier release proves up to 16.
         """
-        answer = await self._reply(ProofsAnswer, "proofs", tuple((int(table), key) for table, key in rows))
+        answer = await self._query_and_decode(ProofsAnswer, "proofs", tuple((int(table), key) for table, key in rows))
         if len(answer.proofs) != len(rows):
-            raise self._broken(f"a query for {len(rows)} proofs was answered with {len(answer.proofs)} proofs")
+            raise self._protocol_error(f"a query for {len(rows)} proofs was answered with {len(answer.proofs)} proofs")
         return answer
 
     async def head(self) -> HeadAnswer:
         """Return the head of the chain that the node follows, which may not be final yet."""
-        return await self._reply(HeadAnswer, "head")
+        return await self._query_and_decode(HeadAnswer, "head")
 
     async def forks(self) -> tuple[ForkLine, ...]:
         """Return the node's latest chain reorganisations, newest last."""
-        return tuple([reply_of(ForkLine, "forks", line) for line in await self.query("forks")])
+        return tuple([decode_reply(ForkLine, "forks", line) for line in await self.query("forks")])
 
     async def storage(self) -> StorageAnswer:
         """Return the height of the node's oldest block, and the snapshots that it offers."""
-        return await self._reply(StorageAnswer, "storage")
+        return await self._query_and_decode(StorageAnswer, "storage")
 
-    @checked
+    @checks_arguments
     async def turns(self, epoch: int) -> TurnsAnswer:
         """Return up to 64 validator-set proofs, from an epoch (2 or later) on. Raises RequestFailed ``no_turns``."""
-        return await self._reply(TurnsAnswer, "turns", epoch, 1)
+        return await self._query_and_decode(TurnsAnswer, "turns", epoch, 1)
 
-    @checked
+    @checks_arguments
     async def snapshot_chunk(self, height: int, cursor: int = 0) -> ChunkAnswer:
         """Return a chunk of the snapshot at a height. ``cursor`` comes from the previous answer."""
         self.check_loop()
-        async with self._viewing:
-            return await self._reply(ChunkAnswer, "snapshot", height, cursor)
+        async with self._view_lock:
+            return await self._query_and_decode(ChunkAnswer, "snapshot", height, cursor)
 
     async def index_port(self) -> int:
         """Return the port of the node's history index. Raises RequestFailed ``no_index`` or ``index_starting``."""
-        return (await self._reply(IndexAnswer, "index")).port
+        return (await self._query_and_decode(IndexAnswer, "index")).port
 
     async def supply(self) -> SupplyAnswer:
         """Return the issued, redeemed and held amounts of each asset, and any discrepancies."""
         self.check_loop()
-        async with self._viewing:
-            return await self._reply(SupplyAnswer, "supply")
+        async with self._view_lock:
+            return await self._query_and_decode(SupplyAnswer, "supply")
 
 
-def failure_of(kind: str, code: str, result: tuple[Value, ...]) -> RequestFailed:
+def request_error(kind: str, code: str, result: tuple[Value, ...]) -> RequestFailed:
     return RequestFailed(result[0] if result and type(result[0]) is str else f"query {kind} failed", code=code)
 
 
-def reply_of(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:
+def decode_reply(kind: type[_ReplyT], name: str, values: Value) -> _ReplyT:
     return kind.read(Fields(values, what=f"answer to {name}", count=len(kind.form)))

@@ -16,26 +16,28 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
+
 MIN_WINDOW: Final = 64
-_GROWTH: Final = 0.25
+_GROWTH_RATE: Final = 0.25
 _MAX_PAUSE_MS: Final = 5_000
 
 
 class SendWindow:
-    """Limits the transactions in flight, between ``enter`` and ``leave``. Senders enter in arrival order."""
+    """Limits the transactions in flight, between ``acquire`` and ``release``. Senders enter in arrival order."""
 
     def __init__(self, size: float = inf) -> None:
         self._size = size
         self._in_flight = 0
         self._closed_until_s = -inf
-        self._line = trio.Lock()
-        self._first_in_line = trio.lowlevel.ParkingLot()
+        self._queue_lock = trio.Lock()
+        self._first_waiter = trio.lowlevel.ParkingLot()
 
-    def share(self, limit: int) -> int:
+    def batch_size(self, limit: int) -> int:
         """Return how many transactions, up to ``limit``, one message should have."""
         return int(min(limit, self._size))
 
-    def room(self, limit: int) -> int:
+    def free_slots(self, limit: int) -> int:
         """Return how many transactions, up to ``limit``, may enter now."""
         if trio.current_time() < self._closed_until_s:
             return 0
@@ -43,24 +45,27 @@ class SendWindow:
 
     async def wait(self) -> None:
         """Wait until there is room. It is not a Trio checkpoint if there is room and no other task waits."""
-        if self._line.locked() or not self.room(1):
-            async with self._line:
-                while not self.room(1):
+        if self._queue_lock.locked() or not self.free_slots(1):
+            async with self._queue_lock:
+                while not self.free_slots(1):
                     if trio.current_time() < self._closed_until_s:
                         await trio.sleep_until(self._closed_until_s)
                     else:
-                        await self._first_in_line.park()
+                        await self._first_waiter.park()
 
-    def enter(self, count: int) -> None:
+    def acquire(self, count: int) -> None:
         """Count transactions that are being sent. One message may exceed the room."""
         self._in_flight += count
 
-    def leave(self, count: int, *, accepted: int = 0, refused: int = 0, pause_ms: int = 0) -> None:
+    def release(self, count: int, *, accepted: int = 0, refused: int = 0, pause_ms: int = 0) -> None:
         """Count transactions that were answered or abandoned."""
         if refused:
             self._size = max(MIN_WINDOW, min(self._size, self._in_flight) - refused)
             resume_s = trio.current_time() + min(pause_ms, _MAX_PAUSE_MS) / 1_000
             self._closed_until_s = max(self._closed_until_s, resume_s)
-        self._size += _GROWTH * accepted
+        self._size += _GROWTH_RATE * accepted
         self._in_flight -= count
-        self._first_in_line.unpark()
+        self._first_waiter.unpark()
+
+
+add_released_names(__name__)

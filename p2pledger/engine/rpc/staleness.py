@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import STALE, Staleness
 
 _MAX_MARKS: Final = 1_024
-_accepting: ContextVar[Callable[[Staleness], None] | None] = ContextVar("accepting", default=None)
+_stale_handler: ContextVar[Callable[[Staleness], None] | None] = ContextVar("accepting", default=None)
 
 
 class StaleAnswer(P2PLedgerError):
@@ -41,38 +41,38 @@ def allow_stale(on_mark: Callable[[Staleness], None] | None = None) -> Iterator[
     """
     marks: list[Staleness] = []
 
-    def note(mark: Staleness) -> None:
+    def record_staleness(mark: Staleness) -> None:
         marks.append(mark)
         del marks[:-_MAX_MARKS]
         if on_mark is not None:
             on_mark(mark)
 
-    token = _accepting.set(note)
+    token = _stale_handler.set(record_staleness)
     try:
         yield marks
     finally:
-        _accepting.reset(token)
+        _stale_handler.reset(token)
 
 
-def is_allowed() -> bool:
-    return _accepting.get() is not None
+def is_stale_allowed() -> bool:
+    return _stale_handler.get() is not None
 
 
-def accept(mark: Staleness) -> None:
+def accept_stale(mark: Staleness) -> None:
     """Report a stale answer to the enclosing ``allow_stale`` block. Raises ``StaleAnswer`` if there is none."""
-    note = _accepting.get()
+    note = _stale_handler.get()
     if note is None:
         raise StaleAnswer(mark)
     note(mark)
 
 
 @contextmanager
-def preparing() -> Iterator[None]:
+def allow_stale_while_preparing() -> Iterator[None]:
     """Allow stale reads while a transaction is prepared, since the ledger validates it anyway.
 
     An error such as an unknown account must not come from a stale state, however, and becomes ``StaleAnswer``.
     """
-    outer = _accepting.get()
+    outer = _stale_handler.get()
     with allow_stale(outer) as marks:
         try:
             yield

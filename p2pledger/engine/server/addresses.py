@@ -11,27 +11,28 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.network.addressbook import AddressBook
 from p2pledger.engine.network.discovery import Discovery
 from p2pledger.engine.server.journal import Journal
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["ADDRESSES_FILE", "Addresses"]
+__all__ = ["ADDRESSES_FILE"]
 
 ADDRESSES_FILE: Final = "addresses.bin"
-_EVERY_S: Final = 60.0
+_SAVE_INTERVAL_S: Final = 60.0
 """The time between two checks for changes of the address book."""
 
 
-class Addresses:
+class AddressBookFile:
     """A node's peer discovery, and the file of its address book. A new book gets a random secret."""
 
     def __init__(self, config: ServerConfig, journal: Journal, *, bans: bool) -> None:
         self._path = config.directory / ADDRESSES_FILE
         self._journal = journal
         self.discovery = Discovery(self._read(), seeds=config.seeds or (), degree=config.degree, bans=bans)
-        self._written = 0
+        self._saved_changes = 0
 
     def _read(self) -> AddressBook:
         try:
@@ -48,9 +49,9 @@ class Addresses:
     async def run(self) -> None:
         """Save the address book once a minute if it has changed, until cancelled."""
         while True:
-            await trio.sleep(_EVERY_S)
-            if self.discovery.changes != self._written:
-                self._written = self.discovery.changes
+            await trio.sleep(_SAVE_INTERVAL_S)
+            if self.discovery.changes != self._saved_changes:
+                self._saved_changes = self.discovery.changes
                 await trio.to_thread.run_sync(self._write, self.discovery.book.encode())
 
     def close(self) -> None:
@@ -63,3 +64,6 @@ class Addresses:
             partial.replace(self._path)
         except OSError as error:  # The node goes on: at its next start it asks its seeds.
             self._journal.write("error", "addresses_not_written", (("sentence", error.strerror or str(error)),))
+
+
+add_released_names(__name__)

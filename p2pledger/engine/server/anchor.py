@@ -12,10 +12,11 @@ from contextlib import suppress
 from itertools import chain, pairwise
 
 from p2pledger import core
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.snapshot import import_chunks, verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.server.pacing import paced
+from p2pledger.engine.server.pacing import iterate_with_pauses
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.snapshots import Snapshot, Snapshots
 from p2pledger.engine.storage.store import Store
@@ -25,18 +26,10 @@ from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.records import CertificateRecord
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = [
-    "check_blocks",
-    "check_receipts",
-    "final_block",
-    "headers_to_certificate",
-    "proved_state",
-    "scanned",
-    "stored_turns",
-]
+__all__ = ["check_blocks", "check_receipts", "final_block", "headers_to_certificate"]
 
 
-def scanned(genesis: Genesis, digest: bytes, data: bytes | None) -> core.Columns:
+def scan_stored_batch(genesis: Genesis, digest: bytes, data: bytes | None) -> core.Columns:
     """Scan a stored batch and check its digest. Raises PeerFault if it is missing, malformed or another batch."""
     try:
         columns = core.scan_batch(data or b"", genesis.network_id, limits_of(genesis.parameters))
@@ -63,7 +56,7 @@ def final_block(store: Store, height: int) -> Block:
     return Block.decode(data)
 
 
-def highest_start(store: Store) -> int:
+def max_start_height(store: Store) -> int:
     """Return the greatest height from whose snapshot the node can start.
 
     The newest block qualifies only with its receipts.
@@ -83,7 +76,7 @@ def check_blocks(
     for block, above in pairwise(chain(blocks, [None])):
         if block is None or block.height > last:
             break
-        batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
+        batches = [scan_stored_batch(genesis, digest, store.batch(digest)) for digest in block.digests]
         if above is not None:
             if above.header.parent != block.id:
                 raise PeerFault(f"block {above.height} is not a child of the previous block", code="broken_chain")
@@ -92,13 +85,13 @@ def check_blocks(
         pause()
 
 
-def stored_turns(store: Store, first: int, last: int) -> Iterator[Turn]:
+def stored_validator_proofs(store: Store, first: int, last: int) -> Iterator[ValidatorSetProof]:
     """Return the stored validator-set proofs of the epochs from ``first`` to ``last``."""
     for epoch in range(first, last + 1):
-        data = store.turn(epoch)
+        data = store.validator_proof(epoch)
         if data is None:
             raise PeerFault(f"the proof of the validators of epoch {epoch} is not stored", code="no_turns")
-        yield Turn.decode(data)
+        yield ValidatorSetProof.decode(data)
 
 
 def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...], CertificateRecord]:
@@ -111,7 +104,7 @@ def headers_to_certificate(store: Store, height: int) -> tuple[tuple[bytes, ...]
     raise PeerFault(f"no finality certificate is stored for height {height} or above", code="no_certificate")
 
 
-def _named_snapshot(
+def _check_snapshot_header(
     store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
 ) -> Snapshot:
     """Return the snapshot at a height, after checking that it is intact and claims the root in the
@@ -120,9 +113,9 @@ def _named_snapshot(
     above = final_block(store, height + 1).header
     if validators is not None:
         headers, certificate = headers_to_certificate(store, height + 1)
-        for turn in paced(stored_turns(store, validators.epoch + 1, certificate.epoch), pause):
-            validators.add(turn)
-        validators.check(headers, certificate.data)
+        for turn in iterate_with_pauses(stored_validator_proofs(store, validators.epoch + 1, certificate.epoch), pause):
+            validators.add_proof(turn)
+        validators.check_finality(headers, certificate.data)
     try:
         snapshot = snapshots.check(snapshots.path_of(height), pause)
     except DamagedStore as error:
@@ -132,22 +125,27 @@ def _named_snapshot(
     return snapshot
 
 
-def proved_state(store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None) -> core.Version:
+def load_verified_state(
+    store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None
+) -> core.Version:
     """Load and verify the snapshot at a height, and return its state.
 
     ``validators`` is None for engines without certificates.
     """
-    snapshot = _named_snapshot(store, snapshots, height, validators, lambda: None)
+    snapshot = _check_snapshot_header(store, snapshots, height, validators, lambda: None)
     return import_chunks(snapshot.rows(), root=snapshot.state_root)
 
 
-def prove_snapshot(
+def verify_snapshot(
     store: Store, snapshots: Snapshots, height: int, validators: ValidatorChain | None, pause: Callable[[], None]
 ) -> None:
-    """Verify a snapshot like ``proved_state``, without loading it into memory.
+    """Verify a snapshot like ``load_verified_state``, without loading it into memory.
 
     ``pause`` is called between small steps.
     """
-    snapshot = _named_snapshot(store, snapshots, height, validators, pause)
+    snapshot = _check_snapshot_header(store, snapshots, height, validators, pause)
     for _ in verified_chunks(snapshot.rows(), root=snapshot.state_root):
         pause()
+
+
+add_released_names(__name__)

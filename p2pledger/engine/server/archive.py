@@ -10,24 +10,25 @@ from collections import deque
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
-    TurnRecord,
+    ValidatorProofRecord,
 )
 from p2pledger.primitives.chain.votes import VoteKind
 
-__all__ = ["StoreArchive", "recovery_of"]
+__all__ = ["StoreArchive"]
 
 
-_FORGOTTEN: Final = b""
+_TOMBSTONE: Final = b""
 """The marker of a batch that is to be deleted. No real batch is empty."""
 
 
@@ -37,50 +38,51 @@ class StoreArchive:
     def __init__(self, store: Store) -> None:
         self._store = store
         self._pending: dict[tuple[str, Any], tuple[Record, bytes]] = {}
-        self._logged: deque[tuple[int, tuple[Record, ...]]] = deque()
-        """The durable groups, each with the value of ``Store.transferred`` at which it becomes readable in the store.
+        self._logged_groups: deque[tuple[int, tuple[Record, ...]]] = deque()
+        """The durable groups, each with the value of ``Store.transferred_groups`` at which it becomes readable in the
+        store.
         """
 
-    def hold(self, records: Iterable[Record]) -> None:
+    def add_pending(self, records: Iterable[Record]) -> None:
         """Keep records readable while they are being written to disk."""
         pending = self._pending
         for record in records:
-            for key, value in _readable(record):
+            for key, value in _lookup_entries(record):
                 pending[key] = record, value
 
-    def release(self, records: Iterable[Record]) -> None:
+    def mark_durable(self, records: Iterable[Record]) -> None:
         """Note that these records are durable, and drop all records that the store can now serve."""
-        pending, logged, transferred = self._pending, self._logged, self._store.transferred
-        logged.append((self._store.appended, tuple(records)))
+        pending, logged, transferred = self._pending, self._logged_groups, self._store.transferred_groups
+        logged.append((self._store.appended_groups, tuple(records)))
         while logged and logged[0][0] <= transferred:
             for record in logged.popleft()[1]:
-                for key, _ in _readable(record):
+                for key, _ in _lookup_entries(record):
                     held = pending.get(key)
                     if held is not None and held[0] is record:
                         del pending[key]
 
-    def _held(self, kind: str, key: Any) -> bytes | None:
+    def _get_pending(self, kind: str, key: Any) -> bytes | None:
         found = self._pending.get((kind, key))
         return None if found is None else found[1]
 
     def batch(self, digest: bytes) -> bytes | None:
-        held = self._held("batch", digest)
+        held = self._get_pending("batch", digest)
         return self._store.batch(digest) if held is None else held or None
 
     def block(self, block_id: bytes) -> bytes | None:
-        held = self._held("block", block_id)
+        held = self._get_pending("block", block_id)
         if held is not None:
             return held
         return self._store.block_data(block_id)
 
     def final_block(self, height: int) -> bytes | None:
-        block_id = self._held("final", height)
+        block_id = self._get_pending("final", height)
         if block_id is not None:
             return self.block(block_id)
         return self._store.final_block(height)
 
     def finalisation(self, height: int) -> bytes | None:
-        block_id = self._held("final", height)
+        block_id = self._get_pending("final", height)
         if block_id is None:
             stored = self._store.block_at(height)
             if stored is None:
@@ -88,21 +90,21 @@ class StoreArchive:
             if stored.certificate is not None:
                 return stored.certificate.data
             block_id = stored.id
-        held = self._held("finalisation", block_id)
+        held = self._get_pending("finalisation", block_id)
         if held is not None:
             return held
         certificate = self._store.certificate(VoteKind.FINALISE, block=block_id)
         return None if certificate is None else certificate.data
 
     def receipts(self, height: int) -> bytes | None:
-        held = self._held("receipts", height)
+        held = self._get_pending("receipts", height)
         if held is not None:
             return held
         stored = self._store.receipts(height)
         return None if stored is None else stored.codes
 
 
-def _readable(record: Record) -> Sequence[tuple[tuple[str, Any], bytes]]:
+def _lookup_entries(record: Record) -> Sequence[tuple[tuple[str, Any], bytes]]:
     """Return the ((kind, key), value) pairs by which a record is read. It runs twice per record, so the frequent kinds
     are tested first.
     """
@@ -116,14 +118,14 @@ def _readable(record: Record) -> Sequence[tuple[tuple[str, Any], bytes]]:
         return ((("final", record.height), record.block),)
     if isinstance(record, ReceiptsRecord):
         return ((("receipts", record.height), record.codes),)
-    if isinstance(record, TurnRecord):
+    if isinstance(record, ValidatorProofRecord):
         return ((("turn", record.epoch), record.data),)
-    if isinstance(record, ForgetRecord):
-        return [(("batch", digest), _FORGOTTEN) for digest in record.batches]
+    if isinstance(record, DeletionRecord):
+        return [(("batch", digest), _TOMBSTONE) for digest in record.batches]
     return ()
 
 
-def recovery_of(store: Store) -> Recovery:
+def load_recovery(store: Store) -> Recovery:
     """Return the store's recovery data, without a snapshot."""
     recovered = store.load(counts_votes=False)
     return Recovery(
@@ -135,3 +137,6 @@ def recovery_of(store: Store) -> Recovery:
         final_block=recovered.block,
         may_vote=store.may_vote,
     )
+
+
+add_released_names(__name__)

@@ -35,7 +35,7 @@ def module_command(module: str, *arguments: str) -> list[str]:
 
 
 @contextmanager
-def _options(log: Path | None, given: dict[str, Any]) -> Iterator[dict[str, Any]]:
+def _popen_options(log: Path | None, given: dict[str, Any]) -> Iterator[dict[str, Any]]:
     with log.open("ab") if log else nullcontext() as output:
         streams = {"stdin": subprocess.PIPE, "stdout": output or subprocess.PIPE, "stderr": output}
         yield {**streams, "start_new_session": True, **given}
@@ -46,7 +46,7 @@ def start_child(command: Sequence[str], log: Path | None = None, **options: Any)
 
     ``options`` are those of ``Popen``, and replace the defaults.
     """
-    with _options(log, options) as chosen:
+    with _popen_options(log, options) as chosen:
         return subprocess.Popen(list(command), **chosen)
 
 
@@ -54,7 +54,7 @@ async def open_child(command: Sequence[str], log: Path | None = None, **options:
     """Like ``start_child``, for Trio."""
     import trio
 
-    with _options(log, options) as chosen:
+    with _popen_options(log, options) as chosen:
         process: trio.Process = await trio.lowlevel.open_process(command, **chosen)
     return process
 

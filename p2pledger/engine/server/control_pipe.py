@@ -47,16 +47,17 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.engine.directory.config import ServerConfig, peers_of, write_config
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.directory.config import ServerConfig, parse_peers, write_config
 from p2pledger.engine.directory.validators_file import record_validators
-from p2pledger.engine.network.topology import Trouble
+from p2pledger.engine.network.topology import LinkFaults
 from p2pledger.engine.network.transport.listening import listening_socket
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.serve import serve
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
 
-__all__ = ["Reporter", "run_by_orders"]
+__all__ = ["Reporter"]
 
 _MAX_LINE_BYTES: Final = 1_048_576
 """The longest command line."""
@@ -69,7 +70,7 @@ class Reporter:
     def __init__(self, descriptor: int | None) -> None:
         self._descriptor = descriptor
 
-    def tell(self, **values: object) -> None:
+    def report(self, **values: object) -> None:
         if self._descriptor is not None:
             try:
                 os.write(self._descriptor, json.dumps(values).encode() + b"\n")
@@ -77,7 +78,7 @@ class Reporter:
                 self._descriptor = None
 
 
-async def run_by_orders(
+async def run_controlled_node(
     config: ServerConfig,
     reporter: Reporter,
     orders: trio.abc.ReceiveStream | None,
@@ -89,26 +90,26 @@ async def run_by_orders(
 
     With ``is_closed`` the node starts only on the command ``open``. Raises the errors of ``serve``, in groups.
     """
-    node = _OrderedNode(config, reporter, stop, orders)
+    node = _ControlledNode(config, reporter, stop, orders)
     if is_closed:
-        node.takes_orders.set()
+        node.accepts_commands.set()
     else:
-        node.opening.set()
+        node.open_requested.set()
     async with trio.open_nursery() as nursery:
-        nursery.start_soon(node.hear_stop)
+        nursery.start_soon(node.watch_stop)
         if orders is not None:
-            nursery.start_soon(node.take, orders)
+            nursery.start_soon(node.read_commands, orders)
         while True:
-            await node.opening.wait()
+            await node.open_requested.wait()
             if stop.is_set():
                 break
-            node.opening = trio.Event()
+            node.open_requested = trio.Event()
             await node.serve()
         nursery.cancel_scope.cancel()
 
 
 @dataclass(frozen=True, slots=True)
-class _SkippingStart:
+class _TimeSkipTaskStatus:
     """Announces a skipped period to a server that has started, before it can make a block."""
 
     status: trio.TaskStatus[RunningServer]
@@ -120,166 +121,168 @@ class _SkippingStart:
         self.status.started(value)
 
 
-class _OrderedNode:
+class _ControlledNode:
     """Runs successive servers on one node's files, each until the parent closes it."""
 
     def __init__(
         self, config: ServerConfig, reporter: Reporter, stop: trio.Event, orders: trio.abc.ReceiveStream | None
     ) -> None:
         self._config = config
-        self._orders = orders
+        self._commands = orders
         self._reporter = reporter
         self._stop = stop
-        self._served = config
+        self._active_config = config
         """The configuration that the running server uses."""
         self._server: RunningServer | None = None
-        self._closing = trio.Event()
+        self._close_requested = trio.Event()
         """Set when the current server should end."""
-        self.opening = trio.Event()
+        self.open_requested = trio.Event()
         """Set when the next server should start, or the node should exit."""
-        self.takes_orders = trio.Event()
+        self.accepts_commands = trio.Event()
         """Set once the server has started. Commands wait until then."""
         self._first_skew_ms = 0.0
         """The clock skew with which the server started. Later skews are relative to it."""
         self._first_skipped_ms = 0, 0
         self._unread = bytearray()
-        self._deferred: bytearray | None = None
+        self._deferred_commands: bytearray | None = None
         """The commands received while the node repairs its store; None at other times."""
 
-    async def hear_stop(self) -> None:
+    async def watch_stop(self) -> None:
         await self._stop.wait()
-        self._closing.set()
-        self.opening.set()
+        self._close_requested.set()
+        self.open_requested.set()
 
     async def serve(self) -> None:
         async with trio.open_nursery() as nursery:
 
             async def run(*, task_status: trio.TaskStatus[RunningServer]) -> None:
                 await serve(
-                    self._served,
+                    self._active_config,
                     unix_time=self._unix_time,
                     on_repair_port=self._report_repair_port,
-                    awaits_peers=self._orders is not None,
-                    task_status=_SkippingStart(task_status, self._first_skipped_ms),
+                    awaits_peers=self._commands is not None,
+                    task_status=_TimeSkipTaskStatus(task_status, self._first_skipped_ms),
                 )
                 nursery.cancel_scope.cancel()
 
-            async def close_when_asked() -> None:
-                await self._closing.wait()
+            async def close_on_request() -> None:
+                await self._close_requested.wait()
                 if self._server is None:
                     nursery.cancel_scope.cancel()
                 else:
                     self._server.stop()
 
-            nursery.start_soon(close_when_asked)
+            nursery.start_soon(close_on_request)
             server = await nursery.start(run)
             self._server = server
-            if isinstance(self._orders, trio.lowlevel.FdStream):
-                server.before_frames(partial(self._take_now, self._orders))
+            if isinstance(self._commands, trio.lowlevel.FdStream):
+                server.set_before_frames_hook(partial(self._read_commands_nowait, self._commands))
             server.on_epoch = self._record_validators
             self._record_validators()
-            self._reporter.tell(port=server.port, pid=os.getpid())
-            self.takes_orders.set()
-            if self._deferred is not None:
-                self._unread[:0], self._deferred = self._deferred, None
-                self._obey_unread()
+            self._reporter.report(port=server.port, pid=os.getpid())
+            self.accepts_commands.set()
+            if self._deferred_commands is not None:
+                self._unread[:0], self._deferred_commands = self._deferred_commands, None
+                self._run_buffered_commands()
             height = await server.wait_ready()
             later = {"may_vote": True} if server.may_vote and not server.votes else {}
-            self._reporter.tell(ready=True, height=height, votes=server.votes, **later)
-        self._closing = trio.Event()
+            self._reporter.report(ready=True, height=height, votes=server.votes, **later)
+        self._close_requested = trio.Event()
         if self._server is not None and not self._stop.is_set():
-            standing = self._server.standing()
+            standing = self._server.chain_status()
             self._server = None
             self._config = replace(self._config, peers=())  # The others open as well, and their ports come later.
-            self._reporter.tell(closed=asdict(standing))
+            self._reporter.report(closed=asdict(standing))
 
     def _unix_time(self) -> float:
         return time.time() + self._first_skew_ms / 1_000
 
     def _report_repair_port(self, port: int) -> None:
-        if self._deferred is None:
-            self._deferred = bytearray()
-            self._reporter.tell(port=port, pid=os.getpid())
-            self.takes_orders.set()
+        if self._deferred_commands is None:
+            self._deferred_commands = bytearray()
+            self._reporter.report(port=port, pid=os.getpid())
+            self.accepts_commands.set()
 
     def _record_validators(self) -> None:
-        if self._orders is not None and self._server is not None and (validators := self._server.validators()):
+        if self._commands is not None and self._server is not None and (validators := self._server.validators()):
             with suppress(OSError):  # The store reports a failing disk.
                 record_validators(self._config.directory, validators)
 
-    async def take(self, orders: trio.abc.ReceiveStream) -> None:
-        async with orders:
-            while len(self._unread) <= _MAX_LINE_BYTES and (data := await orders.receive_some(_PIPE_BYTES)):
+    async def read_commands(self, commands: trio.abc.ReceiveStream) -> None:
+        async with commands:
+            while len(self._unread) <= _MAX_LINE_BYTES and (data := await commands.receive_some(_PIPE_BYTES)):
                 self._unread += data
                 while b"\n" in self._unread:
-                    await self.takes_orders.wait()
-                    self._obey_unread()
+                    await self.accepts_commands.wait()
+                    self._run_buffered_commands()
         self._stop.set()
 
-    def _take_now(self, orders: trio.lowlevel.FdStream) -> None:
-        """Execute the commands that have already arrived, since the task in ``take`` may be
+    def _read_commands_nowait(self, commands: trio.lowlevel.FdStream) -> None:
+        """Execute the commands that have already arrived, since the task in ``read_commands`` may be
         scheduled after the driver.
         """
         try:
-            self._unread += os.read(orders.fileno(), _PIPE_BYTES)
+            self._unread += os.read(commands.fileno(), _PIPE_BYTES)
         except OSError:  # The pipe is empty or closed.
             pass
         if self._unread:
-            self._obey_unread()
+            self._run_buffered_commands()
 
-    def _obey_unread(self) -> None:
-        while self.takes_orders.is_set() and (end := self._unread.find(b"\n")) >= 0:
+    def _run_buffered_commands(self) -> None:
+        while self.accepts_commands.is_set() and (end := self._unread.find(b"\n")) >= 0:
             line = bytes(self._unread[:end])
             del self._unread[: end + 1]
             try:
-                self._obey(line)
+                self._run_command(line)
             except (ValueError, TypeError, AttributeError, P2PLedgerError, OSError) as error:
-                self._reporter.tell(error=str(error), code="bad_order")
+                self._reporter.report(error=str(error), code="bad_order")
 
-    def _obey(self, line: bytes) -> None:
+    def _run_command(self, line: bytes) -> None:
         order: Any = parse_json(line)
         if not isinstance(order, dict):
             raise ValueError("a command must be a JSON object")
         server = self._server
-        if self._deferred is not None:
-            self._deferred += line + b"\n"
+        if self._deferred_commands is not None:
+            self._deferred_commands += line + b"\n"
             if "peers" in order:  # The repair reads them from the file.
-                write_config(replace(self._config, peers=peers_of(order["peers"], where="an order")))
+                write_config(replace(self._config, peers=parse_peers(order["peers"], where="an order")))
             return
         if server is None:
             if "open" in order:
                 config, port = self._config, int(order["open"])
-                self._served = replace(config, listen_port=_free(config.listen_host, port)) if port else config
+                self._active_config = (
+                    replace(config, listen_port=_port_if_free(config.listen_host, port)) if port else config
+                )
                 self._first_skew_ms = float(order.get("skew_ms", 0))
                 start_ms, end_ms = map(int, order.get("skip_ms", (0, 0)))
                 self._first_skipped_ms = start_ms, end_ms
-                self.takes_orders = trio.Event()
-                self.opening.set()
+                self.accepts_commands = trio.Event()
+                self.open_requested.set()
             return
         if "peers" in order:
-            config = replace(self._config, peers=peers_of(order["peers"], where="an order"))
+            config = replace(self._config, peers=parse_peers(order["peers"], where="an order"))
             server.set_peers(config.peer_addresses)
             self._config = config
             write_config(config)  # In a thread, frames would overtake the following commands.
         if "shun" in order:
-            server.shun([bytes.fromhex(key) for key in order["shun"]])
+            server.set_banned([bytes.fromhex(key) for key in order["shun"]])
         if "trouble" in order:
-            server.trouble(_trouble_of(order["trouble"]))
+            server.set_link_faults(_parse_link_faults(order["trouble"]))
         if "skip_ms" in order:
             server.skip_time(*map(int, order["skip_ms"]))
         if "skew_ms" in order:
-            server.skew(float(order["skew_ms"]) - self._first_skew_ms)
+            server.set_clock_skew(float(order["skew_ms"]) - self._first_skew_ms)
         if "stats" in order:
-            self._reporter.tell(stats=asdict(server.stats()))
+            self._reporter.report(stats=asdict(server.stats()))
         if "standing" in order:
-            self._reporter.tell(standing=asdict(server.standing()))
+            self._reporter.report(standing=asdict(server.chain_status()))
         if "sessions" in order:
-            self._reporter.tell(sessions={key.hex(): name for key, name in server.connected_nodes().items()})
+            self._reporter.report(sessions={key.hex(): name for key, name in server.connected_nodes().items()})
         if "close" in order:
-            self._closing.set()
+            self._close_requested.set()
 
 
-def _free(host: str, port: int) -> int:
+def _port_if_free(host: str, port: int) -> int:
     """Return the port if it is still free, else 0, which picks any free port."""
     try:
         listening_socket(host, port).close()
@@ -288,10 +291,13 @@ def _free(host: str, port: int) -> int:
     return port
 
 
-def _trouble_of(values: dict[str, Any]) -> Trouble:
+def _parse_link_faults(values: dict[str, Any]) -> LinkFaults:
     rate_mbit = values.get("bandwidth_mbit")
-    return Trouble(
+    return LinkFaults(
         {str(name): round(1_000 * float(delay_ms)) for name, delay_ms in values.get("delays_ms", {}).items()},
         None if rate_mbit is None else round(125_000 * float(rate_mbit)),
         {str(name): float(loss) for name, loss in values.get("losses", {}).items()},
     )
+
+
+add_released_names(__name__)

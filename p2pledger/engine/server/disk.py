@@ -15,44 +15,45 @@ from time import perf_counter
 from types import TracebackType
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.server.thread import JobThread
 
-__all__ = ["Disk"]
+__all__: list[str] = []
 
-_SMALL_BYTES: Final = 65_536
+_MAX_INLINE_BYTES: Final = 65_536
 """The largest commit, in bytes, that runs inline."""
-_SLOW_S: Final = 0.01
+_SLOW_COMMIT_S: Final = 0.01
 """The typical commit time from which a disk counts as slow.
 
 Fifty such commits a second, run inline, would block the event loop for half of the time.
 """
-_LATE_S: Final = 0.05
+_MAX_INLINE_COMMIT_S: Final = 0.05
 """The time of a single inline commit that moves commits back to the thread."""
-_USUAL: Final = 16
+_AVERAGED_COMMITS: Final = 16
 """The number of commits from which the typical commit time is estimated."""
-_FIRST_TRIALS: Final = 8
+_INITIAL_THREAD_COMMITS: Final = 8
 """The number of commits that run in the disk's thread before the first inline commit is tried."""
-_LEAST_TRIALS: Final = 64
-_MOST_TRIALS: Final = 16_384
+_MIN_THREAD_COMMITS: Final = 64
+_MAX_THREAD_COMMITS: Final = 16_384
 """The most commits that run in the disk's thread before an inline commit is tried again."""
 
 
-class Disk:
+class CommitRunner:
     """Runs commits, one at a time. Create it inside Trio, and use it as a context manager."""
 
     def __init__(self, now_s: Callable[[], float] = perf_counter) -> None:
         """Set up the disk's thread. With the default ``now_s``, commit times exclude waits for a processor."""
-        self._now_s = self._unqueued_s if now_s is perf_counter else now_s
+        self._now_s = self._time_excluding_cpu_wait_s if now_s is perf_counter else now_s
         self._run_queue: system.RunQueueClock | None = None
         self.thread = JobThread("disk")
         """The thread for the commits that ``commit_inline`` declines."""
-        self._trials, self._to_go = _LEAST_TRIALS, _FIRST_TRIALS
-        self._usual_s = 0.0
-        self.at_once = 0
+        self._backoff_commits, self._thread_commits_left = _MIN_THREAD_COMMITS, _INITIAL_THREAD_COMMITS
+        self._typical_commit_s = 0.0
+        self.inline_commits = 0
         """The number of inline commits."""
 
-    def __enter__(self) -> Disk:
+    def __enter__(self) -> CommitRunner:
         self.thread.__enter__()
         self._run_queue = system.RunQueueClock()
         return self
@@ -64,7 +65,7 @@ class Disk:
             self._run_queue.close()
         self.thread.__exit__(kind, error, trace)
 
-    def _unqueued_s(self) -> float:
+    def _time_excluding_cpu_wait_s(self) -> float:
         """Return the seconds of a clock that excludes the time that this thread has waited for a processor."""
         queued_ns = 0 if self._run_queue is None else self._run_queue.waited_ns()
         return perf_counter() - queued_ns / 1e9
@@ -76,17 +77,20 @@ class Disk:
 
     def commit_inline(self, commit: Callable[[], object], size_bytes: int) -> bool:
         """Commit now and return True, or return False if this commit belongs in the thread."""
-        if self._to_go > 0 or size_bytes > _SMALL_BYTES:
-            self._to_go = max(0, self._to_go - 1)
+        if self._thread_commits_left > 0 or size_bytes > _MAX_INLINE_BYTES:
+            self._thread_commits_left = max(0, self._thread_commits_left - 1)
             return False
         begun_s = self._now_s()
         commit()
-        self.at_once += 1
+        self.inline_commits += 1
         took_s = self._now_s() - begun_s
-        self._usual_s += (took_s - self._usual_s) / _USUAL
-        if took_s >= _LATE_S or self._usual_s >= _SLOW_S:
-            self._usual_s = 0.0
-            self._trials = self._to_go = min(2 * self._trials, _MOST_TRIALS)
-        elif self.at_once % _LEAST_TRIALS == 0:
-            self._trials = max(self._trials // 2, _LEAST_TRIALS)
+        self._typical_commit_s += (took_s - self._typical_commit_s) / _AVERAGED_COMMITS
+        if took_s >= _MAX_INLINE_COMMIT_S or self._typical_commit_s >= _SLOW_COMMIT_S:
+            self._typical_commit_s = 0.0
+            self._backoff_commits = self._thread_commits_left = min(2 * self._backoff_commits, _MAX_THREAD_COMMITS)
+        elif self.inline_commits % _MIN_THREAD_COMMITS == 0:
+            self._backoff_commits = max(self._backoff_commits // 2, _MIN_THREAD_COMMITS)
         return True
+
+
+add_released_names(__name__)

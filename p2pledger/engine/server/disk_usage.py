@@ -7,7 +7,7 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER, load_config, load_genesis, load_keypair
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.tables import CHAIN_FILE
 from p2pledger.primitives.deferred import dataclass
@@ -36,8 +36,8 @@ def usage_of(directory: Path) -> DiskUsage:
     config, network_id = load_config(directory), load_genesis(directory).network_id
     first, final = 1, 0
     if (directory / CHAIN_FILE).exists():
-        with closing(Finals(directory, network_id, load_keypair(directory).public_key)) as finals:
-            first, final = finals.first(), finals.newest_durable()
+        with closing(FinalBlockReader(directory, network_id, load_keypair(directory).public_key)) as finals:
+            first, final = finals.first_height(), finals.newest_durable_height()
     kind = "pruned" if config.keep_blocks else "full" if first > 1 else "archive"
     heights = tuple(sorted(Snapshots(directory / SNAPSHOTS_FOLDER, network_id=network_id).heights()))
     return DiskUsage(config.name, kind, config.keep_blocks, first, final, heights, bytes_on_disk(directory))

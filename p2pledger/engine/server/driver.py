@@ -4,7 +4,7 @@ One task does all the work of a wake-up in one step, a *turn*:
 
 1. It reads every ready socket (``transport/poller.py``) and steps the peer through the frames, until nothing more has
    arrived. A node that had to wait for a processor therefore handles more in each turn.
-2. The peer computes the effects of its new state, once for all frames (``Peer.look_around``). Small ``Compute`` jobs
+2. The peer computes the effects of its new state, once for all frames (``Peer.poll``). Small ``Compute`` jobs
    run inline, and their results are stepped in the same turn. Large ones start in threads (``workers.py``) when the
    turn ends.
 3. The records of the turn are committed as one group, if one of the node's own votes is among them. Other records wait
@@ -41,6 +41,7 @@ from typing import Final, Protocol
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names, find_poll
 from p2pledger.engine.network.effects import (
     Compute,
     Computed,
@@ -50,7 +51,6 @@ from p2pledger.engine.network.effects import (
     Event,
     Halt,
     Log,
-    Mark,
     Persist,
     Received,
     Send,
@@ -59,16 +59,17 @@ from p2pledger.engine.network.effects import (
     Stage,
     Started,
     TimerFired,
+    TraceMark,
 )
-from p2pledger.engine.network.queries import is_check
+from p2pledger.engine.network.queries import is_pre_trade_check
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.disk import Disk
+from p2pledger.engine.server.disk import CommitRunner
 from p2pledger.engine.server.workers import Workers
-from p2pledger.primitives.chain.records import LAZY_MS, FinalRecord, Record, must_be_durable
+from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, FinalRecord, Record, must_be_durable
 from p2pledger.primitives.errors import NodeStopped
 
-__all__ = ["Driver", "Steps"]
+__all__ = ["Driver"]
 
 _INLINE_US: Final = 1_500
 """The estimated cost from which a job runs in a thread. The hand-over costs about 200 us, and delays the result."""
@@ -77,7 +78,7 @@ _INLINE_WHILE_CHECKING_US: Final = 400
 
 It is low because trades on credit take several times their estimated cost.
 """
-_WORKERS: Final = 2
+_MAX_WORKERS: Final = 2
 """The maximum number of worker threads for ``Compute`` jobs."""
 _INBOX_LIMIT_BYTES: Final = 8 * 1_048_576
 """The most bytes of events that may wait for the peer. Beyond that, no more sockets are read."""
@@ -85,42 +86,42 @@ _EVENT_BYTES: Final = 64
 """The bytes charged for an event in addition to its payload."""
 _UNSTORED_LIMIT_BYTES: Final = 64 * 1_048_576
 """The most bytes of records that may wait for the disk. Beyond that, the peer gets no more events."""
-_HURRY_BYTES: Final = 4 * 1_048_576
+_COMMIT_THRESHOLD_BYTES: Final = 4 * 1_048_576
 """The size at which records are committed at once, even without a vote among them."""
-_LATER: Final = Event()
+_NO_EVENT: Final = Event()
 """The placeholder passed as the cause of an effect that has no single event, such as a delayed trace mark."""
-_LAZY_S: Final = LAZY_MS / 1_000
-_ABOUT_S: Final = 0.0001
+_LAZY_COMMIT_S: Final = LAZY_WRITE_DELAY_MS / 1_000
+_TIMER_TOLERANCE_S: Final = 0.0001
 """A timer is re-armed for an earlier deadline only if the difference exceeds this."""
-_TURN_S: Final = 0.005
+_MAX_ITERATION_CPU_S: Final = 0.005
 """Processor time after which a turn ends, so that its votes leave and other tasks run."""
-_MAX_TURN_S: Final = 0.1
+_MAX_ITERATION_S: Final = 0.1
 """Elapsed time after which a turn ends, however little of it was processor time."""
-_CHECKING_S: Final = 5.0
+_EXPECT_CHECKS_S: Final = 5.0
 """How long after a pre-trade check the driver keeps expecting more, and so favours reading its sockets."""
-_READ_EVERY_S: Final = 0.0005
+_READ_INTERVAL_S: Final = 0.0005
 """The interval between socket reads while events are being processed, as long as pre-trade checks are expected."""
 _MAX_CHECKS_AHEAD: Final = 8
 """The maximum number of pre-trade checks that skip the queue per read, so that a flood cannot starve consensus."""
 
 
-class Steps(Protocol):
+class SteppablePeer(Protocol):
     """The interface that the driver needs of a ``Peer``."""
 
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
-    def look_around(self, now_ms: int) -> list[Effect]: ...
+    def poll(self, now_ms: int) -> list[Effect]: ...
 
     def settle(self, now_ms: int) -> list[Effect]:
-        """The earlier name of ``look_around``."""
-        return self.look_around(now_ms)
+        """The earlier name of ``poll``."""
+        return self.poll(now_ms)
 
 
 @dataclass(slots=True)
-class _Group:
+class _CommitGroup:
     """Records that are committed together, and the effects that wait for that commit."""
 
     records: list[Record] = field(default_factory=list)
-    effects: list[Send | Disconnect | Mark] = field(default_factory=list)
+    effects: list[Send | Disconnect | TraceMark] = field(default_factory=list)
     sessions: set[int] = field(default_factory=set)
     """The sessions to which the effects send."""
     size_bytes: int = 0
@@ -148,16 +149,16 @@ class Driver:
 
     ``commit`` is called in a thread or in the stepping task, one call at a time. The stepping task calls
     ``handed_over`` with records when they are queued for the disk, and ``stored`` when they are durable.
-    ``after_steps`` is called when a turn is over. ``mark`` gets each ``Mark`` with the event that caused it, and a
+    ``after_steps`` is called when a turn is over. ``mark`` gets each ``TraceMark`` with the event that caused it, and a
     vote's mark when the vote is sent. ``dial`` opens a connection.
 
-    With a ``poller`` the driver reads the sockets itself: their readers call ``take``. ``flush`` is called with the
-    number of a session when the frames that ``send`` has queued for it are to be written.
+    With a ``poller`` the driver reads the sockets itself: their readers call ``enqueue_frames``. ``flush`` is called
+    with the number of a session when the frames that ``send`` has queued for it are to be written.
     """
 
     def __init__(
         self,
-        peer: Steps,
+        peer: SteppablePeer,
         *,
         clock: Clock,
         commit: Callable[[Sequence[Record]], None],
@@ -167,25 +168,25 @@ class Driver:
         handed_over: Callable[[Sequence[Record]], None] = lambda records: None,
         stored: Callable[[Sequence[Record]], None] = lambda records: None,
         saw: Callable[[Event], None] = lambda event: None,
-        mark: Callable[[Mark, Event], None] = lambda mark, event: None,
+        mark: Callable[[TraceMark, Event], None] = lambda mark, event: None,
         dial: Callable[[Dial], None] = lambda dial: None,
         after_steps: Callable[[], None] = lambda: None,
-        workers: int = _WORKERS,
+        workers: int = _MAX_WORKERS,
         poller: Poller | None = None,
         flush: Callable[[int], None] = lambda session: None,
     ) -> None:
         self._peer = peer
         # A peer that somebody has written for an earlier release has the earlier name only.
-        self._look_around: Callable[[int], list[Effect]] = getattr(peer, "look_around", None) or peer.settle
+        self._poll_peer: Callable[[int], list[Effect]] = find_poll(peer) or peer.settle
         self._clock = clock
         self._commit = commit
         self._send = send
         self._disconnect = disconnect
         self._log = log
-        self._handed_over = handed_over
-        self._stored = stored
-        self._saw = saw
-        self._mark = mark
+        self._on_records_queued = handed_over
+        self._on_records_stored = stored
+        self._on_event = saw
+        self._on_trace_mark = mark
         self._dial = dial
         self._after_steps = after_steps
         self._given_poller = poller
@@ -195,28 +196,28 @@ class Driver:
         self._is_full = False
         """Whether a task waits for room in the inbox."""
         self._wake: Callable[[], None] = _do_nothing
-        self._room = trio.Event()
+        self._inbox_has_room = trio.Event()
         self._timer_ms: int | None = None
         self._began_s = self._began_cpu_s = 0.0
         """When the turn began, in elapsed time and in processor time."""
-        self._checks: list[Received] = []
+        self._pre_trade_checks: list[Received] = []
         """The received pre-trade check requests, which are answered ahead of the other events in the inbox."""
         self._checking_until_s = -inf
         self._next_read_s = inf
         """When to read again between two steps."""
-        self._unopened: set[int] = set()
+        self._unopened_sessions: set[int] = set()
         """The sessions whose ``SessionOpened`` is still in the inbox. Their frames must not overtake it."""
-        self._unwritten: dict[int, None] = {}
+        self._unflushed_sessions: dict[int, None] = {}
         """Sessions with queued frames, in the order of their first frames."""
-        self._waiting = _Group()
-        self._running: _Group | None = None
+        self._waiting_group = _CommitGroup()
+        self._committing_group: _CommitGroup | None = None
         """The group that the disk's thread is committing."""
         self._max_workers = workers
         self._large_jobs: list[Compute] = []
         """The jobs for threads. They start at the end of the turn, so that they do not compete with it for the GIL."""
         self._halt: Halt | None = None
         self._is_stopping = False
-        self._hurries_final = False
+        self._expedites_final_block = False
         self.before_frames: Callable[[], None] = _do_nothing
         """Called after the sockets were read, and before the peer is stepped through their frames."""
         self.steps = 0
@@ -226,28 +227,28 @@ class Driver:
         """Queue events in order. Waits while too many are queued."""
         while self._inbox_bytes > _INBOX_LIMIT_BYTES:
             self._is_full = True
-            await self._room.wait()
-        self._put(events)
-        self._unopened.update(event.session for event in events if isinstance(event, SessionOpened))
+            await self._inbox_has_room.wait()
+        self._enqueue(events)
+        self._unopened_sessions.update(event.session for event in events if isinstance(event, SessionOpened))
         self._wake()
 
-    def take(self, events: Sequence[Received]) -> None:
+    def enqueue_frames(self, events: Sequence[Received]) -> None:
         """Queue the frames of one read of the poller."""
         for event in events:
-            if is_check(event.payload):
-                self._checking_until_s = perf_counter() + _CHECKING_S
-                if len(self._checks) < _MAX_CHECKS_AHEAD and event.session not in self._unopened:
-                    self._checks.append(event)
+            if is_pre_trade_check(event.payload):
+                self._checking_until_s = perf_counter() + _EXPECT_CHECKS_S
+                if len(self._pre_trade_checks) < _MAX_CHECKS_AHEAD and event.session not in self._unopened_sessions:
+                    self._pre_trade_checks.append(event)
                     continue
             self._inbox_bytes += _EVENT_BYTES + len(event.payload)
             self._inbox.append(event)
 
-    def _put(self, events: Sequence[Event]) -> None:
+    def _enqueue(self, events: Sequence[Event]) -> None:
         for event in events:
             self._inbox_bytes += _EVENT_BYTES + (len(event.payload) if isinstance(event, Received) else 0)
             self._inbox.append(event)
 
-    def _put_first(self, event: Event) -> None:
+    def _enqueue_first(self, event: Event) -> None:
         self._inbox_bytes += _EVENT_BYTES
         self._inbox.appendleft(event)
 
@@ -262,13 +263,13 @@ class Driver:
 
     def deliver_first(self, event: Event) -> None:
         """Queue a rare event ahead of the others, without waiting for room."""
-        self._put_first(event)
+        self._enqueue_first(event)
         self._wake()
 
-    def hurry_final(self) -> None:
+    def expedite_final_block(self) -> None:
         """Commit the next final block without waiting for a vote."""
-        self._hurries_final = True
-        if self._waiting.has_final:
+        self._expedites_final_block = True
+        if self._waiting_group.has_final:
             self._wake()
 
     def stop(self) -> None:
@@ -282,7 +283,7 @@ class Driver:
         Raises NodeStopped after a ``Halt``, and the errors of ``step``, ``commit`` or a job, in a group.
         """
         given = self._given_poller
-        with closing(Poller()) if given is None else nullcontext(given) as self._poller, Disk() as self._disk:
+        with closing(Poller()) if given is None else nullcontext(given) as self._poller, CommitRunner() as self._disk:
             self._wake = self._poller.wake
             self._workers = Workers(self._max_workers, self._poller.wake)
             try:
@@ -300,20 +301,20 @@ class Driver:
             raise NodeStopped(self._halt.sentence, code=self._halt.code)
 
     async def _drive(self) -> None:
-        self._put_first(Started())
+        self._enqueue_first(Started())
         while not self._is_stopping and self._halt is None:
-            await self._turn_until_deadline()
-            if self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
+            await self._iterate_until_deadline()
+            if self._waiting_group.size_bytes > _UNSTORED_LIMIT_BYTES:
                 await self._wait_for_thread()
                 self._finish_commit()
                 self._begin_commit()
-        while self._running is not None or self._waiting.records:
+        while self._committing_group is not None or self._waiting_group.records:
             await self._wait_for_thread()
             self._finish_commit()
             self._begin_commit()
-        self._write()
+        self._flush_sessions()
 
-    async def _turn_until_deadline(self) -> None:
+    async def _iterate_until_deadline(self) -> None:
         """Take turns until the deadline passes, too many records wait for the disk, or the driver stops.
 
         One cancel scope serves many turns. The timer and the commit deadline move later in nearly every view, so the
@@ -323,15 +324,15 @@ class Driver:
         armed_s = inf
         with trio.CancelScope() as scope:
             while not self._is_stopping:
-                self._turn()
+                self._run_iteration()
                 now_s = trio.current_time()
-                self._end_turn(now_s)
-                if self._halt is not None or self._waiting.size_bytes > _UNSTORED_LIMIT_BYTES:
+                self._end_iteration(now_s)
+                if self._halt is not None or self._waiting_group.size_bytes > _UNSTORED_LIMIT_BYTES:
                     return
-                due_s = self._waiting.due_s if self._running is None else inf
+                due_s = self._waiting_group.due_s if self._committing_group is None else inf
                 if self._timer_ms is not None:  # Looked at anew each time: the clock may have been set.
                     due_s = min(due_s, now_s + (self._timer_ms - self._clock.exact_ms()) / 1_000)
-                if due_s < armed_s - _ABOUT_S or armed_s - now_s < min(due_s - now_s, _LAZY_S) / 2:
+                if due_s < armed_s - _TIMER_TOLERANCE_S or armed_s - now_s < min(due_s - now_s, _LAZY_COMMIT_S) / 2:
                     scope.deadline = armed_s = due_s
                 if self._inbox:
                     await trio.lowlevel.checkpoint()
@@ -340,22 +341,22 @@ class Driver:
 
     # --- a turn -----------------------------------------------------------------------------------------------------
 
-    def _turn(self) -> None:
+    def _run_iteration(self) -> None:
         """Process all queued events and their consequences, until the turn's time limit."""
         inbox, steps = self._inbox, self.steps
         self._began_s, self._began_cpu_s = perf_counter(), thread_time()
-        self._read()
+        self._read_sockets()
         now_ms = self._now_ms()
         if self._timer_ms is not None and now_ms >= self._timer_ms:
             self._timer_ms = None
-            self._put_first(TimerFired())
+            self._enqueue_first(TimerFired())
         if not inbox and self.steps == steps:
             return
         has_time = self._step_inbox(now_ms)
-        while has_time and self._read():
-            has_time = self._step_inbox(self._now_ms()) and not self._is_long()
+        while has_time and self._read_sockets():
+            has_time = self._step_inbox(self._now_ms()) and not self._is_iteration_too_long()
         while self._halt is None:
-            self._obey(self._look_around(self._now_ms()), _LATER)
+            self._apply_effects(self._poll_peer(self._now_ms()), _NO_EVENT)
             if not (inbox and has_time) or self._halt is not None:
                 return
             has_time = self._step_inbox(self._now_ms())
@@ -363,38 +364,38 @@ class Driver:
     def _now_ms(self) -> int:
         """Read the clock, and tell the peer first if the machine's clock has been set. Nothing precedes ``Started``."""
         now_ms = self._clock.now_ms()
-        if self.steps and (change := self._clock.change()) is not None:
+        if self.steps and (change := self._clock.detect_clock_step()) is not None:
             self._step(change, now_ms)
         return now_ms
 
-    def _read(self) -> bool:
+    def _read_sockets(self) -> bool:
         """Read the ready sockets if the inbox has room, answer checks, and accept the work of threads.
 
         False if no socket was ready.
         """
         was_ready = self._inbox_bytes <= _INBOX_LIMIT_BYTES and self._poller.poll()
-        if self._checks:
-            self._answer_checks()
+        if self._pre_trade_checks:
+            self._answer_pre_trade_checks()
         if self._inbox:
             self.before_frames()
         if self._disk.thread.is_done:
             self._finish_commit()
-        while self._workers.ended:
-            self._put([self._workers.collect()])
-        self._next_read_s = perf_counter() + _READ_EVERY_S if self._expects_checks else inf
+        while self._workers.results:
+            self._enqueue([self._workers.collect()])
+        self._next_read_s = perf_counter() + _READ_INTERVAL_S if self._expects_pre_trade_checks else inf
         return was_ready
 
     @property
-    def _expects_checks(self) -> bool:
+    def _expects_pre_trade_checks(self) -> bool:
         return self._began_s < self._checking_until_s
 
-    def _answer_checks(self) -> None:
-        checks, self._checks = self._checks, []
+    def _answer_pre_trade_checks(self) -> None:
+        checks, self._pre_trade_checks = self._pre_trade_checks, []
         now_ms = self._now_ms()
         for event in checks:
             self._step(event, now_ms)
         for session in {event.session for event in checks}:
-            self._unwritten.pop(session, None)
+            self._unflushed_sessions.pop(session, None)
             self._flush(session)
 
     def _step_inbox(self, now_ms: int) -> bool:
@@ -402,73 +403,77 @@ class Driver:
         inbox = self._inbox
         while inbox:
             if perf_counter() >= self._next_read_s:
-                self._read()
+                self._read_sockets()
                 now_ms = self._now_ms()
             event = inbox.popleft()
             self._inbox_bytes -= _EVENT_BYTES
             if isinstance(event, Received):
                 self._inbox_bytes -= len(event.payload)
             elif isinstance(event, SessionOpened):
-                self._unopened.discard(event.session)
+                self._unopened_sessions.discard(event.session)
             self._step(event, now_ms)
-            if self._halt is not None or self._is_long():
+            if self._halt is not None or self._is_iteration_too_long():
                 return False
         return True
 
     def _step(self, event: Event, now_ms: int) -> None:
         self.steps += 1
         if effects := self._peer.step(event, now_ms, more=True):
-            self._obey(effects, event)
-        self._saw(event)
+            self._apply_effects(effects, event)
+        self._on_event(event)
 
-    def _is_long(self) -> bool:
+    def _is_iteration_too_long(self) -> bool:
         """Return whether the turn has run too long. Waiting for a processor does not count, or load would split
         turns.
         """
         elapsed_s = perf_counter() - self._began_s
-        return elapsed_s >= _TURN_S and (elapsed_s >= _MAX_TURN_S or thread_time() - self._began_cpu_s >= _TURN_S)
+        return elapsed_s >= _MAX_ITERATION_CPU_S and (
+            elapsed_s >= _MAX_ITERATION_S or thread_time() - self._began_cpu_s >= _MAX_ITERATION_CPU_S
+        )
 
-    def _end_turn(self, now_s: float) -> None:
+    def _end_iteration(self, now_s: float) -> None:
         """Write the sessions, start large jobs, commit if that is due, and let waiting tasks deliver."""
-        waiting, running = self._waiting, self._running
-        if self._unwritten:
-            self._write(running.sessions if running is not None and running.is_urgent else waiting.sessions)
+        waiting, running = self._waiting_group, self._committing_group
+        if self._unflushed_sessions:
+            self._flush_sessions(running.sessions if running is not None and running.is_urgent else waiting.sessions)
         while self._large_jobs:
             self._workers.start(self._large_jobs.pop(0))
         if waiting.records:
-            waiting.due_s = min(waiting.due_s, now_s + _LAZY_S)
-            if waiting.has_final and self._hurries_final:
+            waiting.due_s = min(waiting.due_s, now_s + _LAZY_COMMIT_S)
+            if waiting.has_final and self._expedites_final_block:
                 waiting.due_s = now_s
-            if running is None and (waiting.is_urgent or waiting.size_bytes >= _HURRY_BYTES or now_s >= waiting.due_s):
+            if running is None and (
+                waiting.is_urgent or waiting.size_bytes >= _COMMIT_THRESHOLD_BYTES or now_s >= waiting.due_s
+            ):
                 self._begin_commit()
         self._after_steps()
         if self._is_full and self._inbox_bytes <= _INBOX_LIMIT_BYTES:
             self._is_full = False
-            self._room.set()
-            self._room = trio.Event()
+            self._inbox_has_room.set()
+            self._inbox_has_room = trio.Event()
 
-    def _obey(self, effects: Sequence[Effect], event: Event) -> None:
+    def _apply_effects(self, effects: Sequence[Effect], event: Event) -> None:
         for effect in effects:
             if type(effect) is Send:
                 if effect.overtakes:
-                    self._release(effect)
+                    self._emit_now(effect)
                 else:
-                    self._leave(effect)
+                    self._emit_when_durable(effect)
             elif type(effect) is Persist:
                 self._persist(effect.records)
             elif type(effect) is SetTimer:
                 self._timer_ms = effect.at_ms
             elif type(effect) is Compute:
                 self._compute(effect)
-            elif type(effect) is Mark:
+            elif type(effect) is TraceMark:
                 if effect.stage is Stage.VOTED:
-                    self._leave(effect)
+                    self._emit_when_durable(effect)
                 else:
-                    self._mark(effect, event)
+                    self._on_trace_mark(effect, event)
             elif type(effect) is Log:
                 self._log(effect.level, effect.event, effect.fields)
             elif type(effect) is Disconnect:
-                self._leave(effect)
+                self._emit_when_durable(effect)
             elif type(effect) is Dial:
                 self._dial(effect)
             elif type(effect) is Halt:
@@ -480,30 +485,30 @@ class Driver:
 
     # --- sending ----------------------------------------------------------------------------------------------------
 
-    def _leave(self, effect: Send | Disconnect | Mark) -> None:
-        group = self._waiting if self._waiting.is_urgent else self._running
+    def _emit_when_durable(self, effect: Send | Disconnect | TraceMark) -> None:
+        group = self._waiting_group if self._waiting_group.is_urgent else self._committing_group
         if group is None or not group.is_urgent:
-            self._release(effect)
+            self._emit_now(effect)
             return
         group.effects.append(effect)
         if type(effect) is Send:
             group.sessions.add(effect.session)
 
-    def _release(self, effect: Send | Disconnect | Mark) -> None:
+    def _emit_now(self, effect: Send | Disconnect | TraceMark) -> None:
         if type(effect) is Send:
             self._send(effect)
-            self._unwritten[effect.session] = None
+            self._unflushed_sessions[effect.session] = None
         elif type(effect) is Disconnect:
             self._disconnect(effect)
-        elif type(effect) is Mark:
-            self._mark(effect, _LATER)
+        elif type(effect) is TraceMark:
+            self._on_trace_mark(effect, _NO_EVENT)
 
-    def _write(self, held: Set[int] = frozenset()) -> None:
+    def _flush_sessions(self, held: Set[int] = frozenset()) -> None:
         """Flush the sessions with queued frames, except those in ``held``, which get more after the next commit."""
-        unwritten, self._unwritten = self._unwritten, {}
+        unwritten, self._unflushed_sessions = self._unflushed_sessions, {}
         for session in unwritten:
             if session in held:
-                self._unwritten[session] = None
+                self._unflushed_sessions[session] = None
             else:
                 self._flush(session)
 
@@ -511,8 +516,8 @@ class Driver:
 
     def _persist(self, records: Sequence[Record]) -> None:
         if records:
-            self._handed_over(records)
-            waiting = self._waiting
+            self._on_records_queued(records)
+            waiting = self._waiting_group
             waiting.records += records
             waiting.size_bytes += sum(map(_size_bytes, records))
             waiting.is_urgent = waiting.is_urgent or must_be_durable(records)
@@ -520,46 +525,49 @@ class Driver:
 
     def _begin_commit(self) -> None:
         """Commit the waiting records inline, or hand them to the thread, which must be free."""
-        group = self._waiting
+        group = self._waiting_group
         if not group.records:
             return
-        self._waiting = _Group()
-        self._hurries_final &= not group.has_final
+        self._waiting_group = _CommitGroup()
+        self._expedites_final_block &= not group.has_final
         commit = partial(self._commit, group.records)
-        if not self._expects_checks and self._disk.commit_inline(commit, group.size_bytes):
+        if not self._expects_pre_trade_checks and self._disk.commit_inline(commit, group.size_bytes):
             self._release_group(group)
         else:
             self._disk.thread.start(commit, self._poller.wake)
-            self._running = group
+            self._committing_group = group
 
     async def _wait_for_thread(self) -> None:
-        while self._running is not None and not self._disk.thread.is_done:
+        while self._committing_group is not None and not self._disk.thread.is_done:
             await self._poller.wait_for_wake()
 
     def _finish_commit(self) -> None:
         """Accept the commit that the thread has ended, if there is one, and raise its error."""
-        group, self._running = self._running, None
+        group, self._committing_group = self._committing_group, None
         if group is not None:
             self._disk.thread.finish()
             self._release_group(group)
 
-    def _release_group(self, group: _Group) -> None:
-        self._stored(group.records)
+    def _release_group(self, group: _CommitGroup) -> None:
+        self._on_records_stored(group.records)
         self.commits += 1
         for effect in group.effects:
-            self._release(effect)
+            self._emit_now(effect)
         if group.effects:
-            self._write()
+            self._flush_sessions()
 
     # --- heavy work -------------------------------------------------------------------------------------------------
 
     @property
     def inline_us(self) -> int:
         """The current threshold in estimated microseconds: a job that costs this much or more runs in a thread."""
-        return _INLINE_WHILE_CHECKING_US if self._expects_checks else _INLINE_US
+        return _INLINE_WHILE_CHECKING_US if self._expects_pre_trade_checks else _INLINE_US
 
     def _compute(self, job: Compute) -> None:
         if job.cost_us < self.inline_us:
-            self._put([Computed(job.job, job.run())])
+            self._enqueue([Computed(job.job, job.run())])
         else:
             self._large_jobs.append(job)
+
+
+add_released_names(__name__)

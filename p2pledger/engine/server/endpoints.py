@@ -21,13 +21,13 @@ from p2pledger.primitives.errors import InvalidInput
 
 _MAX_CONNECTIONS: Final = 16
 _MAX_REQUEST_BYTES: Final = 8_192
-_PATIENCE_S: Final = 5.0
+_TIMEOUT_S: Final = 5.0
 
 _log: Final = logging.getLogger("p2pledger.monitoring")
 
 
 @asynccontextmanager
-async def serving_probe(address: str, probe: Probe) -> AsyncIterator[None]:
+async def open_probe_server(address: str, probe: Probe) -> AsyncIterator[None]:
     """Serve one request per connection during the ``with`` block. Raises InvalidInput ``cannot_listen``.
 
     Exceptions of the block are not wrapped in groups.
@@ -41,7 +41,7 @@ async def serving_probe(address: str, probe: Probe) -> AsyncIterator[None]:
     places = trio.Semaphore(_MAX_CONNECTIONS)
 
     async def answer(stream: trio.SocketStream) -> None:
-        with stream.socket, trio.move_on_after(_PATIENCE_S), suppress(trio.BrokenResourceError, h11.ProtocolError):
+        with stream.socket, trio.move_on_after(_TIMEOUT_S), suppress(trio.BrokenResourceError, h11.ProtocolError):
             await _answer(stream, probe)
         places.release()
 
@@ -69,8 +69,8 @@ async def serving_probe(address: str, probe: Probe) -> AsyncIterator[None]:
 
 
 async def serve_probe(address: str, probe: Probe, *, task_status: trio.TaskStatus[None]) -> None:
-    """Like ``serving_probe``, as a task that runs until it is cancelled."""
-    async with serving_probe(address, probe):
+    """Like ``open_probe_server``, as a task that runs until it is cancelled."""
+    async with open_probe_server(address, probe):
         task_status.started()
         await trio.sleep_forever()
 
@@ -82,7 +82,7 @@ async def _answer(stream: trio.SocketStream, probe: Probe) -> None:
     if not isinstance(request, h11.Request):
         return
     try:
-        code, kind, text = await _response(request, probe)
+        code, kind, text = await _build_response(request, probe)
     except Exception:
         _log.exception("the status could not be determined")  # Monitoring must not end the service.
         code, kind, text = 500, "text/plain", "The log of the service gives the cause.\n"
@@ -92,7 +92,7 @@ async def _answer(stream: trio.SocketStream, probe: Probe) -> None:
     await stream.send_all(head if request.method == b"HEAD" else head + body)
 
 
-async def _response(request: h11.Request, probe: Probe) -> tuple[int, str, str]:
+async def _build_response(request: h11.Request, probe: Probe) -> tuple[int, str, str]:
     """Return the status code, the content type and the body."""
     path = request.target.partition(b"?")[0]
     if request.method not in (b"GET", b"HEAD"):

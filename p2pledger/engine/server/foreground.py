@@ -17,7 +17,7 @@ from p2pledger.engine.server.serve import serve
 
 __all__ = ["run_in_foreground"]
 
-_SHOWN: Final = (
+_PRINTED_EVENT_PREFIXES: Final = (
     "starting",
     "listening",
     "ended",
@@ -42,7 +42,7 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
         elif event == "root_agrees" and told["name"] not in compared:
             compared.add(told["name"])
             line = f"{told['name']} has the same state root at height {told['height']}"
-        elif level == "error" or event.startswith(_SHOWN):
+        elif level == "error" or event.startswith(_PRINTED_EVENT_PREFIXES):
             parts = [str(value) if name == "sentence" else f"{name} {value}" for name, value in fields]
             line = f"{event}: {', '.join(parts)}" if parts else event
         else:
@@ -54,7 +54,7 @@ def run_in_foreground(config: ServerConfig, say: Callable[[str], None]) -> None:
         async with trio.open_nursery() as nursery:
             server = await nursery.start(partial(serve, config, echo=echo, probe=runner.probe))
             runner.on_stop = server.stop
-            runner.started()
+            runner.notify_started()
 
     runner = Runner("node")  # `serve` opens the monitoring address, also for nodes that have no runner.
     prepare_process()

@@ -10,29 +10,33 @@ from typing import Final
 import trio
 
 from p2pledger import __version__
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.read_only import ReadOnlyPeer
-from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, STATES, Health, PeerHealth
-from p2pledger.engine.server.heartbeat import Heartbeat, Silence
+from p2pledger.engine.rpc.health import HEALTHY_STATES as HEALTHY_STATES
+from p2pledger.engine.rpc.health import SIGNER_UNAVAILABLE, STATES, Health, PeerHealth
+from p2pledger.engine.server.heartbeat import Heartbeat, SilentPeers
 from p2pledger.engine.server.monitoring import Status
-from p2pledger.engine.server.readiness import AGREEING, hears_enough
+from p2pledger.engine.server.readiness import QUORUM_ENGINES, has_enough_peers
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 
-__all__ = ["HEALTHY", "STATES", "Health", "Monitor"]
+__all__ = ["STATES", "Health", "Monitor"]
 
-_NOT_ADMITTED: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
-_NOT_READY: Final = ("waiting", "connecting", "catching_up", "stalled")
+_NOT_ADMITTED_CODES: Final = ("stranger", "not_a_validator", "not_entitled", "expelled")
+_NOT_READY_STATES: Final = ("waiting", "connecting", "catching_up", "stalled")
 """The states in which a node is not ready. In the others it gives current answers, even if it needs its operator."""
-_REFUSAL_HOLDS_S: Final = 15.0
+_REFUSAL_TTL_S: Final = 15.0
 _STALLED_S: Final = 30.0
-_WATCH_S: Final = 2.0
+_POLL_INTERVAL_S: Final = 2.0
 _SLACK_BLOCKS: Final = 8
 """The lag in blocks that is tolerated once a node has caught up. Under load some peer is always a block ahead."""
 
 
 def node_status(health: Health) -> Status:
-    return Status(health.state, health.sentence, health.state not in _NOT_READY, health.is_healthy, asdict(health))
+    return Status(
+        health.state, health.sentence, health.state not in _NOT_READY_STATES, health.is_healthy, asdict(health)
+    )
 
 
 class Monitor:
@@ -54,39 +58,39 @@ class Monitor:
         self.heartbeat = Heartbeat(peer)
         self._config = config
         self._may_vote = may_vote
-        self._knows_votes = knows_votes
-        self._least_height = least_height
+        self._has_complete_vote_log = knows_votes
+        self._min_height = least_height
         self._refused_s = float("-inf")
         self._has_caught_up = False
-        self._stuck: tuple[int, float] | None = None
+        self._stalled_since: tuple[int, float] | None = None
         """The height and the time at which the node was first seen with unfinished work."""
-        self.logged = Counter[str]()
+        self.log_counts = Counter[str]()
         """The number of log lines, by level."""
 
-    def heard(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
+    def on_log_event(self, level: str, event: str, fields: tuple[tuple[str, str | int], ...]) -> None:
         """Count a log line, for the metrics."""
-        self.logged[level] += 1
+        self.log_counts[level] += 1
 
     def note_refusal(self, code: str) -> None:
         """Record that another node has refused this one in a handshake."""
-        if code in _NOT_ADMITTED:
+        if code in _NOT_ADMITTED_CODES:
             self._refused_s = trio.current_time()
 
     def health(self) -> Health:
         peer, node = self._peer, self._peer.node
-        silence = self.heartbeat.silence()
+        silence = self.heartbeat.silent_peers()
         heard = {key for key, session in peer.nodes.items() if session.has_spoken} - silence.hung
         present = heard | {node.keypair.public_key}
-        if peer.is_relaying and silence.keys is not None and peer.genesis.engine in AGREEING:
+        if peer.is_relaying and silence.keys is not None and peer.genesis.engine in QUORUM_ENGINES:
             present |= {seat.key for seat in node.validators.members} - silence.keys  # Heard through neighbours.
         unheard = tuple(sorted(seat.name for seat in node.validators.members if seat.key not in present))
-        network_height = max(node.final_height, peer.believed_height, self._least_height)
-        state, sentence = self._judge(heard, unheard, network_height, silence)
-        if state in HEALTHY and (damage := self._damage()):
+        network_height = max(node.final_height, peer.credible_height, self._min_height)
+        state, sentence = self._determine_state(heard, unheard, network_height, silence)
+        if state in HEALTHY_STATES and (damage := self._damage()):
             state, sentence = "damaged", f"{damage[0]}{f' (and {len(damage) - 1} more)' if len(damage) > 1 else ''}"
         signer = "" if not node.keypair.is_external else "away" if node.keypair.trouble else "available"
         if node.keypair.trouble:
-            away = f"{SIGNER_AWAY} ({node.keypair.trouble})"
+            away = f"{SIGNER_UNAVAILABLE} ({node.keypair.trouble})"
             state, sentence = ("observing", away) if state == "voting" else (state, f"{sentence}; {away}")
         skew_ms, ahead_ms = peer.reports.skew_ms(), self._ledger_ahead_ms()
         clock_problem = _clock_problem(skew_ms or 0, ahead_ms, node.parameters.max_drift_ms)
@@ -99,47 +103,51 @@ class Monitor:
             epoch=node.validators.epoch,
             validators=len(node.validators),
             unheard=unheard,
-            takes_submissions=node.takes_submissions,
+            takes_submissions=node.accepts_submissions,
             signer=signer,
             release=__version__,
             rules=NEWEST_RULES,
             clock_skew_ms=skew_ms,
             ledger_ahead_ms=ahead_ms,
             clock_problem=clock_problem,
-            connected=self._connected(),
+            connected=self._connected_peers(),
         )
 
     def _ledger_ahead_ms(self) -> int:
         return max(0, self._peer.node.final_block.header.time_ms - self._peer.unix_ms)
 
-    def _connected(self) -> tuple[PeerHealth, ...]:
+    def _connected_peers(self) -> tuple[PeerHealth, ...]:
         """Return the connected nodes by name. A seat's name takes precedence over the name that a peer reports."""
         peer, names = self._peer, {seat.key: seat.name for seat in self._peer.node.validators.members}
         lines = [
             PeerHealth(
-                names.get(key, each.identity.name), key.hex(), told.version, told.rules, peer.reports.offset_ms(each)
+                names.get(key, each.identity.name),
+                key.hex(),
+                told.version,
+                told.rules,
+                peer.reports.clock_offset_ms(each),
             )
             for key, each in peer.nodes.items()
             if (told := each.release) is not None
         ]
         return tuple(sorted(lines, key=lambda line: (line.name, line.key)))
 
-    def _judge(
-        self, heard: set[bytes], unheard: tuple[str, ...], network_height: int, silence: Silence
+    def _determine_state(
+        self, heard: set[bytes], unheard: tuple[str, ...], network_height: int, silence: SilentPeers
     ) -> tuple[str, str]:
         genesis, node = self._peer.genesis, self._peer.node
         key, height = node.keypair.public_key, node.final_height
-        has_seat = node.validators.signer_of(key) is not None
-        stuck_s = self._stuck_s()
+        has_seat = node.validators.signer_index(key) is not None
+        stuck_s = self._stalled_for_s()
         if heard:
             self._refused_s = float("-inf")
-        if trio.current_time() - self._refused_s < _REFUSAL_HOLDS_S:
+        if trio.current_time() - self._refused_s < _REFUSAL_TTL_S:
             return "waiting", "the validators do not admit this node until it is voted in"
         if heard and network_height - height > (_SLACK_BLOCKS if self._has_caught_up else 0):
             return "catching_up", f"height {height:,} of {network_height:,} ({100 * height // network_height} %)"
         is_alone = has_seat and len(node.validators) == 1
-        is_enough = hears_enough(genesis.engine, node.validators, key, heard, self._config.degree)
-        if genesis.engine not in AGREEING or self._config.degree:  # Its neighbours do not stand for a quorum.
+        is_enough = has_enough_peers(genesis.engine, node.validators, key, heard, self._config.degree)
+        if genesis.engine not in QUORUM_ENGINES or self._config.degree:  # Its neighbours do not stand for a quorum.
             is_enough = is_enough and silence.reason in ("", "behind")
         if not is_alone and not (heard and is_enough):
             return (
@@ -157,34 +165,34 @@ class Monitor:
             return "catching_up", f"a quorum knows of blocks above height {height:,} that are not final here"
         if self._config.read_only:
             return "following", "it checks every block, accepts no submissions and never votes"
-        if genesis.engine in AGREEING and not has_seat:
+        if genesis.engine in QUORUM_ENGINES and not has_seat:
             before = node.validators_of(max(0, node.validators.epoch - 1))
-            if before is not None and before.signer_of(key) is not None:
+            if before is not None and before.signer_index(key) is not None:
                 return "waiting", "its seat has ended; only a new vote gives it one"
             if node.is_validator(key):
                 return "waiting", "it was voted in; its seat begins with a later epoch"
             return "waiting", "it has no seat until it is voted in"
         if genesis.engine in ("pos", "dpos") and node.final_version.get(Table.STAKED, key) is None:
             return "following", "it produces no blocks, since nothing is staked on its key"
-        if not self._may_vote and self._knows_votes:
+        if not self._may_vote and self._has_complete_vote_log:
             return "observing", "it started below its pruned votes; restart it, and it votes again"
         if not self._may_vote or self._peer.is_vote_log_incomplete:
             return "observing", "its vote log was lost; give it a new key with: p2pledger node rekey"
         return "voting", "it takes part in consensus"
 
-    async def watch(self) -> None:
+    async def watch_for_stalls(self) -> None:
         """Notice when work begins to wait, so that the first query after a stall reports it."""
         while True:
-            self._stuck_s()
-            await trio.sleep(_WATCH_S)
+            self._stalled_for_s()
+            await trio.sleep(_POLL_INTERVAL_S)
 
-    def _stuck_s(self) -> float:
+    def _stalled_for_s(self) -> float:
         if self._peer.at_rest:
-            self._stuck = None
+            self._stalled_since = None
             return 0.0
-        if self._stuck is None or self._stuck[0] != self._peer.final_height:
-            self._stuck = self._peer.final_height, trio.current_time()
-        return trio.current_time() - self._stuck[1]
+        if self._stalled_since is None or self._stalled_since[0] != self._peer.final_height:
+            self._stalled_since = self._peer.final_height, trio.current_time()
+        return trio.current_time() - self._stalled_since[1]
 
 
 def _clock_problem(skew_ms: int, ledger_ahead_ms: int, max_drift_ms: int) -> str:
@@ -193,3 +201,6 @@ def _clock_problem(skew_ms: int, ledger_ahead_ms: int, max_drift_ms: int) -> str
     if abs(skew_ms) > max_drift_ms:
         return f"its clock is {limit} {'ahead of' if skew_ms > 0 else 'behind'} those of its peers"
     return f"the ledger's time is {limit} ahead of its clock" if ledger_ahead_ms > max_drift_ms else ""
+
+
+add_released_names(__name__)

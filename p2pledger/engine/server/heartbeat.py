@@ -13,31 +13,32 @@ from typing import TYPE_CHECKING, Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 
 if TYPE_CHECKING:
     from p2pledger.engine.network.read_only import ReadOnlyPeer
 
-BEAT_S: Final = 5.0
-SILENT_S: Final = 15.0
+HEARTBEAT_INTERVAL_S: Final = 5.0
+SILENCE_TIMEOUT_S: Final = 15.0
 _RETRY_S: Final = 1.0
-_RECENT_MS: Final = 2_500
+_RECENT_CONFIRMATION_MS: Final = 2_500
 """When messages are relayed, a heartbeat skips its probes if a quorum has confirmed the node this recently.
 
 A relayed probe is expensive, because it makes every other node probe too.
 """
 _RELAYED_PROBES: Final = 4
 """The number of probes in a heartbeat when messages are relayed. Each probe moves confirmations one more hop."""
-_HOP_S: Final = 0.2
+_HOP_DELAY_S: Final = 0.2
 
 
 @dataclass(frozen=True, slots=True)
-class Silence:
+class SilentPeers:
     """The result of a heartbeat.
 
     ``keys`` are the witnesses that have answered no recent probe, or None until the node has run long enough. ``hung``
-    are the ones whose sessions were open all that time. ``reason`` is from ``Freshness.reason``. ``has_new_session``
-    means that a session opened after the deadline, so ``reason`` may be about to change.
+    are the ones whose sessions were open all that time. ``reason`` is from ``Freshness.stale_reason``.
+    ``has_new_session`` means that a session opened after the deadline, so ``reason`` may be about to change.
     """
 
     keys: frozenset[bytes] | None = None
@@ -47,7 +48,7 @@ class Silence:
 
 
 @dataclass(frozen=True, slots=True)
-class _Mark:
+class _ProbeRecord:
     at_s: float
     node_ms: int
     sessions: frozenset[int]
@@ -58,33 +59,36 @@ class Heartbeat:
 
     def __init__(self, peer: ReadOnlyPeer) -> None:
         self._peer = peer
-        self._marks: deque[_Mark] = deque()
+        self._probes: deque[_ProbeRecord] = deque()
 
     async def run(self, probe: Callable[[], Awaitable[None]], now_ms: Callable[[], int]) -> None:
         """Probe the peers until cancelled.
 
         ``probe`` steps the peer with ``ProbeWanted``, and ``now_ms`` is the peer's clock.
         """
-        peer, marks, is_failing = self._peer, self._marks, False
+        peer, marks, is_failing = self._peer, self._probes, False
         while True:
-            await trio.sleep(_RETRY_S if is_failing else BEAT_S)
+            await trio.sleep(_RETRY_S if is_failing else HEARTBEAT_INTERVAL_S)
             now_s, sessions = trio.current_time(), frozenset(session.number for session in peer.nodes.values())
-            marks.append(_Mark(now_s, now_ms(), sessions))
-            while len(marks) > 1 and marks[1].at_s <= now_s - SILENT_S:
+            marks.append(_ProbeRecord(now_s, now_ms(), sessions))
+            while len(marks) > 1 and marks[1].at_s <= now_s - SILENCE_TIMEOUT_S:
                 marks.popleft()
             if not peer.is_relaying:
                 await probe()
-            elif peer.freshness.confirmed_ms < marks[-1].node_ms - _RECENT_MS:
+            elif peer.freshness.confirmed_ms < marks[-1].node_ms - _RECENT_CONFIRMATION_MS:
                 for _ in range(_RELAYED_PROBES):
                     await probe()
-                    await trio.sleep(_HOP_S)
-            is_failing = len(marks) > 1 and peer.freshness.confirmed_ms < marks[-2].node_ms - _RECENT_MS
+                    await trio.sleep(_HOP_DELAY_S)
+            is_failing = len(marks) > 1 and peer.freshness.confirmed_ms < marks[-2].node_ms - _RECENT_CONFIRMATION_MS
 
-    def silence(self) -> Silence:
-        peer, deadline_s = self._peer, trio.current_time() - SILENT_S
-        mark = next((mark for mark in reversed(self._marks) if mark.at_s <= deadline_s), None)
+    def silent_peers(self) -> SilentPeers:
+        peer, deadline_s = self._peer, trio.current_time() - SILENCE_TIMEOUT_S
+        mark = next((mark for mark in reversed(self._probes) if mark.at_s <= deadline_s), None)
         if mark is None:
-            return Silence()
-        keys = peer.freshness.silent(mark.node_ms, 0)
+            return SilentPeers()
+        keys = peer.freshness.silent_witnesses(mark.node_ms, 0)
         old = {key for key, session in peer.nodes.items() if session.number in mark.sessions}
-        return Silence(keys, keys & old, peer.freshness.reason(mark.node_ms, 0), len(old) < len(peer.nodes))
+        return SilentPeers(keys, keys & old, peer.freshness.stale_reason(mark.node_ms, 0), len(old) < len(peer.nodes))
+
+
+add_released_names(__name__)

@@ -16,13 +16,14 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.text.parsers import parse_json
 
-__all__ = ["Journal", "last_sentence"]
+__all__ = ["Journal"]
 
 _MAX_BYTES: Final = 16 * 1_048_576
 """The size at which the log file is rotated."""
-_KEPT: Final = 4
+_MAX_ROTATED_FILES: Final = 4
 """Earlier log files that are kept."""
 _LEVELS: Final = {
     "debug": logging.DEBUG,
@@ -33,7 +34,7 @@ _LEVELS: Final = {
 }
 
 
-class _Lines(logging.Formatter):
+class _JsonLineFormatter(logging.Formatter):
     def format(self, record: logging.LogRecord) -> str:
         time = datetime.fromtimestamp(record.created, UTC).isoformat(timespec="milliseconds")
         line: dict[str, object] = {"time": time, "level": record.levelname.lower(), "event": record.getMessage()}
@@ -43,17 +44,17 @@ class _Lines(logging.Formatter):
         return json.dumps(line, ensure_ascii=False)
 
 
-class _Files(logging.handlers.RotatingFileHandler):
+class _ReopeningFileHandler(logging.handlers.RotatingFileHandler):
     def emit(self, record: logging.LogRecord) -> None:
         """Write a record, to a new file if another process has moved the old one away."""
-        if self.stream is not None and not _is_at(self.stream.fileno(), self.baseFilename):
+        if self.stream is not None and not _is_same_file(self.stream.fileno(), self.baseFilename):
             with suppress(OSError):
                 moved, self.stream = self.stream, self._open()
                 moved.close()
         super().emit(record)
 
 
-def _is_at(file: int, path: str) -> bool:
+def _is_same_file(file: int, path: str) -> bool:
     try:
         return os.path.samestat(os.fstat(file), Path(path).stat())
     except OSError:
@@ -64,10 +65,10 @@ class Journal:
     """The log of one node. Several nodes in one process have separate logs."""
 
     def __init__(self, path: Path, *, level: str) -> None:
-        self._handler = _Files(
-            path, maxBytes=_MAX_BYTES, backupCount=_KEPT, encoding="utf-8", errors="backslashreplace"
+        self._handler = _ReopeningFileHandler(
+            path, maxBytes=_MAX_BYTES, backupCount=_MAX_ROTATED_FILES, encoding="utf-8", errors="backslashreplace"
         )
-        self._handler.setFormatter(_Lines())
+        self._handler.setFormatter(_JsonLineFormatter())
         self._logger = logging.Logger(path.parent.name, level=_LEVELS[level])
         self._logger.addHandler(self._handler)
         self.listeners: list[Callable[[str, str, tuple[tuple[str, str | int], ...]], None]] = []
@@ -79,7 +80,7 @@ class Journal:
         for listener in self.listeners:
             listener(level, event, fields)
 
-    def crash(self, error: BaseException) -> None:
+    def log_crash(self, error: BaseException) -> None:
         """Log an unexpected exception with its traceback."""
         extra = {"fields": {"error": type(error).__name__}}
         self._logger.critical("crashed", exc_info=error, extra=extra)
@@ -103,7 +104,7 @@ def logged_events(log: Path, event: str) -> list[tuple[float, dict[str, Any]]]:
     return sorted(found, key=lambda line: line[0])
 
 
-def last_sentence(path: Path) -> str:
+def last_message(path: Path) -> str:
     """Return a log's last line as "event: sentence"; empty if there is none or it is unreadable."""
     try:
         with path.open("rb") as file:
@@ -112,3 +113,6 @@ def last_sentence(path: Path) -> str:
         return ": ".join(line[name] for name in ("event", "sentence") if name in line)
     except (OSError, ValueError, IndexError, TypeError):
         return ""
+
+
+add_released_names(__name__)

@@ -11,24 +11,25 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import TableSize
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.queries import NodeStatus
 from p2pledger.engine.node.proposal_counts import OUTCOMES
 from p2pledger.engine.server.attendance import Attendance
-from p2pledger.engine.server.endpoints import serve_probe, serving_probe
+from p2pledger.engine.server.endpoints import open_probe_server, serve_probe
 from p2pledger.engine.server.health import STATES, Health, node_status
 from p2pledger.engine.server.monitoring import Metrics, Probe, Status, label_set
-from p2pledger.engine.server.resources import memory
+from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.server.running import Stats
 from p2pledger.engine.server.safety_stop import stop_in_force
 from p2pledger.engine.server.scrubbing import DAMAGE_KINDS, Progress
 from p2pledger.primitives.chain.blocks import Header
 
-__all__ = ["Sample", "exposition", "serve_metrics"]
+__all__ = ["Sample", "serve_metrics"]
 
-_CLEARED_S: Final = 0.1
+_STOP_POLL_INTERVAL_S: Final = 0.1
 """The interval between checks for a cleared stop. The port must be free before the node starts again."""
 _STOP_HELP: Final = "1 while a safety stop keeps the node from starting."
 
@@ -54,7 +55,7 @@ class Sample:
     batches_in_pieces: int = 0
 
 
-def exposition(sample: Sample) -> str:
+def render_metrics(sample: Sample) -> str:
     """Return a node's metrics in the text format 0.0.4 of Prometheus."""
     add_sample(metrics := Metrics(), sample)
     return str(metrics)
@@ -136,7 +137,7 @@ def add_sample(metrics: Metrics, sample: Sample) -> None:
         "Bytes of the state's keys and values.",
         {labels: size.size_bytes for labels, size in sizes.items()},
     )
-    free_bytes, limit_bytes = memory()
+    free_bytes, limit_bytes = read_memory()
     add("memory_free_bytes", "Memory left on the machine or in the node's control group.", free_bytes)
     add("memory_limit_bytes", "Memory of the machine, or the limit of the control group.", limit_bytes)
     with suppress(OSError):
@@ -154,21 +155,24 @@ def _table_labels(size: TableSize, names: Mapping[tuple[Table, int], str]) -> st
 async def serve_metrics(address: str, sample: Callable[[], Sample], *, task_status: trio.TaskStatus[None]) -> None:
     """Serve the metrics until cancelled, one request per connection. Raises InvalidInput ``cannot_listen``."""
 
-    async def check() -> Status:
+    async def get_status() -> Status:
         return node_status(sample().health)
 
-    (probe := Probe("node")).watch(check, lambda metrics: add_sample(metrics, sample()))
+    (probe := Probe("node")).set_callbacks(get_status, lambda metrics: add_sample(metrics, sample()))
     await serve_probe(address, probe, task_status=task_status)
 
 
-async def report_stop(config: ServerConfig) -> None:
+async def serve_stopped_status(config: ServerConfig) -> None:
     """Serve a ``stopped`` status at the node's metrics address, for as long as a safety stop is in force."""
     status = Status("stopped", stop_in_force(config.directory) or "")
 
-    async def check() -> Status:
+    async def get_status() -> Status:
         return status
 
-    (probe := Probe("node")).watch(check, lambda metrics: metrics.add("safety_stop", _STOP_HELP, 1))
-    async with serving_probe(config.metrics, probe):
+    (probe := Probe("node")).set_callbacks(get_status, lambda metrics: metrics.add("safety_stop", _STOP_HELP, 1))
+    async with open_probe_server(config.metrics, probe):
         while stop_in_force(config.directory):  # noqa: ASYNC110
-            await trio.sleep(_CLEARED_S)
+            await trio.sleep(_STOP_POLL_INTERVAL_S)
+
+
+add_released_names(__name__)

@@ -15,14 +15,15 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 
-_LEDGER_WITHIN_S: Final = 2.5
-_CHECK_WITHIN_S: Final = 3.0
-_FAULTY: Final = frozenset({"blocked", "degraded"})
+_LEDGER_TIMEOUT_S: Final = 2.5
+_CHECK_TIMEOUT_S: Final = 3.0
+_FAULTY_STATES: Final = frozenset({"blocked", "degraded"})
 _ESCAPES: Final = str.maketrans({"\\": "\\\\", '"': '\\"', "\n": "\\n"})
 
 
@@ -37,19 +38,19 @@ class Status:
     details: Mapping[str, object] = field(default_factory=dict)
 
 
-def serving(*faults: str) -> Status:
+def serving_status(*faults: str) -> Status:
     """Return a ready service's status: ``degraded`` if any of these fault messages is non-empty, else ``serving``."""
     if sentence := "; ".join(filter(None, faults)):
         return Status("degraded", sentence, is_ready=True)
     return Status("serving", "it does its work", is_ready=True, is_healthy=True)
 
 
-def blocked(*faults: str) -> Status:
+def blocked_status(*faults: str) -> Status:
     """Return the status of a service that lacks a node, an index or a store, and keeps trying."""
     return Status("blocked", "; ".join(filter(None, faults)))
 
 
-async def ledger_faults(reads: Mapping[str, Callable[[], Awaitable[object]]]) -> dict[str, str]:
+async def find_ledger_faults(reads: Mapping[str, Callable[[], Awaitable[object]]]) -> dict[str, str]:
     """Run these ledger reads concurrently.
 
     Return an error sentence, by name, for each read that no current node answers.
@@ -64,7 +65,7 @@ async def ledger_faults(reads: Mapping[str, Callable[[], Awaitable[object]]]) ->
         except P2PLedgerError as error:
             faults[name] = f"{name}: {error.what}"
 
-    with trio.move_on_after(_LEDGER_WITHIN_S):
+    with trio.move_on_after(_LEDGER_TIMEOUT_S):
         async with trio.open_nursery() as nursery:
             for name in reads:
                 nursery.start_soon(read, name)
@@ -106,12 +107,12 @@ def resident_mib() -> float:
 class Probe:
     """The status and metrics of the service ``name``, for monitoring.
 
-    It reports ``starting`` until the service calls ``watch``.
+    It reports ``starting`` until the service calls ``set_callbacks``.
     """
 
     def __init__(self, name: str) -> None:
         self.name = name
-        self.logged = Counter[str]()
+        self.log_counts = Counter[str]()
         """Lines of the log by level."""
         self._started_s = time.time()
         self._check: Callable[[], Awaitable[Status]] | None = None
@@ -119,7 +120,7 @@ class Probe:
         self._is_stopping = False
         self._last_state = "starting"
 
-    def watch(self, check: Callable[[], Awaitable[Status]], measure: Callable[[Metrics], None]) -> None:
+    def set_callbacks(self, check: Callable[[], Awaitable[Status]], measure: Callable[[Metrics], None]) -> None:
         """Set the functions for status and metrics.
 
         ``check`` is cancelled if it is slow. ``measure`` runs after it, and must not block.
@@ -133,7 +134,7 @@ class Probe:
     async def status(self) -> Status:
         """Return the status. Log the beginning and the end of a fault, so that a past outage leaves a trace."""
         status = await self._find_status()
-        if status.state != self._last_state and _FAULTY & {status.state, self._last_state}:
+        if status.state != self._last_state and _FAULTY_STATES & {status.state, self._last_state}:
             logging.getLogger("p2pledger").warning("%s is %s: %s", self.name, status.state, status.sentence)
         self._last_state = status.state
         return status
@@ -143,16 +144,19 @@ class Probe:
             return Status("stopping", "it finishes its work")
         if self._check is None:
             return Status("starting", "it has not finished its start")
-        with trio.move_on_after(_CHECK_WITHIN_S):
+        with trio.move_on_after(_CHECK_TIMEOUT_S):
             return await self._check()
-        return blocked(f"its node did not answer within {_CHECK_WITHIN_S:g} s")
+        return blocked_status(f"its node did not answer within {_CHECK_TIMEOUT_S:g} s")
 
     async def metrics(self) -> Metrics:
         status, metrics = await self.status(), Metrics()
         metrics.add("ready", "1 while it can do its work.", {label_set(service=self.name): int(status.is_ready)})
         metrics.add("service_state", "1 for its current state.", {label_set(service=self.name, state=status.state): 1})
         metrics.add("start_time_seconds", "Unix time of its start.", self._started_s, "process_")
-        metrics.add_process(status.is_healthy, self.logged, time.process_time(), resident_mib())
+        metrics.add_process(status.is_healthy, self.log_counts, time.process_time(), resident_mib())
         if not self._is_stopping:
             self._measure(metrics)
         return metrics
+
+
+add_released_names(__name__)

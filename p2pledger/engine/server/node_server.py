@@ -14,15 +14,15 @@ from p2pledger.engine.network.events import (
     PortBound,
     SignerAvailable,
 )
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.driver import Driver
 from p2pledger.engine.server.monitoring import Probe
 from p2pledger.engine.server.opened_node import OpenNode
-from p2pledger.engine.server.operator_services import Attendant
+from p2pledger.engine.server.operator_services import OperatorServices
 from p2pledger.engine.server.readiness import Readiness
-from p2pledger.engine.server.resources import processors
+from p2pledger.engine.server.resources import processor_count
 from p2pledger.engine.server.rules_file import watch_rules_file
 from p2pledger.engine.server.running import RunningServer, as_standard_peer
 from p2pledger.engine.server.safety_stop import (
@@ -30,7 +30,7 @@ from p2pledger.engine.server.safety_stop import (
     record_stop,
     stop_in_force,
 )
-from p2pledger.engine.server.stored_blocks import StoredBlocks
+from p2pledger.engine.server.stored_blocks import StoredBlockSignal
 from p2pledger.engine.server.timings import TimingsWriter
 from p2pledger.engine.server.tracing import clock_us
 from p2pledger.primitives.chain.activation import ActivateRules
@@ -52,7 +52,7 @@ class NodeServer:
         self._ready = trio.Event()
         self._operator_services = None
         if peer is not None:
-            self._operator_services = Attendant(
+            self._operator_services = OperatorServices(
                 peer, config, journal, node.store, scrubber=node.scrubber, now_ms=node.clock.unix_ms()
             )
             self._max_inline_us = peer.node.inline_us
@@ -67,16 +67,16 @@ class NodeServer:
             dial=lambda effect: self._sessions.dial(effect.host, effect.port),
             disconnect=lambda effect: self._sessions.end(effect.session, effect.code, effect.sentence),
             log=journal.write,
-            handed_over=self._hold_and_time_records if config.index else node.archive.hold,
-            stored=node.archive.release,
+            handed_over=self._hold_and_time_records if config.index else node.archive.add_pending,
+            stored=node.archive.mark_durable,
             saw=self._after_event,
-            mark=(lambda mark, event: None) if tracer is None else tracer.note,
+            mark=(lambda mark, event: None) if tracer is None else tracer.record_mark,
             after_steps=self._after_steps,
-            workers=min(config.workers, processors()),
+            workers=min(config.workers, processor_count()),
             poller=poller,
         )
         self._sessions: Sessions = Sessions(
-            LocalEnd(node.genesis.hash, node.keypair, VALIDATOR if _may_produce(node) else OBSERVER, config.name),
+            LocalIdentity(node.genesis.hash, node.keypair, VALIDATOR if _may_produce(node) else OBSERVER, config.name),
             NodeCertificate.fresh(),
             admit=node.peer.admit,
             deliver=self._driver.deliver,
@@ -86,10 +86,10 @@ class NodeServer:
             max_sessions=config.max_sessions,
             max_sessions_per_address=config.max_sessions_per_address,
         )
-        self._sessions.poll_with(poller, self._driver.take)
+        self._sessions.poll_with(poller, self._driver.enqueue_frames)
         if node.shaper.is_needed:
-            self._sessions.shape(node.shaper.link_of)
-            self._sessions.shun(node.shaper.cut_off)
+            self._sessions.shape_links(node.shaper.link_of)
+            self._sessions.set_banned(node.shaper.cut_off_keys)
 
     async def run(self, probe: Probe, task_status: trio.TaskStatus[RunningServer]) -> None:
         """Listen, and step the peer until the node is stopped or halts. Then close the sessions."""
@@ -132,7 +132,7 @@ class NodeServer:
         self._sessions.set_peers(node.config.peer_addresses)
         nursery.start_soon(watch_rules_file, directory, node.genesis.network_id, self._on_rules_file, log)
         if node.config.index:
-            blocks = StoredBlocks(node.store, self._driver)
+            blocks = StoredBlockSignal(node.store, self._driver)
             nursery.start_soon(node.application.keep_index, directory, self._on_index_port, log, blocks)
 
     def _create_handle(self, port: int) -> RunningServer:
@@ -152,7 +152,7 @@ class NodeServer:
         with suppress(P2PLedgerError):
             own_thread = trio.CapacityLimiter(1)
             await trio.to_thread.run_sync(
-                self._node.store.keep_transferring, abandon_on_cancel=True, limiter=own_thread
+                self._node.store.run_transfer_loop, abandon_on_cancel=True, limiter=own_thread
             )
         self._driver.stop()
 
@@ -167,12 +167,12 @@ class NodeServer:
             self._driver.deliver_first(SignerAvailable())
 
     def _hold_and_time_records(self, records: Sequence[Record]) -> None:
-        self._node.archive.hold(records)
-        self._timings.note(records)
+        self._node.archive.add_pending(records)
+        self._timings.record_times(records)
 
     def _after_event(self, event: Event) -> None:
         if not self._ready.is_set():
-            self._readiness.saw(event)
+            self._readiness.on_event(event)
 
     def _after_steps(self) -> None:
         """Act on the peer's new state, once for each wake-up of the driver."""
@@ -188,7 +188,7 @@ class NodeServer:
             if validators.epoch != self._epoch:
                 self._epoch = validators.epoch
                 self._running.on_epoch()
-        if not self._ready.is_set() and self._readiness.hears_enough and not node.peer.status().catching_up:
+        if not self._ready.is_set() and self._readiness.has_enough_peers and not node.peer.status().catching_up:
             self._ready.set()
             node.journal.write("info", "ready", (("height", node.peer.final_height),))
 
@@ -198,7 +198,7 @@ def _may_produce(node: OpenNode) -> bool:
     if node.config.read_only:
         return False
     key, genesis = node.keypair.public_key, node.genesis
-    if genesis.validator_set.signer_of(key) is not None or any(stake.key == key for stake in genesis.stakes):
+    if genesis.validator_set.signer_index(key) is not None or any(stake.key == key for stake in genesis.stakes):
         return True
     return genesis.profile == "public" and genesis.engine == "pow"
 
@@ -207,4 +207,4 @@ def _is_alone(node: OpenNode) -> bool:
     """Return whether a node is the only validator, and has no peers or seeds to dial."""
     if node.config.peers or node.config.seeds or len(node.genesis.validators) != 1:
         return False
-    return node.genesis.validator_set.signer_of(node.keypair.public_key) == 0
+    return node.genesis.validator_set.signer_index(node.keypair.public_key) == 0

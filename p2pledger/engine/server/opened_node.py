@@ -13,16 +13,16 @@ from p2pledger.engine.directory.config import (
     ServerConfig,
 )
 from p2pledger.engine.directory.restore_detection import (
-    ORIGINAL_FILE,
-    note_later_vote,
+    ORIGINAL_MARKER_FILE,
+    record_later_vote,
     require_newest_votes,
 )
-from p2pledger.engine.server.addresses import Addresses
+from p2pledger.engine.server.addresses import AddressBookFile
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.pruning import Pruner, in_background
+from p2pledger.engine.server.pruning import Pruner, run_in_background
 from p2pledger.engine.server.retention import RetainingArchive
-from p2pledger.engine.server.running import PeerFace, as_standard_peer
+from p2pledger.engine.server.running import PeerInterface, as_standard_peer
 from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.shaper import Shaper
 from p2pledger.engine.server.snapshots import SnapshotWriter
@@ -54,9 +54,9 @@ class OpenNode:
     archive: RetainingArchive
     pruner: Pruner
     scrubber: Scrubber
-    peer: PeerFace
+    peer: PeerInterface
     snapshots: SnapshotWriter
-    addresses: Addresses | None
+    addresses: AddressBookFile | None
     """The address book, if the node discovers its peers."""
     tracer: Tracer | None
     signer: WatchedSigner | None
@@ -65,7 +65,7 @@ class OpenNode:
         """Start the tasks that need no sockets."""
         nursery.start_soon(self._rebuild_validator_proofs_on_demand)
         nursery.start_soon(self.scrubber.run, self.journal)
-        if self.store.knows_votes and not self.config.read_only:
+        if self.store.has_complete_vote_log and not self.config.read_only:
             nursery.start_soon(self._record_vote_progress)
         if self.config.keep_blocks and self.store.anchor_height:
             self.snapshots.is_writing = True
@@ -74,20 +74,20 @@ class OpenNode:
     def after_steps(self, nursery: trio.Nursery) -> None:
         """Let the storage follow the peer: give up an incomplete vote log, and start a snapshot if one is due."""
         peer = as_standard_peer(self.peer)
-        if peer is not None and peer.is_vote_log_incomplete and self.store.knows_votes:
-            self.store.may_vote = self.store.knows_votes = False
+        if peer is not None and peer.is_vote_log_incomplete and self.store.has_complete_vote_log:
+            self.store.may_vote = self.store.has_complete_vote_log = False
             with suppress(OSError):  # The node asks its peers again at its next start.
-                note_later_vote(self.store.directory, self.keypair.public_key)
+                record_later_vote(self.store.directory, self.keypair.public_key)
         if self.snapshots.is_due(self.peer):
             nursery.start_soon(self.snapshots.write, self.peer, self._prune, self._wait_until_stored)
 
     async def _record_vote_progress(self) -> None:
         """Record the progress of the vote log, so that a copy from earlier in this run is recognised after a crash."""
-        while (self.config.directory / ORIGINAL_FILE).exists():
+        while (self.config.directory / ORIGINAL_MARKER_FILE).exists():
             await trio.sleep(_VOTE_PROGRESS_INTERVAL_S)
             with suppress(OSError, P2PLedgerError):  # The vote log's own writes report a failing disk.
                 await trio.to_thread.run_sync(
-                    lambda: require_newest_votes(self.config.directory, self.store.voted_view())
+                    lambda: require_newest_votes(self.config.directory, self.store.highest_voted_view())
                 )
 
     async def _wait_until_stored(self, height: int) -> None:
@@ -95,14 +95,14 @@ class OpenNode:
         while self.store.final_height < height:
             await trio.sleep(_POLL_S)
             with suppress(P2PLedgerError):
-                await trio.to_thread.run_sync(self.store.transfer)
+                await trio.to_thread.run_sync(self.store.transfer_log)
 
     async def _prune(self) -> None:
         self.archive.close_snapshots()
         if self.pruner.damaged_anchor:
-            await in_background(self.pruner.replace_anchor, self.store, self.journal)
+            await run_in_background(self.pruner.replace_anchor, self.store, self.journal)
         if self.config.keep_blocks:
-            await in_background(self.pruner.prune, self.store, self.journal)
+            await run_in_background(self.pruner.prune, self.store, self.journal)
 
     async def _prune_after_start(self) -> None:
         await self._prune()
@@ -110,6 +110,6 @@ class OpenNode:
 
     async def _rebuild_validator_proofs_on_demand(self) -> None:
         while True:
-            await self.archive.turns_wanted.wait()
-            self.archive.turns_wanted = trio.Event()
-            await in_background(self.pruner.rebuild_turns, self.store, self.journal)
+            await self.archive.validator_proofs_requested.wait()
+            self.archive.validator_proofs_requested = trio.Event()
+            await run_in_background(self.pruner.rebuild_validator_proofs, self.store, self.journal)

@@ -29,34 +29,34 @@ from p2pledger.engine.directory.restore_detection import (
 )
 from p2pledger.engine.network.peer import INLINE_US, Peer
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.engine.server.addresses import Addresses
-from p2pledger.engine.server.archive import StoreArchive, recovery_of
+from p2pledger.engine.server.addresses import AddressBookFile
+from p2pledger.engine.server.archive import StoreArchive, load_recovery
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.opened_node import OpenNode
-from p2pledger.engine.server.pruning import Pruner, in_background
-from p2pledger.engine.server.repair_sources import Sources
+from p2pledger.engine.server.pruning import Pruner, run_in_background
+from p2pledger.engine.server.repair_sources import RepairSources
 from p2pledger.engine.server.retention import RetainingArchive
-from p2pledger.engine.server.running import MakePeer, PeerFace
+from p2pledger.engine.server.running import MakePeer, PeerInterface
 from p2pledger.engine.server.safety_stop import (
     require_no_stop,
     require_not_ended,
 )
 from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.shaper import Shaper
-from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter, with_snapshot
+from p2pledger.engine.server.snapshots import Schedule, SnapshotWriter, load_newest_snapshot
 from p2pledger.engine.server.startup_repair import repair_at_start
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer
 from p2pledger.engine.signers.stopping import stop_signers
-from p2pledger.engine.storage.damaged_rows import is_structural, want_rebuild, wanted_rebuild
+from p2pledger.engine.storage.damaged_rows import is_structural, rebuild_reason, request_rebuild
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably
-from p2pledger.engine.storage.salvage import give_up_votes, is_in_votes, open_salvaging
+from p2pledger.engine.storage.salvage import is_vote_log_damage, open_salvaging, set_aside_vote_log
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.errors import BadConfiguration, NodeStopped, leaves
+from p2pledger.primitives.errors import BadConfiguration, NodeStopped, leaf_exceptions
 from p2pledger.primitives.keys import Keypair
 
 _MAX_CLOCK_LAG_MS: Final = 1_000
@@ -81,10 +81,10 @@ async def open_node(
         try:
             node = await stack.enter_async_context(opening())
         except DamagedStore as error:  # Opening a large file does not check its pages.
-            if is_in_votes(error):
-                note = give_up_votes(config.directory, config.name, error)
+            if is_vote_log_damage(error):
+                note = set_aside_vote_log(config.directory, config.name, error)
                 journal.write("warning", "store_note", (("sentence", note),))
-            elif not is_structural(error) or not wanted_rebuild(config.directory):
+            elif not is_structural(error) or not rebuild_reason(config.directory):
                 raise
             node = await stack.enter_async_context(opening())
         yield node
@@ -104,7 +104,7 @@ async def _open_once(
     genesis = load_genesis(config.directory)
     keypair = _load_node_key(config, genesis)
     if genesis.engine == "simplex":
-        clock.keep_steady()
+        clock.stop_following_wall_clock()
     contacts = Contacts.load(config.directory) or Contacts()
     shaper = Shaper(load_network(config), genesis, config.name, contacts.by_key.values())
     who = (("name", config.name), ("key", keypair.public_key.hex()), ("network", genesis.network_id.hex()))
@@ -129,12 +129,12 @@ async def _open_once(
             await StateSync(config, genesis, unwatched, store, snapshots, journal).run()
         if config.keep_blocks:
             if not store.anchor_height:  # Later starts do not wait for it.
-                await in_background(pruner.prune, store, journal)
-            await in_background(store.allow_shrinking, store, journal)
+                await run_in_background(pruner.prune, store, journal)
+            await run_in_background(store.allow_shrinking, store, journal)
         pruner.is_paced = True
-        addresses = None if config.seeds is None else Addresses(config, journal, bans=genesis.profile == "public")
+        addresses = None if config.seeds is None else AddressBookFile(config, journal, bans=genesis.profile == "public")
 
-        def restore_peer(recovery: Recovery) -> PeerFace:
+        def restore_peer(recovery: Recovery) -> PeerInterface:
             if config.read_only:
                 recovery = replace(recovery, may_vote=False)
             if make_peer is not None:
@@ -148,7 +148,7 @@ async def _open_once(
                 traces=config.trace,
                 degree=config.degree,
                 inline_us=INLINE_US,
-                voted_view=store.voted_view(),
+                voted_view=store.highest_voted_view(),
                 serves_parties=config.serves_parties,
                 application=application,
                 discovery=None if addresses is None else addresses.discovery,
@@ -159,7 +159,7 @@ async def _open_once(
                 peer, schedule = await trio.to_thread.run_sync(_replay_chain, store, snapshots, journal, restore_peer)
                 break
             except NodeStopped as error:
-                if error.code not in _REPAIRABLE_CODES or is_structural(error) or is_in_votes(error):
+                if error.code not in _REPAIRABLE_CODES or is_structural(error) or is_vote_log_damage(error):
                     raise
                 cause = NodeStopped(error.what, where=error.where, why=error.why, hint=error.hint, code=error.code)
             port = await repair_at_start(
@@ -173,7 +173,7 @@ async def _open_once(
             journal.write("warning", "store_note", (("sentence", sentence),))
         await trio.to_thread.run_sync(store.start_log)
         _advance_clock_to_ledger(clock, archive, peer.final_height, journal)
-        writer = SnapshotWriter.after_newest(snapshots, config.snapshot_every, peer.final_height, journal)
+        writer = SnapshotWriter.resume_from_newest(snapshots, config.snapshot_every, peer.final_height, journal)
         writer.schedule = schedule
 
         def replace_snapshot(height: int) -> None:
@@ -181,8 +181,8 @@ async def _open_once(
             if height == store.anchor_height:
                 pruner.damaged_anchor = height
 
-        scrubber = Scrubber(genesis, store, Sources(config, genesis, keypair, journal), replace_snapshot)
-        archive.report, pruner.report = scrubber.report_now, scrubber.report
+        scrubber = Scrubber(genesis, store, RepairSources(config, genesis, keypair, journal), replace_snapshot)
+        archive.report_damage, pruner.report_damage = scrubber.report_now, scrubber.report
         tracer = _open_tracer(config, keypair) if config.trace else None
         if tracer is not None:
             opened.callback(tracer.close)
@@ -220,11 +220,11 @@ def _load_node_key(config: ServerConfig, genesis: Genesis) -> Keypair:
 
 
 def _replay_chain(
-    store: Store, snapshots: Snapshots, journal: Journal, restore_peer: Callable[[Recovery], PeerFace]
-) -> tuple[PeerFace, Schedule]:
+    store: Store, snapshots: Snapshots, journal: Journal, restore_peer: Callable[[Recovery], PeerInterface]
+) -> tuple[PeerInterface, Schedule]:
     """Restore the peer from the newest snapshot and the later blocks. Return it with the schedule of snapshots."""
-    store.review_votes()
-    recovery = with_snapshot(store, snapshots, recovery_of(store), journal)
+    store.update_may_vote()
+    recovery = load_newest_snapshot(store, snapshots, load_recovery(store), journal)
     schedule = Schedule(since_s=time.process_time())  # The replay counts as work since the last snapshot.
     return restore_peer(recovery), schedule
 
@@ -249,11 +249,11 @@ async def _open_store(
         require_not_ended(config.directory, genesis)
         # From here on the vote log itself remembers; a declaration that outlived it would be a lie one day.
         await trio.to_thread.run_sync(remove_durably, never_voted)
-        if store.knows_votes and not config.read_only:
+        if store.has_complete_vote_log and not config.read_only:
             require_original(config.directory)
-            require_newest_votes(config.directory, store.voted_view())
+            require_newest_votes(config.directory, store.highest_voted_view())
         if has_later_vote(store.directory, keypair.public_key):
-            store.may_vote = store.knows_votes = False
+            store.may_vote = store.has_complete_vote_log = False
             sentence = "A peer has shown a vote that the vote log lacks: this node observes until it has a new key"
             journal.write("warning", "store_note", (("sentence", sentence),))
         for note in store.notes:
@@ -261,12 +261,12 @@ async def _open_store(
         yield store
         with trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(store.stop_log)
-        if store.knows_votes and not config.read_only:
-            require_newest_votes(config.directory, store.voted_view())
+        if store.has_complete_vote_log and not config.read_only:
+            require_newest_votes(config.directory, store.highest_voted_view())
     except BaseException as error:
-        for cause in leaves(error):
+        for cause in leaf_exceptions(error):
             if is_structural(cause):
-                want_rebuild(config.directory, str(getattr(cause, "why", "")))
+                request_rebuild(config.directory, str(getattr(cause, "why", "")))
         raise
     finally:
         with trio.CancelScope(shield=True):
@@ -279,7 +279,7 @@ def _advance_clock_to_ledger(clock: Clock, archive: StoreArchive, height: int, j
     data = archive.final_block(height)
     if data is None:
         return
-    behind_ms = clock.reach(Block.decode(data).header.time_ms)
+    behind_ms = clock.advance_to(Block.decode(data).header.time_ms)
     if behind_ms > _MAX_CLOCK_LAG_MS:
         sentence = (
             f"The machine's clock is {behind_ms / 1_000:.1f} s behind the newest final block: this node goes on from "

@@ -10,6 +10,7 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.state_size import table_sizes
 from p2pledger.engine.network.events import (
@@ -23,19 +24,19 @@ from p2pledger.engine.server.monitoring import Metrics, Probe, Status
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.scrubbing import Scrubber
 from p2pledger.engine.server.usage_log import log_usage
-from p2pledger.engine.server.validator_queries import Exchange
+from p2pledger.engine.server.validator_queries import ContactExchange
 from p2pledger.engine.storage.holds import lowest_hold
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.messages import Answer, Query
 from p2pledger.primitives.errors import P2PLedgerError
 
-__all__ = ["Attendant"]
+__all__: list[str] = []
 
-_LOOK_S: Final = 1.0
-_FOLLOWERS_S: Final = 10.0
+_HEALTH_POLL_INTERVAL_S: Final = 1.0
+_FOLLOWER_POLL_INTERVAL_S: Final = 10.0
 
 
-class Attendant:
+class OperatorServices:
     """Applies a node's configured limits to its peer, and answers its operator's queries.
 
     The queries are ``contacts``, ``health``, ``has_called`` and ``attendance``.
@@ -54,8 +55,8 @@ class Attendant:
         self._peer = peer
         self._config = config
         self._journal = journal
-        self._exchange = Exchange(peer, config, journal, now_ms)
-        least_height = self._exchange.contacts.height
+        self._contact_exchange = ContactExchange(peer, config, journal, now_ms)
+        least_height = self._contact_exchange.contacts.height
         self._scrubber = scrubber or Scrubber(peer.genesis, store)
         self._index_height: int | None = None
         self._export_height: int | None = None
@@ -64,31 +65,35 @@ class Attendant:
             config,
             may_vote=store.may_vote,
             least_height=least_height,
-            knows_votes=store.knows_votes,
+            knows_votes=store.has_complete_vote_log,
             damage=lambda: self._scrubber.progress.findings,
         )
-        journal.listeners.append(self._monitor.heard)
+        journal.listeners.append(self._monitor.on_log_event)
         queries = {
-            "contacts": self._exchange.answer,
-            "health": self._answer,
-            "has_called": self._has_called,
+            "contacts": self._contact_exchange.answer,
+            "health": self._answer_health,
+            "has_called": self._answer_has_called,
             "attendance": self._answer_attendance,
         }
-        peer.configure(OperatorSettings(config.read_only, config.mempool_bytes, self._exchange.is_introduced, queries))
+        peer.configure(
+            OperatorSettings(config.read_only, config.mempool_bytes, self._contact_exchange.is_introduced, queries)
+        )
 
     def _attendance(self) -> list[Attendance]:
-        return attendance_of(self._peer.node, {key: one.name for key, one in self._exchange.contacts.by_key.items()})
+        return attendance_of(
+            self._peer.node, {key: one.name for key, one in self._contact_exchange.contacts.by_key.items()}
+        )
 
     def _answer_attendance(self, query: Query) -> Answer:
         node = self._peer.node
         lines = tuple(line.values() for line in self._attendance())
         return Answer(query.request, "", (node.proposal_counts.since_ms, int(node.validates_proposals), lines))
 
-    def _has_called(self, query: Query) -> Answer:
-        known = [isinstance(key, bytes) and self._peer.has_called(key) for key in query.arguments]
+    def _answer_has_called(self, query: Query) -> Answer:
+        known = [isinstance(key, bytes) and self._peer.has_tried_to_connect(key) for key in query.arguments]
         return Answer(query.request, "", tuple(map(int, known)))
 
-    def _answer(self, query: Query) -> Answer:
+    def _answer_health(self, query: Query) -> Answer:
         return Answer(query.request, "", (json.dumps(asdict(self._monitor.health())),))
 
     async def start(self, nursery: trio.Nursery, server: RunningServer, probe: Probe | None = None) -> None:
@@ -98,26 +103,26 @@ class Attendant:
         """
         server.health = self._monitor.health
         server.watch_refusals(self._monitor.note_refusal)
-        nursery.start_soon(self._monitor.heartbeat.run, server.probe, server.steady_ms)
-        nursery.start_soon(self._monitor.watch)
+        nursery.start_soon(self._monitor.heartbeat.run, server.probe_freshness, server.steady_ms)
+        nursery.start_soon(self._monitor.watch_for_stalls)
         nursery.start_soon(log_usage, self._config.directory, lambda: self._peer.final_version, self._journal)
         if self._config.metrics:
-            await nursery.start(self._watch_followers)
+            await nursery.start(self._poll_follower_heights)
         if probe is None:
             probe = Probe("node")
             if self._config.metrics:
                 from p2pledger.engine.server.endpoints import serve_probe
 
                 await nursery.start(serve_probe, self._config.metrics, probe)
-        probe.watch(self._check, partial(self._measure, server))
-        if self._exchange.asks:
-            nursery.start_soon(self._exchange.run, server.set_peers)
-            nursery.start_soon(self._log_changes)
+        probe.set_callbacks(self._check_health, partial(self._collect_metrics, server))
+        if self._contact_exchange.sends_queries:
+            nursery.start_soon(self._contact_exchange.run, server.set_peers)
+            nursery.start_soon(self._log_health_changes)
 
-    async def _check(self) -> Status:
+    async def _check_health(self) -> Status:
         return node_status(self._monitor.health())
 
-    def _measure(self, server: RunningServer, metrics: Metrics) -> None:
+    def _collect_metrics(self, server: RunningServer, metrics: Metrics) -> None:
         from p2pledger.engine.server.metrics import Sample, add_sample  # Other nodes start sooner without HTTP.
 
         node = self._peer.node
@@ -126,7 +131,7 @@ class Attendant:
             self._peer.status(),
             server.stats(),
             node.final_block.header,
-            self._monitor.logged,
+            self._monitor.log_counts,
             self._config.directory,
             node.faults_contained,
             node.application.has_parked_tasks(node.final_version),
@@ -136,17 +141,17 @@ class Attendant:
             index_height=self._index_height,
             export_height=self._export_height,
             row_names=node.application.row_names,
-            batches_in_pieces=self._peer.batches_in_pieces,
+            batches_in_pieces=self._peer.dispersed_batches,
         )
         add_sample(metrics, sample)
 
-    async def _watch_followers(self, task_status: trio.TaskStatus[None]) -> None:
+    async def _poll_follower_heights(self, task_status: trio.TaskStatus[None]) -> None:
         """Poll the heights of the index and the exports, so that a scrape does not block the node's loop on their
         files.
         """
         directory = self._config.directory
 
-        def read() -> tuple[int | None, int | None]:
+        def read_heights() -> tuple[int | None, int | None]:
             index_height = hold = None
             if self._config.index:
                 index_height = 0
@@ -156,13 +161,13 @@ class Attendant:
                 hold = lowest_hold(directory)
             return index_height, None if hold is None else hold.height
 
-        self._index_height, self._export_height = await trio.to_thread.run_sync(read)
+        self._index_height, self._export_height = await trio.to_thread.run_sync(read_heights)
         task_status.started()
         while True:
-            await trio.sleep(_FOLLOWERS_S)
-            self._index_height, self._export_height = await trio.to_thread.run_sync(read)
+            await trio.sleep(_FOLLOWER_POLL_INTERVAL_S)
+            self._index_height, self._export_height = await trio.to_thread.run_sync(read_heights)
 
-    async def _log_changes(self) -> None:
+    async def _log_health_changes(self) -> None:
         last = ""
         while True:
             health = self._monitor.health()
@@ -170,4 +175,7 @@ class Attendant:
                 last = health.sentence
                 fields = (("state", health.state), ("sentence", last), ("height", health.height))
                 self._journal.write("info", "health", fields)
-            await trio.sleep(_LOOK_S)
+            await trio.sleep(_HEALTH_POLL_INTERVAL_S)
+
+
+add_released_names(__name__)

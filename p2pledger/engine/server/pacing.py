@@ -30,18 +30,18 @@ class Pacer:
         sleep: Callable[[float], None] = time.sleep,
     ) -> None:
         self._check, self._cpu_s, self._sleep = check, cpu_s, sleep
-        self._paid_s = cpu_s() + _UNPACED_S
+        self._accounted_cpu_s = cpu_s() + _UNPACED_S
 
     def __call__(self) -> None:
         """Sleep four times as long as the thread has computed since its last pause."""
-        used_s = self._cpu_s() - self._paid_s
+        used_s = self._cpu_s() - self._accounted_cpu_s
         if used_s >= _SLICE_S:
             self._check()
             self._sleep(_SLEEP_FACTOR * used_s)
-            self._paid_s += used_s
+            self._accounted_cpu_s += used_s
 
 
-def paced(items: Iterable[_T], pause: Callable[[], None]) -> Iterator[_T]:
+def iterate_with_pauses(items: Iterable[_T], pause: Callable[[], None]) -> Iterator[_T]:
     for item in items:
         yield item
         pause()

@@ -21,30 +21,31 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.directory.config import ServerConfig, load_config, write_config
-from p2pledger.engine.server.control_pipe import Reporter, run_by_orders
-from p2pledger.engine.server.open_files import raise_open_files
+from p2pledger.engine.server.control_pipe import Reporter, run_controlled_node
+from p2pledger.engine.server.open_files import raise_open_file_limit
 from p2pledger.engine.server.runner import STOP_SIGNALS, receive_signals
-from p2pledger.primitives.errors import P2PLedgerError, leaves
+from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
-__all__ = ["SWITCH_S", "main"]
+__all__ = ["main"]
 
-SWITCH_S: Final = 0.001
+GIL_SWITCH_INTERVAL_S: Final = 0.001
 """The GIL switch interval. It bounds how long the disk thread, for which votes wait, is kept from running."""
-_SETTLED_S: Final = 1.0
+_WARM_UP_S: Final = 1.0
 """The time after the start by which a node has created most of its long-lived objects."""
 
 
 def prepare_process() -> None:
     """Tune a process that runs only one node: its signals, open-file limit, allocator and GIL switch interval."""
     signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A closed terminal, or log rotation, which the log notices.
-    raise_open_files()
+    raise_open_file_limit()
     # Long rows come from malloc. With a heap for each thread, the thread that executes could not reuse the memory of
     # rows that another had imported or written.
     system.use_one_heap()
-    sys.setswitchinterval(SWITCH_S)
-    timer = threading.Timer(_SETTLED_S, system.collapse_heap)
+    sys.setswitchinterval(GIL_SWITCH_INTERVAL_S)
+    timer = threading.Timer(_WARM_UP_S, system.collapse_heap)
     timer.daemon = True
     timer.start()
 
@@ -53,17 +54,17 @@ async def _run(config: ServerConfig, reporter: Reporter, control: int | None, is
     orders = None if control is None else trio.lowlevel.FdStream(control)
     stop, parent = trio.Event(), os.getppid()
 
-    def handle(number: signal.Signals) -> None:
+    def on_signal(number: signal.Signals) -> None:
         # SIGUSR1 comes when the *thread* that started us ends; only a new parent means that the process is gone.
         if number != signal.SIGUSR1 or os.getppid() != parent:
             stop.set()
 
     async with trio.open_nursery() as nursery:
         # Before the node starts, so that a signal at any time ends it in good order.
-        await nursery.start(receive_signals, (*STOP_SIGNALS, signal.SIGUSR1), handle)
+        await nursery.start(receive_signals, (*STOP_SIGNALS, signal.SIGUSR1), on_signal)
         if control is not None:
             system.signal_on_parent_death(signal.SIGUSR1)  # In case a sibling holds the control pipe open.
-        await run_by_orders(config, reporter, orders, stop, is_closed=is_closed)
+        await run_controlled_node(config, reporter, orders, stop, is_closed=is_closed)
         nursery.cancel_scope.cancel()
 
 
@@ -87,16 +88,21 @@ def main(arguments: Sequence[str] | None = None) -> int:
             write_config(config)
         trio.run(partial(_run, config, reporter, options.control_fd, options.closed))
     except P2PLedgerError as error:
-        return _explain(error, reporter)
+        return _report_error(error, reporter)
     except BaseExceptionGroup as group:
         reasons, others = group.split(P2PLedgerError)
         if reasons is None or others is not None:
             raise
-        return _explain(next(each for each in leaves(group) if isinstance(each, P2PLedgerError)), reporter)
+        return _report_error(
+            next(each for each in leaf_exceptions(group) if isinstance(each, P2PLedgerError)), reporter
+        )
     return 0
 
 
-def _explain(error: P2PLedgerError, reporter: Reporter) -> int:
-    reporter.tell(error=str(error), code=error.code)
+def _report_error(error: P2PLedgerError, reporter: Reporter) -> int:
+    reporter.report(error=str(error), code=error.code)
     print(f"p2pledger.server: {error}", file=sys.stderr)
     return error.exit_code
+
+
+add_released_names(__name__)

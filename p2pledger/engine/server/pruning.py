@@ -14,7 +14,8 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.engine.application import Application, or_default
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.directory.config import (
     SNAPSHOTS_FOLDER,
     ServerConfig,
@@ -23,25 +24,25 @@ from p2pledger.engine.directory.config import (
     load_keypair,
 )
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.finality import turn_of
+from p2pledger.engine.ledger.finality import build_validator_proof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.node.engines import PAST_BLOCKS
-from p2pledger.engine.server.anchor import check_blocks, final_block, prove_snapshot, scanned
+from p2pledger.engine.server.anchor import check_blocks, final_block, scan_stored_batch, verify_snapshot
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.pacing import Pacer
-from p2pledger.engine.storage.damaged_rows import is_structural, want_rebuild
-from p2pledger.engine.storage.database import translated
+from p2pledger.engine.storage.damaged_rows import is_structural, request_rebuild
+from p2pledger.engine.storage.database import translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.holds import lowest_hold
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.primitives.chain.records import ValidatorProofRecord
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 
-__all__ = ["Pruner", "in_background", "prune_directory"]
+__all__ = ["Pruner", "prune_directory"]
 
 _BETWEEN_SLICES_S: Final = 0.005
 _MAX_INDEX_WAITS: Final = 10
@@ -60,7 +61,7 @@ class Pruner:
         pause: Callable[[], None] = lambda: None,
         application: Application[Any] | None = None,
     ) -> None:
-        self._application = or_default(application)
+        self._application = application_or_default(application)
         self._config, self._genesis, self._store, self._snapshots = config, genesis, store, snapshots
         self._pause = pause
         self._validators = ValidatorChain(genesis) if genesis.engine == "simplex" else None
@@ -70,7 +71,7 @@ class Pruner:
         """Whether a node is running too, so that proving a snapshot must be throttled."""
         self.damaged_anchor = 0
         """The height of an anchor that the scrub has found damaged."""
-        self.report: Callable[[str, int], None] = lambda kind, height: None
+        self.report_damage: Callable[[str, int], None] = lambda kind, height: None
         """Called with the snapshot or block whose damage may have made a proof fail."""
 
     def prune(self) -> int:
@@ -82,7 +83,7 @@ class Pruner:
         store, keep = self._store, self._config.keep_blocks
         if not keep:
             return 0
-        store.transfer()
+        store.transfer_log()
         first, final = store.first_height, store.final_height
         wanted = final + 1 - (keep if self._validators is not None else max(keep, PAST_BLOCKS + 1))
         anchor = self._next_anchor(final, self._indexed_height(final))
@@ -90,19 +91,19 @@ class Pruner:
         if below <= first:
             return 0
         if (hold := lowest_hold(self._config.directory)) is not None and hold.height <= first:
-            raise hold.waiting()
-        self._prove(anchor, final)
+            raise hold.to_error()
+        self._verify_anchor(anchor, final)
         try:
-            while store.first_height < (below := self._unheld(below)):
+            while store.first_height < (below := self._limit_by_holds(below)):
                 store.prune(below, anchor)
                 self._pause()
                 time.sleep(_BETWEEN_SLICES_S)  # Locks are not fair: a vote that waits must get its turn.
         except DamagedStore as error:
             if is_structural(error):
-                want_rebuild(store.directory, error.why)
-                self.report("file", 0)
+                request_rebuild(store.directory, error.why)
+                self.report_damage("file", 0)
             else:
-                self.report("block", below)
+                self.report_damage("block", below)
             raise
         finally:
             self._snapshots.anchor_height = store.anchor_height
@@ -119,7 +120,7 @@ class Pruner:
         if self._index_waits[1] >= _MAX_INDEX_WAITS:  # It needs the damaged snapshot, and begins anew at the next one.
             indexed = final
         if (anchor := self._next_anchor(final, indexed)) > store.anchor_height:
-            self._prove(anchor, final)
+            self._verify_anchor(anchor, final)
             store.move_anchor(anchor)
             self._snapshots.anchor_height = anchor
             self._snapshots.set_aside(self.damaged_anchor)
@@ -129,26 +130,26 @@ class Pruner:
         highest = min(final - 1, indexed)
         return max((height for height in self._snapshots.heights() if height <= highest), default=0)
 
-    def _prove(self, anchor: int, final: int) -> None:
+    def _verify_anchor(self, anchor: int, final: int) -> None:
         suspects = [("snapshot", anchor), ("block", anchor + 1)]
         heights = count(anchor + 1)
 
-        def passed_block() -> None:
+        def on_block_checked() -> None:
             height = next(heights)
             suspects[:] = ("block", height), ("block", height + 1)
             self._pause()
 
         try:
-            self.rebuild_turns()
+            self.rebuild_validator_proofs()
             pause = Pacer(self._pause) if self.is_paced else self._pause
-            prove_snapshot(self._store, self._snapshots, anchor, self._validators, pause)
+            verify_snapshot(self._store, self._snapshots, anchor, self._validators, pause)
             suspects[0] = "block", anchor
-            check_blocks(self._genesis, self._store, anchor, final, passed_block)
+            check_blocks(self._genesis, self._store, anchor, final, on_block_checked)
         except (PeerFault, DamagedStore) as error:
             if self._validators is not None:
                 suspects.append(("turn", self._validators.epoch + 1))
             for suspect in suspects if error.code != "no_certificate" else ():
-                self.report(*suspect)
+                self.report_damage(*suspect)
             raise P2PLedgerError(
                 f"nothing is pruned: the snapshot of height {anchor} or the blocks after it could not be verified",
                 why=str(error),
@@ -157,10 +158,10 @@ class Pruner:
             ) from None
 
     def _remove_old_snapshots(self) -> None:
-        with translated(str(self._snapshots.directory)):
+        with translate_errors(str(self._snapshots.directory)):
             self._snapshots.remove_old()
 
-    def _unheld(self, below: int) -> int:
+    def _limit_by_holds(self, below: int) -> int:
         """Limit pruning to the blocks that no hold protects. It runs before each slice, since a hold may appear
         meanwhile.
         """
@@ -178,7 +179,7 @@ class Pruner:
         except (StorageFailed, DamagedStore):
             return 0
 
-    def rebuild_turns(self) -> None:
+    def rebuild_validator_proofs(self) -> None:
         """Replay an archive's blocks for missing validator-set proofs, which older releases did not record."""
         store, genesis = self._store, self._genesis
         if self._has_rebuilt or store.first_height > 1 or not store.final_height:
@@ -196,12 +197,12 @@ class Pruner:
                     f"the parent state root in block {block.height} does not match the state after the previous block",
                     code="foreign_state_root",
                 )
-            if header.epoch and stored.certificate is not None and store.turn(header.epoch + 1) is None:
-                turn = turn_of(state, [header], Certificate.decode(stored.certificate.data))
-                store.commit([TurnRecord(header.epoch + 1, turn.encode())])
+            if header.epoch and stored.certificate is not None and store.validator_proof(header.epoch + 1) is None:
+                turn = build_validator_proof(state, [header], Certificate.decode(stored.certificate.data))
+                store.commit([ValidatorProofRecord(header.epoch + 1, turn.encode())])
             if store.proved_epoch() > epoch:
                 return
-            batches = [scanned(genesis, digest, store.batch(digest)) for digest in block.digests]
+            batches = [scan_stored_batch(genesis, digest, store.batch(digest)) for digest in block.digests]
             state = self._application.execute(state, batches, header, spec).version
             self._pause()
 
@@ -221,7 +222,7 @@ def prune_directory(directory: Path, keep_blocks: int) -> int:
     return blocks
 
 
-async def in_background(work: Callable[[], int | None], store: Store, journal: Journal) -> None:
+async def run_in_background(work: Callable[[], int | None], store: Store, journal: Journal) -> None:
     """Run a ``Pruner`` job in a thread, and log its result. A failure does not stop the node."""
     try:
         if blocks := await trio.to_thread.run_sync(work):
@@ -229,3 +230,6 @@ async def in_background(work: Callable[[], int | None], store: Store, journal: J
             journal.write("info", "pruned", (("blocks", blocks), *heights))
     except P2PLedgerError as error:
         journal.write("info" if error.code == "pruning_waits" else "error", error.code, (("sentence", str(error)),))
+
+
+add_released_names(__name__)

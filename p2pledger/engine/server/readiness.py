@@ -5,13 +5,14 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.effects import CLIENT, Event, Received, SessionClosed, SessionOpened
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators
 
-__all__ = ["AGREEING", "Readiness", "hears_enough"]
+__all__ = ["Readiness"]
 
-AGREEING: Final = ("simplex", "poa")
+QUORUM_ENGINES: Final = ("simplex", "poa")
 """The engines that need a quorum of validators to make progress."""
 
 
@@ -33,7 +34,7 @@ class Readiness:
     validators: Validators | None = None
     """The validators of the current epoch; None means those of the genesis."""
 
-    def saw(self, event: Event) -> None:
+    def on_event(self, event: Event) -> None:
         match event:
             case SessionOpened(session, identity) if identity.role != CLIENT:
                 self.keys[session] = identity.node_key
@@ -46,20 +47,23 @@ class Readiness:
                 pass
 
     @property
-    def hears_enough(self) -> bool:
+    def has_enough_peers(self) -> bool:
         heard = {self.keys[session] for session in self.heard if session in self.keys}
-        if self.genesis.engine not in AGREEING and self.is_alone:
+        if self.genesis.engine not in QUORUM_ENGINES and self.is_alone:
             return True
         validators = self.validators or self.genesis.validator_set
-        return hears_enough(self.genesis.engine, validators, self.own_key, heard, self.degree)
+        return has_enough_peers(self.genesis.engine, validators, self.own_key, heard, self.degree)
 
 
-def hears_enough(engine: str, validators: Validators, own_key: bytes, heard: set[bytes], degree: int) -> bool:
+def has_enough_peers(engine: str, validators: Validators, own_key: bytes, heard: set[bytes], degree: int) -> bool:
     """Return whether the peers in ``heard`` are enough for the node to be ready (see ``Readiness``)."""
-    if engine not in AGREEING:
+    if engine not in QUORUM_ENGINES:
         return bool(heard)
     if degree:
         return 2 * len(heard) >= min(degree, len(validators) - 1)
     return (
         sum(seat.weight for seat in validators.members if seat.key in heard or seat.key == own_key) >= validators.quorum
     )
+
+
+add_released_names(__name__)

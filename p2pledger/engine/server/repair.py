@@ -21,12 +21,12 @@ from typing import Final, Protocol, TypeAlias, TypeVar
 
 from p2pledger import core
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.node.batches import signed_columns
-from p2pledger.engine.rpc.queries import reply_of
-from p2pledger.engine.server.anchor import check_receipts, highest_start, scanned
+from p2pledger.engine.node.batches import scan_signed_batch
+from p2pledger.engine.rpc.queries import decode_reply
+from p2pledger.engine.server.anchor import check_receipts, max_start_height, scan_stored_batch
 from p2pledger.engine.storage.damaged_rows import is_structural
 from p2pledger.engine.storage.errors import DamagedStore, SnapshotFailed
 from p2pledger.engine.storage.snapshots import Snapshots
@@ -40,7 +40,7 @@ from p2pledger.primitives.chain.records import (
     FinalRecord,
     ReceiptsRecord,
     Record,
-    TurnRecord,
+    ValidatorProofRecord,
 )
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import Value
@@ -51,8 +51,8 @@ from p2pledger.primitives.responses.queries import BatchAnswer, BlockAnswer
 from p2pledger.primitives.responses.storage import ChunkAnswer, StorageAnswer, TurnsAnswer
 
 _T = TypeVar("_T")
-_Ask: TypeAlias = Callable[..., tuple[Value, ...]]
-_MAX_UNPROVED: Final = 1_024
+_QueryPeer: TypeAlias = Callable[..., tuple[Value, ...]]
+_MAX_UNPROVED_BLOCKS: Final = 1_024
 """The most blocks of a peer that are searched for a finalisation."""
 _MAX_CAUSES: Final = 8
 _ALL_SNAPSHOTS: Final = 2**31
@@ -65,11 +65,11 @@ class Peers(Protocol):
         """Return the peers' names in the order in which to ask them."""
         ...
 
-    def ask(self, name: str, kind: str, *arguments: Value) -> tuple[Value, ...]:
+    def query(self, name: str, kind: str, *arguments: Value) -> tuple[Value, ...]:
         """Return the result of a query. Raises P2PLedgerError if none comes in time."""
         ...
 
-    def lied(self, name: str, fault: PeerFault) -> None:
+    def report_invalid_answer(self, name: str, fault: PeerFault) -> None:
         """Record that a peer's answer failed verification."""
         ...
 
@@ -80,7 +80,7 @@ class NoGoodCopy(P2PLedgerError):
     code = "no_good_copy"
 
 
-def _intact(read: Callable[[], _T]) -> _T | None:
+def _read_if_intact(read: Callable[[], _T]) -> _T | None:
     """Return the read's result; None if its rows are damaged or contradict the chain.
 
     Damaged pages raise, since no row can be written there.
@@ -93,17 +93,17 @@ def _intact(read: Callable[[], _T]) -> _T | None:
         return None
 
 
-def _block_answer(ask: _Ask, height: int) -> BlockAnswer:
+def _fetch_block(ask: _QueryPeer, height: int) -> BlockAnswer:
     """Fetch a block from a peer. The parts that the peer lacks are empty."""
     try:
-        return reply_of(BlockAnswer, "block", ask("block", height))
+        return decode_reply(BlockAnswer, "block", ask("block", height))
     except P2PLedgerError as error:
         if error.code != DamagedStore.code:
             raise
-    return reply_of(BlockAnswer, "block_parts", ask("block_parts", height))
+    return decode_reply(BlockAnswer, "block_parts", ask("block_parts", height))
 
 
-def _held(part: bytes) -> bytes:
+def _require_part(part: bytes) -> bytes:
     if not part:
         raise P2PLedgerError("the peer has no undamaged copy")
     return part
@@ -130,22 +130,22 @@ class Repairer:
         folder = store.directory / SNAPSHOTS_FOLDER
         self._snapshots = Snapshots(folder, network_id=genesis.network_id, keep=_ALL_SNAPSHOTS)
         self._validators: ValidatorChain | None = None
-        self._start = 0
+        self._start_height = 0
         """The height of the snapshot that a start will use, once it is verified."""
         self.changes = 0
         """The number of rows and files written or dropped."""
 
-    def _fetch(self, what: str, fetch: Callable[[_Ask], _T]) -> _T:
+    def _fetch_from_any_peer(self, what: str, fetch: Callable[[_QueryPeer], _T]) -> _T:
         """Run ``fetch`` against each peer in turn, and return the first success. Raises NoGoodCopy if all fail."""
         causes = []
         for name in self._peers.names():
             try:
-                return fetch(partial(self._peers.ask, name))
+                return fetch(partial(self._peers.query, name))
             except (NodeStopped, SnapshotFailed):
                 raise  # The own disk has failed.
             except P2PLedgerError as error:
                 if isinstance(error, PeerFault):
-                    self._peers.lied(name, error)
+                    self._peers.report_invalid_answer(name, error)
                 causes.append(f"{name}: {error.what[:200]}")
         why = "; ".join(causes[:_MAX_CAUSES]) or "this node knows no peer's address"
         raise NoGoodCopy(f"no peer has supplied {what}", why=why)
@@ -157,22 +157,22 @@ class Repairer:
     def repair(self, kind: str, item: int | bytes) -> None:
         """Repair a ``block`` by its height, a ``batch`` by its digest, or the ``turn`` of an epoch."""
         if isinstance(item, bytes):
-            self._replace(self._fetched_batch(item)[0])
+            self._replace(self._fetch_batch(item)[0])
         elif kind == "turn":
             if (known := self._validators) is not None and known.epoch >= item:
                 earlier = [each for each in known.changes[1:] if each.epoch < item]
                 self._validators = ValidatorChain(self._genesis, earlier, item - 1)
             self.validators(item)
         else:
-            block = self._block(item)
+            block = self._repair_block(item)
             try:
-                self._receipts(block, self._batches(block))
+                self._repair_receipts(block, self._repair_batches(block))
             finally:
-                self._finalisation(block)
+                self._repair_finalisation(block)
 
     # The parts of a block
 
-    def _block(self, height: int) -> Block:
+    def _repair_block(self, height: int) -> Block:
         """Return a final block, repairing it if needed.
 
         If its entry is lost, its identifier comes from the later blocks.
@@ -181,28 +181,30 @@ class Repairer:
         while store.final_id(top) is None and top < store.final_height:
             top += 1
         for each in range(top, height, -1):
-            self._identified_block(each)
-        return self._identified_block(height)
+            self._repair_block_by_id(each)
+        return self._repair_block_by_id(height)
 
-    def _identified_block(self, height: int) -> Block:
+    def _repair_block_by_id(self, height: int) -> Block:
         store = self._store
         if (block_id := store.final_id(height)) is None:
             raise NoGoodCopy(f"the identifier of block {height} is lost")
 
-        def checked(data: bytes) -> Block:
-            block = self._sealed(data)
+        def verify_block(data: bytes) -> Block:
+            block = self._verify_seal(data)
             if (block.id, block.height) != (block_id, height):
                 raise PeerFault(f"the peer's block {height} is not the final block of that height", code="other_block")
             return block
 
-        if block := _intact(lambda: checked(store.final_block(height) or b"")):
+        if block := _read_if_intact(lambda: verify_block(store.final_block(height) or b"")):
             return block
-        block = _intact(lambda: checked(store.block_data(block_id) or b""))
-        block = block or self._fetch(f"block {height}", lambda ask: checked(_held(_block_answer(ask, height).block)))
+        block = _read_if_intact(lambda: verify_block(store.block_data(block_id) or b""))
+        block = block or self._fetch_from_any_peer(
+            f"block {height}", lambda ask: verify_block(_require_part(_fetch_block(ask, height).block))
+        )
         self._replace(_block_record(block), height)
         return block
 
-    def _sealed(self, data: bytes) -> Block:
+    def _verify_seal(self, data: bytes) -> Block:
         """Verify a block's seal, which its identifier does not cover."""
         block = Block.decode(data)
         if self._genesis.engine == "simplex":
@@ -213,12 +215,12 @@ class Repairer:
             raise PeerFault(f"the peer's block {block.height} has an invalid seal", code="bad_seal")
         return block
 
-    def _batches(self, block: Block) -> list[core.Columns]:
+    def _repair_batches(self, block: Block) -> list[core.Columns]:
         batches, failure = [], None
         for digest in block.digests:
             try:
-                if (columns := self._own_batch(digest)) is None:
-                    record, columns = self._fetched_batch(digest)
+                if (columns := self._read_local_batch(digest)) is None:
+                    record, columns = self._fetch_batch(digest)
                     self._replace(record, block.height)
                 batches.append(columns)
             except NoGoodCopy as error:  # The others may have good copies.
@@ -228,57 +230,62 @@ class Repairer:
             raise failure
         return batches
 
-    def _own_batch(self, digest: bytes) -> core.Columns | None:
-        return _intact(lambda: scanned(self._genesis, digest, self._store.batch(digest)))
+    def _read_local_batch(self, digest: bytes) -> core.Columns | None:
+        return _read_if_intact(lambda: scan_stored_batch(self._genesis, digest, self._store.batch(digest)))
 
-    def _fetched_batch(self, digest: bytes) -> tuple[BatchRecord, core.Columns]:
-        def fetch(ask: _Ask) -> tuple[BatchRecord, core.Columns]:
-            data = reply_of(BatchAnswer, "batch", ask("batch", digest)).batch
-            columns = signed_columns(data, self._genesis.network_id, self._genesis.parameters)
+    def _fetch_batch(self, digest: bytes) -> tuple[BatchRecord, core.Columns]:
+        def fetch(ask: _QueryPeer) -> tuple[BatchRecord, core.Columns]:
+            data = decode_reply(BatchAnswer, "batch", ask("batch", digest)).batch
+            columns = scan_signed_batch(data, self._genesis.network_id, self._genesis.parameters)
             if columns is None or columns.digest != digest:
                 raise PeerFault(
                     f"the peer sent a different or unsigned batch for digest {digest.hex()}", code="bad_batch"
                 )
             return BatchRecord(digest, columns.maker, columns.sequence, data), columns
 
-        return self._fetch(f"batch {digest.hex()}", fetch)
+        return self._fetch_from_any_peer(f"batch {digest.hex()}", fetch)
 
-    def _receipts(self, block: Block, batches: list[core.Columns]) -> None:
+    def _repair_receipts(self, block: Block, batches: list[core.Columns]) -> None:
         """Repair a block's receipts. Those of the newest block can be verified only when the next one is final."""
         height, codes = block.height, b""
-        stored = _intact(partial(self._store.receipts, height))
+        stored = _read_if_intact(partial(self._store.receipts, height))
         if any(batch.count for batch in batches):
             if height >= self._store.final_height:
                 return
-            above = self._block(height + 1).header
+            above = self._repair_block(height + 1).header
 
-            def checked(data: bytes) -> bytes:
+            def verify_receipts(data: bytes) -> bytes:
                 check_receipts(batches, data, above)
                 return data
 
-            own = None if stored is None else _intact(partial(checked, stored.codes))
+            own = None if stored is None else _read_if_intact(partial(verify_receipts, stored.codes))
             what = f"the receipts of block {height}"
-            codes = own or self._fetch(what, lambda ask: checked(_held(_block_answer(ask, height).codes)))
+            codes = own or self._fetch_from_any_peer(
+                what, lambda ask: verify_receipts(_require_part(_fetch_block(ask, height).codes))
+            )
         if stored is None or stored.codes != codes:
             self._replace(ReceiptsRecord(height, block.id, codes), height)
 
-    def _finalisation(self, block: Block) -> None:
+    def _repair_finalisation(self, block: Block) -> None:
         """Repair a block's finalisation certificate, or delete it if no peer has a copy.
 
         Nodes keep the certificates of different blocks, and a later block's certificate also proves this one final.
         """
         store, header = self._store, block.header
-        if _intact(lambda: [store.certificate(VoteKind.FINALISE, block=block.id)]):
+        if _read_if_intact(lambda: [store.certificate(VoteKind.FINALISE, block=block.id)]):
             return
         validators, answers = self.validators(header.epoch), []
 
-        def fetch(ask: _Ask) -> bytes:
-            answers.append(data := _block_answer(ask, block.height).finalisation)
-            validators.check([header.encode()], _held(data))
+        def fetch(ask: _QueryPeer) -> bytes:
+            answers.append(data := _fetch_block(ask, block.height).finalisation)
+            validators.check_finality([header.encode()], _require_part(data))
             return data
 
         try:
-            self._replace(_certificate_record(self._fetch(f"the finalisation of {block.height}", fetch)), block.height)
+            self._replace(
+                _certificate_record(self._fetch_from_any_peer(f"the finalisation of {block.height}", fetch)),
+                block.height,
+            )
         except NoGoodCopy:
             if b"" not in answers or block.height >= store.final_height:
                 raise
@@ -289,16 +296,20 @@ class Repairer:
         """Return the validators up to an epoch, by their proofs. Damaged and missing proofs are repaired."""
         chain = self._validators = self._validators or ValidatorChain(self._genesis)
 
-        def added(data: bytes) -> bytes:
-            chain.add(Turn.decode(data))
+        def add_proof(data: bytes) -> bytes:
+            chain.add_proof(ValidatorSetProof.decode(data))
             return data
 
-        def fetch(ask: _Ask) -> bytes:
-            return added(reply_of(TurnsAnswer, "turns", ask("turns", chain.epoch + 1, 0)).turns[0])
+        def fetch(ask: _QueryPeer) -> bytes:
+            return add_proof(decode_reply(TurnsAnswer, "turns", ask("turns", chain.epoch + 1, 0)).turns[0])
 
         while (wanted := chain.epoch + 1) <= epoch:
-            if not _intact(lambda: added(self._store.turn(chain.epoch + 1) or b"")):
-                self._replace(TurnRecord(wanted, self._fetch(f"the validator-set proof of epoch {wanted}", fetch)))
+            if not _read_if_intact(lambda: add_proof(self._store.validator_proof(chain.epoch + 1) or b"")):
+                self._replace(
+                    ValidatorProofRecord(
+                        wanted, self._fetch_from_any_peer(f"the validator-set proof of epoch {wanted}", fetch)
+                    )
+                )
             self._pause()
         return chain
 
@@ -310,23 +321,25 @@ class Repairer:
         Where one of those blocks has no good copy, or no snapshot is left, a peer's snapshot is used instead.
         """
         store = self._store
-        start = self._start = self._start or self._usable_snapshot()
+        start = self._start_height = self._start_height or self._usable_snapshot_height()
         height = store.final_height
         try:
             if not start and store.first_height > 1:
                 height = store.first_height
                 raise NoGoodCopy("no usable snapshot is left")
             while height > max(0, min(start, store.final_height - 1)):
-                self._batches(self._block(height))
+                self._repair_batches(self._repair_block(height))
                 height -= 1
         except NoGoodCopy as lack:
             if self._genesis.engine != "simplex":
                 raise
             try:
-                self._fetch(f"a snapshot of height {height} or later", partial(self._take_snapshot, height))
+                self._fetch_from_any_peer(
+                    f"a snapshot of height {height} or later", partial(self._fetch_snapshot, height)
+                )
             except NoGoodCopy as other:
                 raise NoGoodCopy(f"{lack}. Also, {other}") from None
-            self._start = 0
+            self._start_height = 0
             return self.prepare_start()
         if store.final_height:
             with suppress(NoGoodCopy):
@@ -334,11 +347,11 @@ class Repairer:
         self.changes += store.drop_damaged_tail()
         return None
 
-    def _usable_snapshot(self) -> int:
+    def _usable_snapshot_height(self) -> int:
         """Return the height of the newest snapshot that is whole and on this chain; 0 if there is none."""
         store, snapshots = self._store, self._snapshots
         for height in snapshots.heights():
-            if store.first_height <= height <= highest_start(store):
+            if store.first_height <= height <= max_start_height(store):
                 try:
                     snapshot = snapshots.check(snapshots.path_of(height), self._pause)
                     for _ in verified_chunks(snapshot.rows(), root=snapshot.state_root):
@@ -347,14 +360,14 @@ class Repairer:
                     continue
                 if store.final_id(height) is None:
                     with suppress(NoGoodCopy):
-                        self._block(height + 1)
+                        self._repair_block(height + 1)
                 if store.final_id(height) == snapshot.block_id:
                     return height
         return 0
 
-    def _take_snapshot(self, min_height: int, ask: _Ask) -> None:
+    def _fetch_snapshot(self, min_height: int, ask: _QueryPeer) -> None:
         """Fetch a peer's snapshot, preferring the lowest, which needs the fewest further blocks."""
-        offers = reply_of(StorageAnswer, "storage", ask("storage")).snapshots
+        offers = decode_reply(StorageAnswer, "storage", ask("storage")).snapshots
         height, size_bytes = min((offer for offer in offers if min_height <= offer[0] < 2**62), default=(0, 0))
         if not height:
             raise P2PLedgerError("the peer offers no suitable snapshot")
@@ -364,15 +377,15 @@ class Repairer:
             )
         own_height = self._store.final_height
         while self._store.final_height <= height:
-            self._extend(ask)
+            self._extend_chain(ask)
         for added in range(own_height + 1, self._store.final_height):
             with suppress(NoGoodCopy):
                 self.repair("block", added)
-        above = self._block(height + 1).header
+        above = self._repair_block(height + 1).header
 
         def chunks() -> Iterator[bytes]:
             cursor, got_bytes = 0, 0
-            while (answer := reply_of(ChunkAnswer, "snapshot", ask("snapshot", height, cursor))).chunk:
+            while (answer := decode_reply(ChunkAnswer, "snapshot", ask("snapshot", height, cursor))).chunk:
                 cursor, got_bytes = answer.cursor, got_bytes + len(answer.chunk)
                 if got_bytes > size_bytes:
                     raise PeerFault(
@@ -384,15 +397,15 @@ class Repairer:
         self._snapshots.write(height, above.parent, root, verified_chunks(chunks(), root=root))
         self.changes += 1
 
-    def _extend(self, ask: _Ask) -> None:
+    def _extend_chain(self, ask: _QueryPeer) -> None:
         """Store a peer's next final blocks, up to one with a finalisation, without their receipts."""
         store, blocks, finalisation = self._store, list[Block](), b""
         first = store.final_height + 1
         while not finalisation:
-            if len(blocks) == _MAX_UNPROVED:
+            if len(blocks) == _MAX_UNPROVED_BLOCKS:
                 raise P2PLedgerError(f"the peer has no finality certificate above height {first}")
-            answer = _block_answer(ask, first + len(blocks))
-            blocks.append(self._sealed(_held(answer.block)))
+            answer = _fetch_block(ask, first + len(blocks))
+            blocks.append(self._verify_seal(_require_part(answer.block)))
             finalisation = answer.finalisation
         if (blocks[0].header.parent, blocks[0].height) != (store.final_id(first - 1), first):
             raise PeerFault(f"the peer's block {first} is not a child of this node's newest block", code="broken_chain")
@@ -400,9 +413,9 @@ class Repairer:
         if any(block.height > (block.header.epoch + 1) * epoch_blocks for block in blocks):
             raise PeerFault("the peer offers a closing block, which is not part of the chain", code="closing_block")
         epoch = min(blocks[-1].header.epoch, (first + len(blocks)) // epoch_blocks)
-        self.validators(epoch).check([block.header.encode() for block in blocks], finalisation)
+        self.validators(epoch).check_finality([block.header.encode() for block in blocks], finalisation)
         store.commit([_certificate_record(finalisation)])
         for block in blocks:
-            batches = [self._fetched_batch(digest)[0] for digest in block.digests]
+            batches = [self._fetch_batch(digest)[0] for digest in block.digests]
             store.commit([*batches, _block_record(block), FinalRecord(block.height, block.id)])
             self.changes += 1

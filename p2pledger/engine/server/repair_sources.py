@@ -11,9 +11,10 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
-from p2pledger.engine.rpc.connection import Place, RequestFailed, TimedOut
-from p2pledger.engine.rpc.fetch import ANSWER_S, in_time
+from p2pledger.engine.rpc.connection import Endpoint, RequestFailed, TimedOut
+from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server.journal import Journal
 from p2pledger.primitives.chain.genesis import Genesis
@@ -22,13 +23,13 @@ from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 
 _MIN_BYTES_PER_S: Final = 65_536
-_REST_S: Final = 1.0
-_LONG_REST_S: Final = 30.0
+_BACKOFF_S: Final = 1.0
+_LONG_BACKOFF_S: Final = 30.0
 """How long a peer is skipped after it was too slow or sent invalid data. Other failures cause a shorter pause."""
 
 
-class Sources:
-    """Lets a repair thread query peers (the interface ``Peers``), while the block of ``opened`` lasts.
+class RepairSources:
+    """Lets a repair thread query peers (the interface ``Peers``), while the block of ``open_sessions`` lasts.
 
     ``addresses`` returns the peers' addresses by key.
     """
@@ -36,7 +37,7 @@ class Sources:
     def __init__(self, config: ServerConfig, genesis: Genesis, keypair: Keypair, journal: Journal) -> None:
         self._config, self._genesis, self._keypair, self._journal = config, genesis, keypair, journal
         self.addresses: Callable[[], Mapping[bytes, tuple[str, int]]] = lambda: config.peer_addresses
-        self._places: dict[str, Place] = {}
+        self._endpoints: dict[str, Endpoint] = {}
         self._clients: dict[str, tuple[NodeQueries, trio.CancelScope]] = {}
         self._failures: dict[str, tuple[str, float]] = {}
         """By peer, the reason for its failure and the time until which it is skipped."""
@@ -45,7 +46,7 @@ class Sources:
         self._nursery: trio.Nursery
 
     @asynccontextmanager
-    async def opened(self) -> AsyncIterator[None]:
+    async def open_sessions(self) -> AsyncIterator[None]:
         """Allow sessions with peers during the ``with`` block. Its errors are not wrapped in a group."""
         self._clients, self._credit_s, failure = {}, {}, None
         async with trio.open_nursery() as self._nursery:
@@ -60,64 +61,67 @@ class Sources:
     def names(self) -> list[str]:
         """Return the peers' names, with the failed peers at the end."""
         own = self._keypair.public_key
-        places = [Place(*address, key) for key, address in self.addresses().items() if key != own]
-        places += [Place(*seed) for seed in self._config.seeds or ()]
-        self._places = {f"{place.host}:{place.port}": place for place in places}
-        self._failures = {name: failure for name, failure in self._failures.items() if name in self._places}
-        return sorted(self._places, key=self._failures.__contains__)
+        places = [Endpoint(*address, key) for key, address in self.addresses().items() if key != own]
+        places += [Endpoint(*seed) for seed in self._config.seeds or ()]
+        self._endpoints = {f"{place.host}:{place.port}": place for place in places}
+        self._failures = {name: failure for name, failure in self._failures.items() if name in self._endpoints}
+        return sorted(self._endpoints, key=self._failures.__contains__)
 
-    def ask(self, name: str, kind: str, *arguments: Value) -> tuple[Value, ...]:
-        return trio.from_thread.run(self._ask, name, kind, arguments)
+    def query(self, name: str, kind: str, *arguments: Value) -> tuple[Value, ...]:
+        return trio.from_thread.run(self._query, name, kind, arguments)
 
-    def lied(self, name: str, fault: PeerFault) -> None:
+    def report_invalid_answer(self, name: str, fault: PeerFault) -> None:
         fields = (("peer", name), ("code", fault.code), ("sentence", str(fault)[:300]))
         trio.from_thread.run_sync(self._journal.write, "warning", "repair_peer_lied", fields)
-        trio.from_thread.run_sync(self._failed, name, fault)
+        trio.from_thread.run_sync(self._record_failure, name, fault)
 
-    def _failed(self, name: str, error: P2PLedgerError) -> None:
-        rest_s = _LONG_REST_S if isinstance(error, TimedOut | PeerFault) else _REST_S
+    def _record_failure(self, name: str, error: P2PLedgerError) -> None:
+        rest_s = _LONG_BACKOFF_S if isinstance(error, TimedOut | PeerFault) else _BACKOFF_S
         self._failures[name] = error.what, trio.current_time() + rest_s
         self._credit_s.pop(name, None)
         if name in self._clients:
             self._clients.pop(name)[1].cancel()
 
-    async def _ask(self, name: str, kind: str, arguments: tuple[Value, ...]) -> tuple[Value, ...]:
-        if name not in self._clients and name in self._places:
+    async def _query(self, name: str, kind: str, arguments: tuple[Value, ...]) -> tuple[Value, ...]:
+        if name not in self._clients and name in self._endpoints:
             if name not in self._failures or trio.current_time() >= self._failures[name][1]:
                 tried = trio.Event()
-                self._nursery.start_soon(self._hold, name, self._places[name], tried)
+                self._nursery.start_soon(self._run_session, name, self._endpoints[name], tried)
                 await tried.wait()
         if name not in self._clients:
             raise P2PLedgerError(self._failures.get(name, ("the peer's address has changed",))[0])
         asked_s = trio.current_time()
         try:
-            result = await in_time(self._clients[name][0].query(kind, *arguments))
+            result = await await_with_timeout(self._clients[name][0].query(kind, *arguments))
             if kind == "snapshot":
                 earned_s = sum(len(value) for value in result if isinstance(value, bytes)) / _MIN_BYTES_PER_S
                 waited_s = trio.current_time() - asked_s
-                self._credit_s[name] = self._credit_s.get(name, 2 * ANSWER_S) + earned_s - waited_s
+                self._credit_s[name] = self._credit_s.get(name, 2 * RESPONSE_TIMEOUT_S) + earned_s - waited_s
                 if self._credit_s[name] < 0:
                     raise TimedOut(f"the peer sends less than {_MIN_BYTES_PER_S // 1024} KiB a second")
         except P2PLedgerError as error:
             if not isinstance(error, RequestFailed):
-                self._failed(name, error)
+                self._record_failure(name, error)
             raise
         self._failures.pop(name, None)
         return result
 
-    async def _hold(self, name: str, place: Place, tried: trio.Event) -> None:
+    async def _run_session(self, name: str, endpoint: Endpoint, tried: trio.Event) -> None:
         genesis, keypair = self._genesis, self._keypair
         try:
-            with trio.move_on_after(ANSWER_S) as scope:
+            with trio.move_on_after(RESPONSE_TIMEOUT_S) as scope:
                 async with NodeQueries.connect(
-                    place.host, place.port, genesis, keypair, name=self._config.name, node_key=place.node_key
+                    endpoint.host, endpoint.port, genesis, keypair, name=self._config.name, node_key=endpoint.node_key
                 ) as client:
                     scope.deadline = float("inf")
                     self._clients[name] = client, scope
                     tried.set()
                     await trio.Event().wait()
             if not tried.is_set():
-                self._failed(name, TimedOut(f"no session was opened in {ANSWER_S:g} s"))
+                self._record_failure(name, TimedOut(f"no session was opened in {RESPONSE_TIMEOUT_S:g} s"))
         except P2PLedgerError as error:
-            self._failed(name, error)
+            self._record_failure(name, error)
         tried.set()
+
+
+add_released_names(__name__)

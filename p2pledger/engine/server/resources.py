@@ -16,7 +16,7 @@ _MEMORY_FILES: Final = {
 """By cgroup version: the files with the memory limit and usage, then the lines of memory.stat that count caches."""
 _QUOTA_FILES: Final = {2: ("cpu.max",), 1: ("cpu.cfs_quota_us", "cpu.cfs_period_us")}
 """By cgroup version, the files that hold the CPU quota and its period."""
-_CACHE_SHARE: Final = 64
+_CACHE_MEMORY_DIVISOR: Final = 64
 
 
 class Memory(NamedTuple):
@@ -26,7 +26,7 @@ class Memory(NamedTuple):
     limit_bytes: int
 
 
-def memory(root: Path = Path("/")) -> Memory:
+def read_memory(root: Path = Path("/")) -> Memory:
     """Return the least free memory and the lowest limit of the machine and of all enclosing control groups."""
     total, free = system.machine_memory(root)
     for version, folder in system.control_groups(root, "memory"):
@@ -39,7 +39,7 @@ def memory(root: Path = Path("/")) -> Memory:
     return Memory(min(free, total), total)
 
 
-def processors(root: Path = Path("/")) -> int:
+def processor_count(root: Path = Path("/")) -> int:
     """Return how many processors this process can keep busy. A quota of 1.5 processors counts as 2.
 
     More busy threads would use up the quota early in each period, and the kernel would then pause all of them.
@@ -56,4 +56,4 @@ def processors(root: Path = Path("/")) -> int:
 
 def cache_kib(wanted_kib: int, root: Path = Path("/")) -> int:
     """Return the size for one database cache: as wanted, but at most 1/64 of the memory limit."""
-    return min(wanted_kib, memory(root).limit_bytes // 1_024 // _CACHE_SHARE)
+    return min(wanted_kib, read_memory(root).limit_bytes // 1_024 // _CACHE_MEMORY_DIVISOR)

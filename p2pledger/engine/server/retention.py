@@ -11,7 +11,8 @@ from typing import IO, Final, TypeVar
 
 import trio
 
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.snapshot import MAX_CHUNK_BYTES
 from p2pledger.engine.node.archive import Damaged
 from p2pledger.engine.node.retention import Retention
@@ -20,12 +21,12 @@ from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.snapshots import Snapshots, chunk_at
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import decode_trusted
 
 __all__ = ["RetainingArchive"]
 
 _T = TypeVar("_T")
-_MOST_OPEN: Final = 2
+_MAX_OPEN_SNAPSHOTS: Final = 2
 _IDLE_S: Final = 30.0
 
 
@@ -33,40 +34,40 @@ class RetainingArchive(StoreArchive, Retention):
     """The server's archive, with retention. A snapshot stays open during a download, so replacing its file does no
     harm.
 
-    ``report`` gets the kind of any damage and its height, epoch or digest. A damaged read raises ``Damaged`` if None
-    would be a wrong answer, and otherwise returns None.
+    ``report_damage`` gets the kind of any damage and its height, epoch or digest. A damaged read raises ``Damaged`` if
+    None would be a wrong answer, and otherwise returns None.
     """
 
-    keeps_turns = True
+    keeps_validator_proofs = True
 
     def __init__(self, store: Store, snapshots: Snapshots) -> None:
         super().__init__(store)
         self._snapshots = snapshots
-        self._reading = threading.Lock()
-        self._open: dict[int, tuple[IO[bytes], float]] = {}
-        self.turns_wanted = trio.Event()
-        self.report: Callable[[str, int | bytes], None] = lambda kind, item: None
+        self._read_lock = threading.Lock()
+        self._open_snapshots: dict[int, tuple[IO[bytes], float]] = {}
+        self.validator_proofs_requested = trio.Event()
+        self.report_damage: Callable[[str, int | bytes], None] = lambda kind, item: None
 
     def _read(self, read: Callable[[], _T], kind: str, item: int | bytes) -> _T:
         try:
             return read()
         except (DamagedStore, StorageFailed) as error:
-            raise self._damaged(kind, item) from error
+            raise self._on_damage(kind, item) from error
 
-    def _damaged(self, kind: str, item: int | bytes) -> Damaged:
-        self.report(kind, item)
+    def _on_damage(self, kind: str, item: int | bytes) -> Damaged:
+        self.report_damage(kind, item)
         name = f"{kind} {item.hex() if isinstance(item, bytes) else item}"
         hint = "The node fetches a good copy from its peers: ask again, or ask another node"
         return Damaged(f"{name} is damaged on this node's disk", hint=hint)
 
-    def _kept(self, read: Callable[[int], bytes | None], height: int) -> bytes | None:
+    def _read_retained(self, read: Callable[[int], bytes | None], height: int) -> bytes | None:
         """Read a part that every kept block has."""
         data = self._read(partial(read, height), "block", height)
-        if data is None and self._read(partial(self._store.keeps, height), "block", height):
-            raise self._damaged("block", height)
+        if data is None and self._read(partial(self._store.retains_height, height), "block", height):
+            raise self._on_damage("block", height)
         return data
 
-    def _or_none(self, read: Callable[[], _T], kind: str, item: int | bytes) -> _T | None:
+    def _read_or_none(self, read: Callable[[], _T], kind: str, item: int | bytes) -> _T | None:
         with suppress(Damaged):
             return self._read(read, kind, item)
         return None
@@ -75,16 +76,16 @@ class RetainingArchive(StoreArchive, Retention):
         return self._read(partial(super().batch, digest), "batch", digest)
 
     def final_block(self, height: int) -> bytes | None:
-        return self._kept(super().final_block, height)
+        return self._read_retained(super().final_block, height)
 
     def receipts(self, height: int) -> bytes | None:
-        return self._kept(super().receipts, height)
+        return self._read_retained(super().receipts, height)
 
     def block(self, block_id: bytes) -> bytes | None:
-        return self._or_none(partial(super().block, block_id), "block", block_id)
+        return self._read_or_none(partial(super().block, block_id), "block", block_id)
 
     def finalisation(self, height: int) -> bytes | None:
-        return self._or_none(partial(super().finalisation, height), "block", height)
+        return self._read_or_none(partial(super().finalisation, height), "block", height)
 
     @property
     def first_height(self) -> int:
@@ -99,43 +100,45 @@ class RetainingArchive(StoreArchive, Retention):
         return self._store.proved_epoch()
 
     def is_pruned(self, digest: bytes) -> bool:
-        return bool(self._or_none(partial(self._store.is_pruned, digest), "batch", digest))
+        return bool(self._read_or_none(partial(self._store.is_pruned, digest), "batch", digest))
 
-    def turn(self, epoch: int) -> bytes | None:
-        return self._held("turn", epoch) or self._or_none(partial(self._store.turn, epoch), "turn", epoch)
+    def validator_proof(self, epoch: int) -> bytes | None:
+        return self._get_pending("turn", epoch) or self._read_or_none(
+            partial(self._store.validator_proof, epoch), "turn", epoch
+        )
 
-    def closing(self, height: int) -> tuple[list[bytes], bytes] | None:
-        return self._or_none(partial(self._closing, height), "block", height)
+    def epoch_closing_proof(self, height: int) -> tuple[list[bytes], bytes] | None:
+        return self._read_or_none(partial(self._read_closing_proof, height), "block", height)
 
-    def _closing(self, height: int) -> tuple[list[bytes], bytes] | None:
+    def _read_closing_proof(self, height: int) -> tuple[list[bytes], bytes] | None:
         last = self._store.block_at(height)
         if last is None:
             return None
         header = Block.decode(last.data).header
         certificate = self._store.finalisation_after(header.epoch, header.view)
         if certificate is None:
-            return self._closing_in_turn(header)
+            return self._rebuild_closing_proof(header)
         blocks, wanted = list[bytes](), certificate.block
         while (stored := self._store.block(wanted)) is not None and stored.height > height:
             blocks.append(stored.data)
             wanted = Block.decode(stored.data).header.parent
-        return (blocks[::-1], certificate.data) if wanted == last.id else self._closing_in_turn(header)
+        return (blocks[::-1], certificate.data) if wanted == last.id else self._rebuild_closing_proof(header)
 
-    def _closing_in_turn(self, last: Header) -> tuple[list[bytes], bytes] | None:
+    def _rebuild_closing_proof(self, last: Header) -> tuple[list[bytes], bytes] | None:
         """Rebuild an epoch's closing blocks from the headers in its validator-set proof.
 
         The blocks themselves have been deleted, but they had no batches, so their headers are enough.
         """
-        data = self.turn(last.epoch + 1)
+        data = self.validator_proof(last.epoch + 1)
         if data is None:
             return None
-        turn = Turn.decode(data)
-        headers = [Header.of(decode_own(one, what="header")) for one in turn.headers]
+        turn = ValidatorSetProof.decode(data)
+        headers = [Header.of(decode_trusted(one, what="header")) for one in turn.headers]
         blocks = [Block(header, ()).encode() for header in headers if header.height > last.height]
         return (blocks, turn.certificate) if blocks else None
 
-    def want_turns(self) -> None:
-        self.turns_wanted.set()
+    def request_validator_proofs(self) -> None:
+        self.validator_proofs_requested.set()
 
     def snapshots(self) -> list[tuple[int, int]]:
         found = []
@@ -144,19 +147,22 @@ class RetainingArchive(StoreArchive, Retention):
                 found.append((height, self._snapshots.path_of(height).stat().st_size))
         return found
 
-    def chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
+    def snapshot_chunk(self, height: int, cursor: int) -> tuple[bytes, int] | None:
         path = self._snapshots.path_of(height)
-        with self._reading, suppress(OSError, DamagedStore):  # Not reported: the cursor may be wrong.
-            file = self._open.pop(height)[0] if height in self._open else path.open("rb")
-            self._open[height] = file, monotonic()
-            if len(self._open) > _MOST_OPEN:
-                self._open.pop(next(iter(self._open)))[0].close()
+        with self._read_lock, suppress(OSError, DamagedStore):  # Not reported: the cursor may be wrong.
+            file = self._open_snapshots.pop(height)[0] if height in self._open_snapshots else path.open("rb")
+            self._open_snapshots[height] = file, monotonic()
+            if len(self._open_snapshots) > _MAX_OPEN_SNAPSHOTS:
+                self._open_snapshots.pop(next(iter(self._open_snapshots)))[0].close()
             return chunk_at(file, path, cursor, most_bytes=MAX_CHUNK_BYTES)
         return None
 
     def close_snapshots(self, idle_s: float = _IDLE_S) -> None:
         """Close the snapshots that have not been read for ``idle_s``."""
-        with self._reading:
-            for height, (_, read_s) in list(self._open.items()):
+        with self._read_lock:
+            for height, (_, read_s) in list(self._open_snapshots.items()):
                 if monotonic() - read_s >= idle_s:
-                    self._open.pop(height)[0].close()
+                    self._open_snapshots.pop(height)[0].close()
+
+
+add_released_names(__name__)

@@ -18,10 +18,10 @@ import trio
 
 from p2pledger.engine.directory.signed_files import (
     SignedProposal,
-    approvals_of,
-    bytes_of,
-    number_within,
+    parse_approvals,
+    parse_hex,
     read_proposal,
+    require_number_within,
 )
 from p2pledger.primitives.chain.activation import ActivateRules, rules_message
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
@@ -30,7 +30,7 @@ __all__ = ["RULES_FILE", "RulesProposal", "watch_rules_file"]
 
 RULES_FILE: Final = "rules.json"
 _SCHEMA: Final = "p2pledger.rules.proposal/1"
-_LOOK_EVERY_S: Final = 2.0
+_POLL_INTERVAL_S: Final = 2.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,12 +59,12 @@ class RulesProposal(SignedProposal):
     def load(path: Path) -> RulesProposal:
         """Read a proposal. Raises BadConfiguration if the file is not one."""
 
-        def make(values: Any) -> RulesProposal:
-            version = number_within(values["version"], "the rules version", 1, 2**32 - 1)
-            epoch = number_within(values["epoch"], "the epoch", 0, 2**64 - 1)
-            return RulesProposal(bytes_of(values["network"], 8), version, epoch, approvals_of(values["approvals"]))
+        def parse_proposal(values: Any) -> RulesProposal:
+            version = require_number_within(values["version"], "the rules version", 1, 2**32 - 1)
+            epoch = require_number_within(values["epoch"], "the epoch", 0, 2**64 - 1)
+            return RulesProposal(parse_hex(values["network"], 8), version, epoch, parse_approvals(values["approvals"]))
 
-        return read_proposal(path, _SCHEMA, make)
+        return read_proposal(path, _SCHEMA, parse_proposal)
 
 
 async def watch_rules_file(
@@ -89,4 +89,4 @@ async def watch_rules_file(
             except (BadConfiguration, InvalidInput) as error:
                 log("error", error.code, (("sentence", str(error)),))
         seen = changed
-        await trio.sleep(_LOOK_EVERY_S)
+        await trio.sleep(_POLL_INTERVAL_S)

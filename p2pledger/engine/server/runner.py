@@ -19,7 +19,7 @@ from p2pledger.engine.server.monitoring import Probe
 
 STOP_SIGNALS: Final = (signal.SIGINT, signal.SIGTERM)
 LOG_FORMAT: Final = "%(asctime)s %(levelname)s %(message)s"
-_STATUS_EVERY_S: Final = 5.0
+_STATUS_INTERVAL_S: Final = 5.0
 
 
 async def receive_signals(
@@ -41,7 +41,7 @@ class Runner:
         """Called at each stop signal. A service that must not be cancelled puts its own function here."""
         self.stopped_by: signal.Signals | None = None
 
-    def started(self) -> None:
+    def notify_started(self) -> None:
         """Tell systemd that the start has succeeded. It does not wait for readiness, which may depend on others."""
         system.notify_service_manager("READY=1")
 
@@ -51,7 +51,7 @@ class Runner:
         """Run ``work`` until it returns or is stopped, with a log on standard error. Its errors come in a group."""
         handler, own = logging.StreamHandler(), logging.getLogger("p2pledger")
         handler.setFormatter(logging.Formatter(log_format))
-        handler.addFilter(self._count)
+        handler.addFilter(self._count_log_record)
         logging.root.addHandler(handler)
         level, at_hangup = own.level, signal.signal(signal.SIGHUP, signal.SIG_IGN)  # Child processes inherit this.
         own.setLevel(log_level)
@@ -64,28 +64,28 @@ class Runner:
 
     async def _run(self, work: Callable[[], Awaitable[object]]) -> None:
         async with trio.open_nursery() as nursery, AsyncExitStack() as stack:
-            await nursery.start(receive_signals, STOP_SIGNALS, self._stop)
+            await nursery.start(receive_signals, STOP_SIGNALS, self._on_stop_signal)
             if self._address:
-                from p2pledger.engine.server.endpoints import serving_probe  # Others start sooner without HTTP.
+                from p2pledger.engine.server.endpoints import open_probe_server  # Others start sooner without HTTP.
 
-                await stack.enter_async_context(serving_probe(self._address, self.probe))
+                await stack.enter_async_context(open_probe_server(self._address, self.probe))
             if "NOTIFY_SOCKET" in os.environ:
-                nursery.start_soon(self._report)
+                nursery.start_soon(self._report_status)
             with self._scope:
                 await work()
             nursery.cancel_scope.cancel()
 
-    def _stop(self, number: signal.Signals) -> None:
+    def _on_stop_signal(self, number: signal.Signals) -> None:
         self.stopped_by = self.stopped_by or number
         self.probe.stop()
         system.notify_service_manager("STOPPING=1")
         self.on_stop()
 
-    def _count(self, record: logging.LogRecord) -> bool:
-        self.probe.logged[logging.getLevelName(min(record.levelno, logging.ERROR)).lower()] += 1
+    def _count_log_record(self, record: logging.LogRecord) -> bool:
+        self.probe.log_counts[logging.getLevelName(min(record.levelno, logging.ERROR)).lower()] += 1
         return True
 
-    async def _report(self) -> None:
+    async def _report_status(self) -> None:
         """Keep the line of ``systemctl status`` current, and show the watchdog that the event loop runs."""
         while True:
             line = "unknown"
@@ -93,4 +93,4 @@ class Runner:
                 status = await self.probe.status()
                 line = " ".join(f"{status.state}: {status.sentence}".split())[:500]
             system.notify_service_manager(f"WATCHDOG=1\nSTATUS={line}")
-            await trio.sleep(_STATUS_EVERY_S)
+            await trio.sleep(_STATUS_INTERVAL_S)

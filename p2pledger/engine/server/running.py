@@ -9,13 +9,14 @@ from typing import Protocol
 import trio
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.effects import Effect, Event, Identity, ProbeWanted
 from p2pledger.engine.network.events import (
     TimeSkipped,
 )
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.network.read_only import ConfigurablePeer
-from p2pledger.engine.network.topology import Trouble
+from p2pledger.engine.network.topology import LinkFaults
 from p2pledger.engine.network.transport import Address, Counters, Sessions
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.rpc.health import Health
@@ -28,17 +29,17 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["MakePeer", "PeerFace", "RunningServer", "Standing", "Stats"]
+__all__ = ["MakePeer", "RunningServer", "Stats"]
 
 
-class _StatusFace(Protocol):
+class _StatusInterface(Protocol):
     @property
     def final_block(self) -> bytes: ...
     @property
     def catching_up(self) -> bool: ...
 
 
-class PeerFace(Protocol):
+class PeerInterface(Protocol):
     """The interface that a server needs of a peer."""
 
     @property
@@ -48,21 +49,21 @@ class PeerFace(Protocol):
     @property
     def final_version(self) -> core.Version: ...
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
-    def look_around(self, now_ms: int) -> list[Effect]: ...
+    def poll(self, now_ms: int) -> list[Effect]: ...
 
     def settle(self, now_ms: int) -> list[Effect]:
-        """The earlier name of ``look_around``."""
-        return self.look_around(now_ms)
+        """The earlier name of ``poll``."""
+        return self.poll(now_ms)
 
     def admit(self, identity: Identity) -> tuple[str, str] | None: ...
-    def status(self) -> _StatusFace: ...
+    def status(self) -> _StatusInterface: ...
     def skip_time(self, start_ms: int, end_ms: int) -> None: ...
 
 
-MakePeer = Callable[[Genesis, Keypair, str, Archive, Recovery], PeerFace]
+MakePeer = Callable[[Genesis, Keypair, str, Archive, Recovery], PeerInterface]
 
 
-def as_standard_peer(peer: PeerFace) -> ConfigurablePeer | None:
+def as_standard_peer(peer: PeerInterface) -> ConfigurablePeer | None:
     """Return the peer with its settings and properties; None if ``make_peer`` has supplied another implementation."""
     return peer if isinstance(peer, Peer) else None
 
@@ -87,7 +88,7 @@ class Stats:
 
 
 @dataclass(frozen=True, slots=True)
-class Standing:
+class ChainStatus:
     """The newest final block of a node, by its height and hash in hexadecimal.
 
     ``at_rest`` means that all known transactions are final, and no block is needed now.
@@ -106,13 +107,13 @@ class RunningServer:
     """
 
     health: Callable[[], Health]
-    """Returns the node's health. ``Attendant.start`` sets it (``operator_services.py``)."""
+    """Returns the node's health. ``OperatorServices.start`` sets it (``operator_services.py``)."""
 
     def __init__(
         self,
         port: int,
         votes: bool,
-        peer: PeerFace,
+        peer: PeerInterface,
         sessions: Sessions,
         driver: Driver,
         ready: trio.Event,
@@ -138,19 +139,19 @@ class RunningServer:
         self.peer_addresses = addresses
         self._sessions.set_peers(addresses)
 
-    def shun(self, keys: Iterable[bytes]) -> None:
+    def set_banned(self, keys: Iterable[bytes]) -> None:
         """Refuse sessions with these node keys until the next call. The manifest's cut links stay cut."""
-        self._sessions.shun({*keys, *self._shaper.cut_off})
+        self._sessions.set_banned({*keys, *self._shaper.cut_off_keys})
 
-    def trouble(self, trouble: Trouble) -> None:
+    def set_link_faults(self, trouble: LinkFaults) -> None:
         """Replace the injected link faults."""
-        self._shaper.trouble(trouble)
-        self._sessions.shape(self._shaper.link_of)
+        self._shaper.set_link_faults(trouble)
+        self._sessions.shape_links(self._shaper.link_of)
 
-    def skew(self, skew_ms: float) -> None:
+    def set_clock_skew(self, skew_ms: float) -> None:
         """Offset the node's clock from the machine's time; negative means behind."""
         self._driver.recheck_timer()
-        self._clock.skew(skew_ms)
+        self._clock.set_skew(skew_ms)
 
     def skip_time(self, start_ms: int, end_ms: int) -> None:
         """Announce a jump of the clock, so that the tasks of this period run at their due times."""
@@ -160,7 +161,7 @@ class RunningServer:
             self._standard_peer.configure(TimeSkipped(start_ms, end_ms))
         self._driver.fire_timer()
 
-    def before_frames(self, call: Callable[[], None]) -> None:
+    def set_before_frames_hook(self, call: Callable[[], None]) -> None:
         """Register a function to be called whenever frames have arrived, before the node handles them."""
         self._driver.before_frames = call
 
@@ -168,7 +169,7 @@ class RunningServer:
         """Register a function to be called with the code whenever another node refuses this one in a handshake."""
         self._sessions.on_refusal = call
 
-    async def probe(self) -> None:
+    async def probe_freshness(self) -> None:
         """Ask the peers once whether this node is current."""
         await self._driver.deliver([ProbeWanted()])
 
@@ -189,8 +190,8 @@ class RunningServer:
         """Stop cleanly: store the pending records, send the queued frames and disconnect. ``serve`` then returns."""
         self._driver.stop()
 
-    def standing(self) -> Standing:
-        return Standing(self._peer.final_height, self._peer.status().final_block.hex(), self._peer.at_rest)
+    def chain_status(self) -> ChainStatus:
+        return ChainStatus(self._peer.final_height, self._peer.status().final_block.hex(), self._peer.at_rest)
 
     def validators(self) -> Validators | None:
         """Return the validators in force; None for a peer that ``make_peer`` has replaced."""
@@ -219,3 +220,6 @@ class RunningServer:
             commits=self._driver.commits,
             votes=self.votes,
         )
+
+
+add_released_names(__name__)

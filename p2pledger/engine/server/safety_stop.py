@@ -18,7 +18,7 @@ from p2pledger.primitives.errors import BadConfiguration
 STOP_FILE: Final = "safety_stop"
 ENDED_FILE: Final = "ended_chain"
 """The name of the file that holds the hash of the newest genesis under which this node must not run."""
-_LASTING_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
+_PERSISTENT_CODES: Final = frozenset({"finality_violated", "foreign_state_root"})
 """The stops that are recorded on disk. Other stops recur at each start for as long as their cause lasts."""
 _MAX_BYTES: Final = 4_096
 STOP_HINT: Final = (
@@ -29,7 +29,7 @@ STOP_HINT: Final = (
 
 def record_stop(directory: Path, code: str, sentence: str) -> None:
     """Record a stop, if it is of a kind that must last."""
-    if code in _LASTING_CODES:
+    if code in _PERSISTENT_CODES:
         try:
             write_durably(directory / STOP_FILE, f"{code}: {sentence}\n".encode(errors="replace"))
         except OSError:
@@ -57,13 +57,13 @@ def clear_stop(directory: Path) -> None:
     remove_durably(directory / STOP_FILE)
 
 
-def end_chain(directory: Path, genesis: Genesis) -> None:
+def mark_chain_ended(directory: Path, genesis: Genesis) -> None:
     """Prevent the node from running until its genesis has another restart. The caller holds the directory's lock."""
     write_durably(directory / ENDED_FILE, genesis.hash)
 
 
 def require_not_ended(directory: Path, genesis: Genesis) -> None:
-    """Raise BadConfiguration ``restart_pending`` if ``end_chain`` applies to this genesis.
+    """Raise BadConfiguration ``restart_pending`` if ``mark_chain_ended`` applies to this genesis.
 
     The caller holds the directory's lock.
     """

@@ -23,19 +23,20 @@ from typing import Final, TypeAlias
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.network.transport.opening import LogLine
-from p2pledger.engine.server.anchor import check_receipts, prove_snapshot, scanned
+from p2pledger.engine.server.anchor import check_receipts, scan_stored_batch, verify_snapshot
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.repair import Repairer
-from p2pledger.engine.server.repair_sources import Sources
+from p2pledger.engine.server.repair_sources import RepairSources
 from p2pledger.engine.storage.damage_reports import take_report
 from p2pledger.engine.storage.damaged_rows import (
     INDEXED_TABLES,
+    check_rebuild_space,
     is_structural,
-    lack_of_room,
-    want_rebuild,
-    wanted_rebuild,
+    rebuild_reason,
+    request_rebuild,
 )
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import read_bounded, write_durably
@@ -50,18 +51,18 @@ from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
 from p2pledger.primitives.text.parsers import parse_json
 
 SCRUB_FILE: Final = "scrub.json"
-FIRST_PASS_S: Final = 30.0
+FIRST_PASS_DELAY_S: Final = 30.0
 REPAIR_HINT: Final = "Check the disk, and keep the files; 'p2pledger docs storage' says where to find a good copy"
 _BETWEEN_PASSES_S: Final = 6 * 3_600.0
-_AFTER_UNLISTED_S: Final = 600.0
+_EARLY_PASS_DELAY_S: Final = 600.0
 _RECHECK_S: Final = 60.0
 _BACKOFF_S: Final = Backoff(1.0, _RECHECK_S)
-_LOOK_S: Final = 1.0
+_POLL_INTERVAL_S: Final = 1.0
 """The interval between polls for damage reports from other threads and processes."""
 _SLICE_S: Final = 0.001
 """The working time between two pauses. The node's loop may have to wait this long for the GIL."""
-_REST_FACTOR: Final = 49
-_MAX_REST_S: Final = 30.0
+_SLEEP_FACTOR: Final = 49
+_MAX_SLEEP_S: Final = 30.0
 _MAX_FINDINGS: Final = 64
 _MAX_REPORTS: Final = 256
 DAMAGE_KINDS: Final = ("file", "block", "batch", "turn", "snapshot")
@@ -107,20 +108,20 @@ class Progress:
         """Load the saved progress. If the file is missing or unreadable, the check starts from the beginning."""
         try:
             found = parse_json(read_bounded(directory / SCRUB_FILE))
-            findings = tuple(map(_damage_of, found["findings"][:_MAX_FINDINGS]))
-            numbers = _natural(found["next_height"]), _natural(found["passed_s"])
-            return cls(*numbers, findings, _natural(found.get("repaired", 0)))
+            findings = tuple(map(_parse_damage, found["findings"][:_MAX_FINDINGS]))
+            numbers = _require_non_negative(found["next_height"]), _require_non_negative(found["passed_s"])
+            return cls(*numbers, findings, _require_non_negative(found.get("repaired", 0)))
         except (OSError, ValueError, TypeError, KeyError, P2PLedgerError):
             return cls()
 
 
-def _damage_of(values: dict[str, object]) -> Damage:
+def _parse_damage(values: dict[str, object]) -> Damage:
     kind = DAMAGE_KINDS[DAMAGE_KINDS.index(str(values["kind"]))]
     digest = bytes.fromhex(str(values.get("digest", ""))).hex()
-    return Damage(kind, _natural(values["height"]), str(values["why"]), digest)
+    return Damage(kind, _require_non_negative(values["height"]), str(values["why"]), digest)
 
 
-def _natural(value: object) -> int:
+def _require_non_negative(value: object) -> int:
     if type(value) is not int or not 0 <= value < 2**62:
         raise ValueError("not a non-negative integer")
     return value
@@ -136,7 +137,7 @@ class Throttle:
     def __call__(self) -> None:
         worked_s = self._clock_s() - self._resumed_s
         if worked_s >= _SLICE_S:
-            self._sleep(min(_REST_FACTOR * worked_s, _MAX_REST_S))
+            self._sleep(min(_SLEEP_FACTOR * worked_s, _MAX_SLEEP_S))
             self.restart()
 
     def restart(self) -> None:
@@ -154,7 +155,7 @@ class Scrubber:
         self,
         genesis: Genesis,
         store: Store,
-        sources: Sources | None = None,
+        sources: RepairSources | None = None,
         replace_snapshot: Callable[[int], None] = lambda height: None,
     ) -> None:
         self._genesis, self._store, self.sources = genesis, store, sources
@@ -165,13 +166,13 @@ class Scrubber:
         if store.is_rebuilt:
             self.progress = replace(self.progress, next_height=0)
         self._last_height = 0
-        self._rows = 0, 0
+        self._row_cursor = 0, 0
         """Where the check of the indexes resumes: the position in ``INDEXED_TABLES``, and the last rowid checked."""
         self._reports: dict[_Item, None] = {}
         self._logged: set[_Item] = set()
-        self._has_unlisted = False
+        self._has_unlisted_damage = False
         """Whether this pass has met damage that it could neither repair nor list."""
-        self._woken, self._look_s = trio.Event(), -float("inf")
+        self._woken, self._next_poll_s = trio.Event(), -float("inf")
         self._log: LogLine = lambda level, event, fields: None
         self._after_repair: Callable[[], None] = lambda: None
 
@@ -193,16 +194,16 @@ class Scrubber:
         own_thread = trio.CapacityLimiter(1)
         self._log = lambda level, event, fields: trio.from_thread.run_sync(journal.write, level, event, fields)
 
-        def work(is_recheck_due: bool, duration_s: float) -> None:
+        def scrub_in_thread(is_recheck_due: bool, duration_s: float) -> None:
             throttle = Throttle(lambda rest_s: trio.from_thread.run(self._wait, rest_s), time.monotonic)
             self._after_repair = throttle.restart
 
             def pause() -> None:
                 throttle()
-                self.take_reports()
+                self.process_reports()
 
             try:
-                self.take_reports()
+                self.process_reports()
                 if is_recheck_due:
                     self.recheck(pause)
                 if duration_s:
@@ -213,18 +214,22 @@ class Scrubber:
                 self.save()
 
         now_s = trio.current_time()
-        due_s = now_s + (0 if self._store.is_rebuilt else FIRST_PASS_S)
+        due_s = now_s + (0 if self._store.is_rebuilt else FIRST_PASS_DELAY_S)
         recheck_s, retry_s = now_s, _BACKOFF_S.first
         while True:
             now_s, known = trio.current_time(), len(self.progress.findings)
             is_due, is_recheck_due = now_s >= due_s, bool(known) and now_s >= recheck_s
             try:
                 if is_due or is_recheck_due or self._reports:
-                    async with nullcontext() if self.sources is None else self.sources.opened():
-                        await trio.to_thread.run_sync(work, is_recheck_due, is_due * _RECHECK_S, limiter=own_thread)
+                    async with nullcontext() if self.sources is None else self.sources.open_sessions():
+                        await trio.to_thread.run_sync(
+                            scrub_in_thread, is_recheck_due, is_due * _RECHECK_S, limiter=own_thread
+                        )
                 if is_due and not self.progress.next_height:
-                    due_s = trio.current_time() + (_AFTER_UNLISTED_S if self._has_unlisted else _BETWEEN_PASSES_S)
-                    self._has_unlisted = False
+                    due_s = trio.current_time() + (
+                        _EARLY_PASS_DELAY_S if self._has_unlisted_damage else _BETWEEN_PASSES_S
+                    )
+                    self._has_unlisted_damage = False
                     fields = (("findings", len(self.progress.findings)), ("repaired", self.progress.repaired))
                     journal.write("info", "scrubbed", fields)
             except P2PLedgerError as error:
@@ -233,7 +238,7 @@ class Scrubber:
             if is_recheck_due or not known:
                 retry_s = _BACKOFF_S.after(retry_s) if known else _BACKOFF_S.first
                 recheck_s = trio.current_time() + retry_s
-            await self._wait(max(0.0, min(due_s - trio.current_time(), _LOOK_S)))
+            await self._wait(max(0.0, min(due_s - trio.current_time(), _POLL_INTERVAL_S)))
 
     async def _wait(self, duration_s: float) -> None:
         """Sleep for ``duration_s``, or until a report arrives."""
@@ -241,8 +246,8 @@ class Scrubber:
             await self._woken.wait()
         if self._woken.is_set():
             self._woken = trio.Event()
-        if trio.current_time() >= self._look_s:
-            self._look_s = trio.current_time() + _LOOK_S
+        if trio.current_time() >= self._next_poll_s:
+            self._next_poll_s = trio.current_time() + _POLL_INTERVAL_S
             if item := take_report(self._store.directory):
                 self.report("batch" if isinstance(item, bytes) else "block", item)
 
@@ -252,7 +257,7 @@ class Scrubber:
                 write_durably(self._store.directory / SCRUB_FILE, json.dumps(asdict(self.progress)).encode() + b"\n")
                 self._saved = self.progress
 
-    def take_reports(self) -> None:
+    def process_reports(self) -> None:
         """Check and repair what readers have reported. Known findings wait for their next ``recheck``."""
         for kind, item in list(self._reports):
             del self._reports[kind, item]
@@ -262,36 +267,36 @@ class Scrubber:
                 except NodeStopped:
                     continue  # The next pass meets it too.
             if (item or kind == "file") and all(one.item != (kind, item) for one in self.progress.findings):
-                self._settle(self._store, kind, item, lambda: None)
+                self._check_and_repair(self._store, kind, item, lambda: None)
 
     def recheck(self, pause: Callable[[], None]) -> None:
         """Try to repair the findings again, and drop those that no longer hold."""
         if self.progress.findings:
-            with self._store.reading() as reader:
+            with self._store.open_reader() as reader:
                 for damage in self.progress.findings:
-                    self._settle(reader, *damage.item, pause)
+                    self._check_and_repair(reader, *damage.item, pause)
 
     def scrub(self, pause: Callable[[], None], is_enough: Callable[[], bool] = lambda: False) -> None:
         """Continue the present pass, or begin one, until it ends or ``is_enough`` after a step."""
-        with self._store.reading() as reader:
-            for height in self._heights(reader):
-                self._settle(reader, "block", height, pause)
+        with self._store.open_reader() as reader:
+            for height in self._heights_to_scrub(reader):
+                self._check_and_repair(reader, "block", height, pause)
                 self.progress = replace(self.progress, next_height=height + 1)
                 if is_enough():
                     return
-            while self._rows[0] < len(INDEXED_TABLES):
+            while self._row_cursor[0] < len(INDEXED_TABLES):
                 self._check_rows(reader, pause)
                 if self.progress.next_height and is_enough():
                     return
             for damage in self.progress.findings:  # A peer may have come back during the pass.
                 if damage.kind != "snapshot":
-                    self._settle(reader, *damage.item, pause)
+                    self._check_and_repair(reader, *damage.item, pause)
             for height in sorted({*self._snapshots.heights(), self._store.anchor_height} - {0}, reverse=True):
-                self._settle(reader, "snapshot", height, pause)
-        self._last_height, self._rows = 0, (0, 0)
+                self._check_and_repair(reader, "snapshot", height, pause)
+        self._last_height, self._row_cursor = 0, (0, 0)
         self.progress = replace(self.progress, next_height=0, passed_s=int(time.time()))
 
-    def _heights(self, reader: Store) -> Iterator[int]:
+    def _heights_to_scrub(self, reader: Store) -> Iterator[int]:
         """Yield the heights that were final when the pass began or resumed, skipping any that are pruned meanwhile."""
         last = self._last_height = self._last_height or reader.final_height
         if self.progress.next_height > last + 1:  # The block log was replaced.
@@ -300,26 +305,26 @@ class Scrubber:
             yield height
 
     def _check_rows(self, reader: Store, pause: Callable[[], None]) -> None:
-        table, after = self._rows
+        table, after = self._row_cursor
         try:
             last, epochs, digests = reader.check_rows(INDEXED_TABLES[table], after)
             if digests and self.repairer is not None:
                 self._prune_orphans(reader, digests, pause)
         except DamagedStore as error:
             last, epochs = None, []
-            self._give_up_file(error)
+            self._request_file_rebuild(error)
         for epoch in epochs:
-            self._settle(reader, "turn", epoch, pause)
-        self._rows = (table + 1, 0) if last is None else (table, last)
+            self._check_and_repair(reader, "turn", epoch, pause)
+        self._row_cursor = (table + 1, 0) if last is None else (table, last)
         pause()
 
     def _prune_orphans(self, reader: Store, damaged: set[bytes], pause: Callable[[], None]) -> None:
         """Delete the damaged batches that no kept block names. Pruning leaves the batches of a damaged block behind."""
         for height in range(self._store.first_height, reader.final_height + 1):
             try:
-                damaged.difference_update(_sound_block(reader, height).digests)
+                damaged.difference_update(_read_verified_block(reader, height).digests)
             except P2PLedgerError:
-                if self._store.keeps(height):
+                if self._store.retains_height(height):
                     return  # Any of them may belong to this block.
             if not damaged:
                 return
@@ -330,12 +335,12 @@ class Scrubber:
             sentence = f"batch {digest.hex()} of a pruned block was damaged, and is deleted"
             self._log("warning", "repaired", (("kind", "batch"), ("height", 0), ("sentence", sentence)))
 
-    def _give_up_file(self, error: P2PLedgerError) -> None:
-        if not wanted_rebuild(self._store.directory):
-            want_rebuild(self._store.directory, error.why)
-        self._settle(self._store, "file", 0, lambda: None)
+    def _request_file_rebuild(self, error: P2PLedgerError) -> None:
+        if not rebuild_reason(self._store.directory):
+            request_rebuild(self._store.directory, error.why)
+        self._check_and_repair(self._store, "file", 0, lambda: None)
 
-    def _settle(self, reader: Store, kind: str, item: int | bytes, pause: Callable[[], None]) -> None:
+    def _check_and_repair(self, reader: Store, kind: str, item: int | bytes, pause: Callable[[], None]) -> None:
         """Check one stored item, and repair it if it is damaged. If the repair fails, list it among the findings."""
         known = next((one for one in self.progress.findings if one.item == (kind, item)), None)
         damage = found = self._check(reader, kind, item, pause)
@@ -352,7 +357,7 @@ class Scrubber:
                 self.progress = replace(self.progress, findings=tuple(findings), repaired=self.progress.repaired + 1)
                 self._log("warning", "repaired", (*fields, ("sentence", str(gone))))
         elif len(findings) >= _MAX_FINDINGS:
-            self._has_unlisted = True
+            self._has_unlisted_damage = True
         else:
             findings.append(damage)
             findings.sort(key=lambda one: (DAMAGE_KINDS.index(one.kind), one.height, one.digest))
@@ -373,7 +378,7 @@ class Scrubber:
                 repairer.repair(*damage.item)
         except P2PLedgerError as error:
             if is_structural(error):
-                self._give_up_file(error)
+                self._request_file_rebuild(error)
             return "Not repaired: " + ": ".join(filter(None, (error.what, error.why)))
         return ""
 
@@ -387,48 +392,48 @@ class Scrubber:
             elif kind == "snapshot":
                 self._check_snapshot(reader, item, pause)
             elif kind == "turn":
-                reader.turn(item)
-            elif why := wanted_rebuild(self._store.directory):
+                reader.validator_proof(item)
+            elif why := rebuild_reason(self._store.directory):
                 remedy = f"{CHAIN_FILE} is damaged ({why}): restart the node, which rebuilds the file"
-                damage = Damage(kind, 0, lack_of_room(self._store.directory) or remedy)
+                damage = Damage(kind, 0, check_rebuild_space(self._store.directory) or remedy)
         except P2PLedgerError as error:
             why = ": ".join(filter(None, (error.what, error.why)))
             if isinstance(item, bytes):
                 damage = Damage(kind, 0, why, item.hex())
-            elif self._is_kept(kind, item):
+            elif self._is_retained(kind, item):
                 damage = Damage(kind, item, why)
         pause()
         return damage
 
-    def _is_kept(self, kind: str, height: int) -> bool:
+    def _is_retained(self, kind: str, height: int) -> bool:
         if kind == "snapshot":
             return height == self._store.anchor_height or self._snapshots.path_of(height).exists()
-        return kind != "block" or self._store.keeps(height)
+        return kind != "block" or self._store.retains_height(height)
 
     def _check_block(self, reader: Store, height: int, pause: Callable[[], None]) -> None:
-        block, batches = _sound_block(reader, height), []
+        block, batches = _read_verified_block(reader, height), []
         for digest in block.digests:
-            batches.append(scanned(self._genesis, digest, reader.batch(digest)))
+            batches.append(scan_stored_batch(self._genesis, digest, reader.batch(digest)))
             pause()
         if (receipts := reader.receipts(height)) is None:
             raise PeerFault("its receipts are missing", code="bad_receipts")
-        if (above := _block_above(reader, height)) is not None:
+        if (above := _read_next_block(reader, height)) is not None:
             if above.header.parent != block.id:
                 raise PeerFault("the next block names a different parent", code="broken_chain")
             check_receipts(batches, receipts.codes, above.header)
 
     def _check_snapshot(self, reader: Store, height: int, pause: Callable[[], None]) -> None:
-        if _block_above(reader, height) is not None:
+        if _read_next_block(reader, height) is not None:
             try:
-                prove_snapshot(reader, self._snapshots, height, None, pause)
+                verify_snapshot(reader, self._snapshots, height, None, pause)
                 return
             except P2PLedgerError:
-                if self._store.keeps(height + 1):
+                if self._store.retains_height(height + 1):
                     raise
         self._snapshots.check(self._snapshots.path_of(height), pause)
 
 
-def _sound_block(reader: Store, height: int) -> Block:
+def _read_verified_block(reader: Store, height: int) -> Block:
     stored = reader.block_at(height)
     if stored is None:
         raise PeerFault("it is missing", code="missing_block")
@@ -438,9 +443,12 @@ def _sound_block(reader: Store, height: int) -> Block:
     return block
 
 
-def _block_above(reader: Store, height: int) -> Block | None:
+def _read_next_block(reader: Store, height: int) -> Block | None:
     """Return the next block; None if it is missing or damaged. Such damage is reported under its own height."""
     try:
-        return _sound_block(reader, height + 1)
+        return _read_verified_block(reader, height + 1)
     except P2PLedgerError:
         return None
+
+
+add_released_names(__name__)

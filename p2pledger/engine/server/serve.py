@@ -13,7 +13,8 @@ from typing import Any
 
 import trio
 
-from p2pledger.engine.application import Application, or_default
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.application import Application, application_or_default
 from p2pledger.engine.directory.config import (
     LOG_FILE,
     ServerConfig,
@@ -25,15 +26,16 @@ from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.monitoring import Probe
 from p2pledger.engine.server.node_server import NodeServer
 from p2pledger.engine.server.opening import open_node
-from p2pledger.engine.server.running import MakePeer, PeerFace, RunningServer, Stats
+from p2pledger.engine.server.running import MakePeer, RunningServer, Stats
+from p2pledger.engine.server.running import PeerInterface as PeerInterface
 from p2pledger.engine.server.safety_stop import (
     require_no_stop,
 )
 from p2pledger.engine.server.validator_queries import with_contacts
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, leaves
+from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError, leaf_exceptions
 
-__all__ = ["MakePeer", "PeerFace", "RunningServer", "Stats", "serve"]
+__all__ = ["MakePeer", "RunningServer", "Stats", "serve"]
 
 
 async def serve(
@@ -71,7 +73,7 @@ async def serve(
             with_contacts(config),
             journal,
             clock,
-            or_default(application),
+            application_or_default(application),
             make_peer=make_peer,
             awaits_peers=awaits_peers,
             on_repair_port=on_repair_port,
@@ -89,7 +91,7 @@ async def serve(
         error = _only_reason(group)
         if error is None:
             if group.split(trio.Cancelled)[1] is not None:
-                journal.crash(group)
+                journal.log_crash(group)
             raise
         journal.write("critical", "stopped", (("code", error.code), ("sentence", str(error))))
         raise error from None
@@ -97,17 +99,17 @@ async def serve(
         journal.write("critical", "stopped", (("code", error.code), ("sentence", str(error))))
         raise
     except Exception as error:
-        journal.crash(error)
+        journal.log_crash(error)
         raise
     finally:
         journal.close()
 
 
 async def _open_probe(config: ServerConfig, probe: Probe, stack: AsyncExitStack) -> None:
-    from p2pledger.engine.server.endpoints import serving_probe  # Other nodes start sooner without HTTP.
+    from p2pledger.engine.server.endpoints import open_probe_server  # Other nodes start sooner without HTTP.
 
     try:
-        await stack.enter_async_context(serving_probe(config.metrics, probe))
+        await stack.enter_async_context(open_probe_server(config.metrics, probe))
     except P2PLedgerError:  # Name the cause if `node report-stop` or this very node has the port.
         require_no_stop(config.directory)
         DirectoryLock(config.directory, config.name).release()
@@ -116,5 +118,8 @@ async def _open_probe(config: ServerConfig, probe: Probe, stack: AsyncExitStack)
 
 def _only_reason(group: BaseExceptionGroup[BaseException]) -> P2PLedgerError | None:
     """Return a group's single P2PLedgerError, if all its other errors are cancellations."""
-    causes = [leaf for leaf in leaves(group) if not isinstance(leaf, trio.Cancelled)]
+    causes = [leaf for leaf in leaf_exceptions(group) if not isinstance(leaf, trio.Cancelled)]
     return causes[0] if len(causes) == 1 and isinstance(causes[0], P2PLedgerError) else None
+
+
+add_released_names(__name__)

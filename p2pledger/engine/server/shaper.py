@@ -5,10 +5,11 @@ from __future__ import annotations
 import random
 from collections.abc import Iterable
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.contacts import Contact
 from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.shaping import Link
-from p2pledger.engine.network.topology import NodeLinks, Topology, Trouble
+from p2pledger.engine.network.topology import LinkFaults, NodeLinks, Topology
 from p2pledger.primitives.chain.genesis import Genesis
 
 __all__ = ["Shaper"]
@@ -26,13 +27,16 @@ class Shaper:
         topology = Topology() if topology is None else topology
         chance = random.Random(f"{genesis.network_id.hex()} {name}")
         self._links = NodeLinks(topology, name, chance)
-        self.cut_off = frozenset(key for key, other in self._names.items() if topology.is_cut(name, other))
+        self.cut_off_keys = frozenset(key for key, other in self._names.items() if topology.is_cut(name, other))
         """The keys of the nodes whose link to this one is cut."""
 
-    def trouble(self, trouble: Trouble) -> None:
-        self._links.trouble(trouble)
+    def set_link_faults(self, trouble: LinkFaults) -> None:
+        self._links.set_link_faults(trouble)
 
     def link_of(self, identity: Identity) -> Link | None:
         if identity.role == CLIENT:
             return None
-        return self._links.link(self._names.get(identity.node_key, identity.name))
+        return self._links.make_link(self._names.get(identity.node_key, identity.name))
+
+
+add_released_names(__name__)

@@ -28,13 +28,13 @@ from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Delegation, Keypair
 
-_DEADLINE_S: Final = 1.0
-_START_S: Final = 5.0
+_SIGN_TIMEOUT_S: Final = 1.0
+_START_TIMEOUT_S: Final = 5.0
 """How long a starting node waits for its signer."""
-_TEST_EVERY_S: Final = 5.0
-_BACKOFF_S: Final = Backoff(0.5, _TEST_EVERY_S)
+_TEST_INTERVAL_S: Final = 5.0
+_BACKOFF_S: Final = Backoff(0.5, _TEST_INTERVAL_S)
 """The pauses between a failure and the next test. They grow until two tests in a row pass."""
-_RENEW_AGAIN_S: Final = 3_600.0
+_RENEWAL_RETRY_S: Final = 3_600.0
 _TEST_MESSAGE: Final = HELLO_TAG + bytes(32)
 """The message signed in tests. It has the handshake's tag, which every signer allows, but opens no session."""
 
@@ -49,7 +49,7 @@ class WatchedSigner(Keypair):
         super().__init__(signer.public_key, b"")
         self._signer, self._directory, self._network_id, self._log = signer, directory, network_id, log
         signer.sign_timeout_s = PROMPT_TIMEOUT_S  # Then a signer that hangs is replaced.
-        self._trouble = "it has not answered yet"
+        self._fault = "it has not answered yet"
         self._failed = trio.Event()
         self._renew_at_s = -inf
 
@@ -59,25 +59,25 @@ class WatchedSigner(Keypair):
 
     @property
     def trouble(self) -> str:
-        return self._trouble
+        return self._fault
 
     def session_key(self) -> tuple[Keypair, Delegation] | None:
         return self._signer.session_key()
 
     def sign(self, message: bytes) -> bytes:
-        return self._request(partial(self._signer.sign, message))
+        return self._request_signature(partial(self._signer.sign, message))
 
     def sign_transaction(self, message: bytes, body: bytes) -> bytes:
-        return self._request(partial(self._signer.sign_transaction, message, body), may_refuse=True)
+        return self._request_signature(partial(self._signer.sign_transaction, message, body), may_refuse=True)
 
-    def _request(self, sign: Callable[[], bytes], *, may_refuse: bool = False) -> bytes:
+    def _request_signature(self, sign: Callable[[], bytes], *, may_refuse: bool = False) -> bytes:
         if self.trouble:
             raise SignerFailed("the node's signer is unavailable", why=self.trouble, code="signer_away")
         try:
-            return _in_time(sign)
+            return _sign_with_timeout(sign)
         except SignerFailed as error:
             if not (may_refuse and error.code == "signer_refused"):
-                self._note_failure(error)
+                self._record_failure(error)
                 self._failed.set()
             raise
 
@@ -85,11 +85,11 @@ class WatchedSigner(Keypair):
         """Wait a little for the signer. With ``needs_session``, wait until handshakes can be signed."""
         if isinstance(self._signer, Pkcs11Key):
             with suppress(SignerFailed):  # The test reports it. A prompt must come before any deadline.
-                self._signer.ask_pin()
-        with trio.move_on_after(_START_S):
-            await self._test()
-        while needs_session and self.session_key() is None and not await self._test():  # noqa: ASYNC110
-            await trio.sleep(_TEST_EVERY_S)
+                self._signer.read_pin()
+        with trio.move_on_after(_START_TIMEOUT_S):
+            await self._test_signer()
+        while needs_session and self.session_key() is None and not await self._test_signer():  # noqa: ASYNC110
+            await trio.sleep(_TEST_INTERVAL_S)
 
     async def watch(self, returned: Callable[[], None]) -> None:
         """Test the signer until cancelled, and call ``returned`` after each absence."""
@@ -97,54 +97,56 @@ class WatchedSigner(Keypair):
         while True:
             self._failed = trio.Event()
             if not self.trouble:
-                with trio.move_on_after(_TEST_EVERY_S):
+                with trio.move_on_after(_TEST_INTERVAL_S):
                     await self._failed.wait()
             if not self.trouble:
-                if await self._test():
+                if await self._test_signer():
                     pause_s = _BACKOFF_S.first
             else:
                 await trio.sleep(pause_s)
                 pause_s = _BACKOFF_S.after(pause_s)
-                if await self._test():
+                if await self._test_signer():
                     returned()
 
-    async def _test(self) -> bool:
+    async def _test_signer(self) -> bool:
         """Return whether the signer signs in time. It counts as back only if the test began after its failure."""
         was_away, sign = bool(self.trouble), partial(self._signer.sign, _TEST_MESSAGE)
         try:
             if was_away:  # Starting the signer and logging in may take longer.
                 await trio.to_thread.run_sync(sign, abandon_on_cancel=True)
-            await trio.to_thread.run_sync(_in_time, sign, abandon_on_cancel=True)
+            await trio.to_thread.run_sync(_sign_with_timeout, sign, abandon_on_cancel=True)
         except SignerFailed as error:
-            self._note_failure(error)
+            self._record_failure(error)
             return False
         await self._renew_session_key()
         if was_away:
-            self._trouble = ""
+            self._fault = ""
             self._log("info", "signer_available", ())
         return True
 
     async def _renew_session_key(self) -> None:
         def renew() -> None:
-            data = session_keys.renewed(self._signer, self._network_id)
+            data = session_keys.generate_key_file(self._signer, self._network_id)
             write_durably(self._directory / session_keys.SESSION_KEY_FILE, data, mode=0o600)
 
-        if trio.current_time() >= self._renew_at_s and session_keys.is_due(self.session_key(), self._network_id):
+        if trio.current_time() >= self._renew_at_s and session_keys.is_renewal_due(
+            self.session_key(), self._network_id
+        ):
             try:
                 await trio.to_thread.run_sync(renew, abandon_on_cancel=True)
             except (SignerFailed, OSError) as error:
                 if isinstance(error, OSError) or error.code == "signer_refused":
-                    self._renew_at_s = trio.current_time() + _RENEW_AGAIN_S
+                    self._renew_at_s = trio.current_time() + _RENEWAL_RETRY_S
                 self._log("warning", "session_key_not_renewed", (("sentence", str(error)),))
 
-    def _note_failure(self, error: SignerFailed) -> None:
+    def _record_failure(self, error: SignerFailed) -> None:
         trouble = f"{error.what}: {error.why}" if error.why else error.what
         if trouble != self.trouble:
-            self._trouble = trouble
+            self._fault = trouble
             self._log("error", "signer_away", (("code", error.code), ("sentence", str(error))))
 
 
-def _in_time(sign: Callable[[], bytes]) -> bytes:
+def _sign_with_timeout(sign: Callable[[], bytes]) -> bytes:
     """Sign in a thread, because ending or starting the signer's process can block too.
 
     A late signature is discarded.
@@ -159,6 +161,6 @@ def _in_time(sign: Callable[[], bytes]) -> bytes:
 
     threading.Thread(target=run, name="signer", daemon=True).start()
     try:
-        return result.result(_DEADLINE_S)
+        return result.result(_SIGN_TIMEOUT_S)
     except TimeoutError:
-        raise SignerFailed(f"the signer did not answer within {_DEADLINE_S:g} s", code="signer_timeout") from None
+        raise SignerFailed(f"the signer did not answer within {_SIGN_TIMEOUT_S:g} s", code="signer_timeout") from None

@@ -17,26 +17,27 @@ from typing import Final, Self
 import trio
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.engine.server.anchor import highest_start
+from p2pledger.engine.server.anchor import max_start_height
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.pacing import Pacer, paced
-from p2pledger.engine.server.running import PeerFace
+from p2pledger.engine.server.pacing import Pacer, iterate_with_pauses
+from p2pledger.engine.server.running import PeerInterface
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.errors import NodeStopped, PeerFault
 
-__all__ = ["SnapshotWriter", "with_snapshot"]
+__all__ = ["SnapshotWriter"]
 
-_IMPORTED_STATES: Final = 3
+_MAX_LOAD_ATTEMPTS: Final = 3
 """The most snapshots that a starting node tries to load, before it replays all blocks instead."""
 _MAX_WORK_S: Final = 30.0
 _WORK_PER_COST: Final = 20
 _MAX_STRETCH: Final = 1.5
-_SMALL_BYTES: Final = 4 * 1_048_576
+_SMALL_STATE_BYTES: Final = 4 * 1_048_576
 """The size of keys and values up to which a state's snapshots are too cheap to space out."""
 
 
@@ -57,15 +58,15 @@ class Schedule:
         work_s = (self.cpu_s() - self.since_s) / self.stretch
         return work_s >= self.min_work_s and (heights >= every * self.stretch or work_s >= _MAX_WORK_S)
 
-    def written(self, state_bytes: int, cost_s: float) -> None:
+    def record_write(self, state_bytes: int, cost_s: float) -> None:
         """Record that a snapshot has finished or failed, after ``cost_s`` of CPU time."""
         self.since_s += cost_s
-        self.min_work_s = 0.0 if state_bytes <= _SMALL_BYTES else _WORK_PER_COST * cost_s
-        self.spread(state_bytes)
+        self.min_work_s = 0.0 if state_bytes <= _SMALL_STATE_BYTES else _WORK_PER_COST * cost_s
+        self.add_jitter(state_bytes)
 
-    def spread(self, state_bytes: int) -> None:
+    def add_jitter(self, state_bytes: int) -> None:
         """Delay the next snapshot of a large state by a random factor, so that validators do not write at once."""
-        self.stretch = 1.0 if state_bytes <= _SMALL_BYTES else random.uniform(1.0, _MAX_STRETCH)
+        self.stretch = 1.0 if state_bytes <= _SMALL_STATE_BYTES else random.uniform(1.0, _MAX_STRETCH)
 
 
 @dataclass(slots=True)
@@ -82,24 +83,24 @@ class SnapshotWriter:
     """Whether a damaged snapshot must be replaced. The limit on the cost of snapshots still applies."""
 
     @classmethod
-    def after_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
+    def resume_from_newest(cls, snapshots: Snapshots, every: int, final_height: int, journal: Journal) -> Self:
         """Resume the schedule from the newest snapshot on disk."""
         newest = max(snapshots.heights(), default=0)
         return cls(snapshots, every, min(newest, final_height), journal)
 
-    def is_due(self, peer: PeerFace) -> bool:
+    def is_due(self, peer: PeerInterface) -> bool:
         heights, schedule = peer.final_height - self.last_height, self.schedule
         if self.is_wanted and not self.is_writing:
             return peer.final_height > 0 and schedule.is_due(1, 0)
         if self.is_writing or not schedule.is_due(heights, self.every):
             return False
         if schedule.stretch == 1.0:  # The state may have become large, on all validators at the same height.
-            schedule.spread(_size_bytes(peer.final_version))
+            schedule.add_jitter(_size_bytes(peer.final_version))
         return schedule.is_due(heights, self.every)
 
     async def write(
         self,
-        peer: PeerFace,
+        peer: PeerInterface,
         afterwards: Callable[[], Awaitable[None]] | None = None,
         stored: Callable[[int], Awaitable[None]] | None = None,
     ) -> None:
@@ -131,11 +132,11 @@ class SnapshotWriter:
         """Write the snapshot, and return the CPU time used. A stopping node abandons a large snapshot."""
         began_s, root, size_bytes = time.thread_time(), held[0].root(), _size_bytes(held[0])
         try:
-            chunks = paced(export_chunks(held.pop()), Pacer(trio.from_thread.check_cancelled))
+            chunks = iterate_with_pauses(export_chunks(held.pop()), Pacer(trio.from_thread.check_cancelled))
             self.snapshots.write(height, block_id, root, chunks)
         finally:
             cost_s = time.thread_time() - began_s
-            self.schedule.written(size_bytes, cost_s)
+            self.schedule.record_write(size_bytes, cost_s)
         return cost_s
 
 
@@ -143,10 +144,10 @@ def _size_bytes(version: core.Version) -> int:
     return sum(version.size(table)[1] for table in Table)
 
 
-def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:
+def load_newest_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journal: Journal) -> Recovery:
     """Load the newest snapshot that is intact, is on this chain and matches its root. Damaged ones are skipped."""
-    at_most = min(recovery.final_height, highest_start(store))
-    for _ in range(_IMPORTED_STATES):
+    at_most = min(recovery.final_height, max_start_height(store))
+    for _ in range(_MAX_LOAD_ATTEMPTS):
         if at_most < 1:
             break
         snapshot, notes = snapshots.newest(at_most_height=at_most)
@@ -172,3 +173,6 @@ def with_snapshot(store: Store, snapshots: Snapshots, recovery: Recovery, journa
             code="no_snapshot",
         )
     return recovery
+
+
+add_released_names(__name__)

@@ -14,15 +14,15 @@ from typing import Final
 import trio
 
 from p2pledger.engine.directory.config import ServerConfig, load_config
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import CLIENT, OBSERVER, Event, Identity, Received
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.repair import NoGoodCopy, Repairer
-from p2pledger.engine.server.repair_sources import Sources
+from p2pledger.engine.server.repair_sources import RepairSources
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.backoff import Backoff
@@ -33,9 +33,9 @@ from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 
 _BACKOFF_S: Final = Backoff(0.25, 8.0)
-_TELL_AFTER_S: Final = 5.0
+_REPORT_DELAY_S: Final = 5.0
 """The delay before a waiting repair is reported, since the peers may be starting too."""
-_TELL_EVERY_S: Final = 60.0
+_REPORT_INTERVAL_S: Final = 60.0
 _HINT: Final = "Add a peer that has a good copy. Keep this directory: it may hold the last copy of other blocks"
 NO_SNAPSHOT_HINT: Final = (
     "If the network cannot write a new snapshot without this node, stop it, move chain.db to a safe place (never "
@@ -60,14 +60,14 @@ async def repair_at_start(
 
     Raises ``cause`` if nothing can be repaired, and DamagedStore if ``chain.db`` has to be rebuilt.
     """
-    sources = Sources(config, genesis, keypair, journal)
-    sources.addresses = partial(_addresses, config)
+    sources = RepairSources(config, genesis, keypair, journal)
+    sources.addresses = partial(_read_peer_addresses, config)
     repairer = Repairer(genesis, store, sources, trio.from_thread.check_cancelled)
     found = ": ".join(filter(None, (cause.what, cause.why)))
     journal.write("warning", "repair_started", (("sentence", found),))
     port, failure = config.listen_port, None
 
-    def listening(bound: int) -> None:
+    def on_listening(bound: int) -> None:
         nonlocal port
         port = bound
         journal.write("info", "repair_listening", (("host", config.listen_host), ("port", port)))
@@ -75,16 +75,16 @@ async def repair_at_start(
             on_port(port)
 
     async def repair() -> None:
-        pause_s, tell_s = _BACKOFF_S.first, trio.current_time() + _TELL_AFTER_S
+        pause_s, tell_s = _BACKOFF_S.first, trio.current_time() + _REPORT_DELAY_S
         while True:
             try:
-                async with sources.opened():
+                async with sources.open_sessions():
                     return await trio.to_thread.run_sync(repairer.prepare_start)
             except NoGoodCopy as lack:
                 if not has_peers:
                     raise NodeStopped(found, where=cause.where, hint=_HINT, code=cause.code) from None
                 if trio.current_time() >= tell_s:
-                    tell_s = trio.current_time() + _TELL_EVERY_S
+                    tell_s = trio.current_time() + _REPORT_INTERVAL_S
                     hint = f"{_HINT}. {NO_SNAPSHOT_HINT}" if cause.code == "no_snapshot" else _HINT
                     journal.write("error", "repair_waiting", (("sentence", f"{lack}. {hint}"),))
             await trio.sleep(pause_s)
@@ -97,7 +97,7 @@ async def repair_at_start(
 
     async with trio.open_nursery() as nursery:
         if has_peers:
-            nursery.start_soon(serve_stored, config, genesis, keypair, store, is_trusted, listening)
+            nursery.start_soon(serve_from_store, config, genesis, keypair, store, is_trusted, on_listening)
         try:
             await repair()
         except P2PLedgerError as error:
@@ -109,7 +109,7 @@ async def repair_at_start(
     return port
 
 
-def _addresses(config: ServerConfig) -> dict[bytes, tuple[str, int]]:
+def _read_peer_addresses(config: ServerConfig) -> dict[bytes, tuple[str, int]]:
     """Read the peers' addresses again, since the operator or the parent process may add some meanwhile."""
     with suppress(P2PLedgerError):
         return {**config.peer_addresses, **load_config(config.directory).peer_addresses}
@@ -122,12 +122,12 @@ def _newest_validators(genesis: Genesis, store: Store) -> set[bytes]:
         return {seat.key for seat in genesis.validator_set.members}
     chain = ValidatorChain(genesis)
     with suppress(DamagedStore, PeerFault):
-        while data := store.turn(chain.epoch + 1):
-            chain.add(Turn.decode(data))
+        while data := store.validator_proof(chain.epoch + 1):
+            chain.add_proof(ValidatorSetProof.decode(data))
     return {seat.key for epoch in (chain.epoch - 1, chain.epoch) for seat in chain[epoch].members}
 
 
-async def serve_stored(
+async def serve_from_store(
     config: ServerConfig,
     genesis: Genesis,
     keypair: Keypair,
@@ -148,11 +148,11 @@ async def serve_stored(
                 try:
                     if not isinstance(query := decode_message(event.payload), Query):
                         raise PeerFault("this node accepts only queries until it has started", code="wrong_role")
-                    sessions.send(event.session, stored_answer(store, query).encode())
+                    sessions.send(event.session, answer_from_store(store, query).encode())
                 except PeerFault as fault:
                     sessions.end(event.session, fault.code, str(fault))
 
-    local = LocalEnd(genesis.hash, keypair, OBSERVER, config.name)
+    local = LocalIdentity(genesis.hash, keypair, OBSERVER, config.name)
     sessions = Sessions(local, NodeCertificate.fresh(), admit=admit, deliver=deliver, log=lambda *line: None)
     port = await sessions.listen(config.listen_host, config.listen_port)
     async with trio.open_nursery() as nursery:
@@ -160,28 +160,31 @@ async def serve_stored(
         listening(port)
 
 
-def stored_answer(store: Store, query: Query) -> Answer:
+def answer_from_store(store: Store, query: Query) -> Answer:
     """Answer the queries ``batch`` and ``block_parts`` from the store.
 
     Refuse ``block`` as damaged, so that the peer asks for the parts.
     """
 
-    def part(read: Callable[[], bytes | None]) -> bytes:
+    def read_or_empty(read: Callable[[], bytes | None]) -> bytes:
         with suppress(NodeStopped):
             return read() or b""
         return b""
 
-    def finalisation(height: int) -> bytes | None:
+    def read_finalisation(height: int) -> bytes | None:
         found = store.certificate(VoteKind.FINALISE, block=store.final_id(height) or b"")
         return None if found is None else found.data
 
-    def codes(height: int) -> bytes | None:
+    def read_receipt_codes(height: int) -> bytes | None:
         return None if (found := store.receipts(height)) is None else found.codes
 
     match query.kind, query.arguments:
         case "block_parts", (int(height),) if 0 < height < 2**62:
-            parts = (part(partial(read, height)) for read in (store.final_block, finalisation, codes))
+            parts = (
+                read_or_empty(partial(read, height))
+                for read in (store.final_block, read_finalisation, read_receipt_codes)
+            )
             return Answer(query.request, "", tuple(parts))
-        case "batch", (bytes(digest),) if len(digest) == 32 and (data := part(partial(store.batch, digest))):
+        case "batch", (bytes(digest),) if len(digest) == 32 and (data := read_or_empty(partial(store.batch, digest))):
             return Answer(query.request, "", (data,))
     return Answer(query.request, DamagedStore.code, ("the node is repairing its own store, and has no undamaged copy",))

@@ -22,37 +22,44 @@ import trio
 
 from p2pledger import core
 from p2pledger.engine.directory.config import ServerConfig
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.snapshot import verified_chunks
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.rpc.connection import Place, TimedOut
-from p2pledger.engine.rpc.fetch import ANSWER_S, fetch_finality, in_time
+from p2pledger.engine.rpc.connection import Endpoint, TimedOut
+from p2pledger.engine.rpc.fetch import RESPONSE_TIMEOUT_S, await_with_timeout, fetch_finality
 from p2pledger.engine.rpc.queries import NodeQueries
-from p2pledger.engine.server.anchor import check_receipts, scanned
+from p2pledger.engine.server.anchor import check_receipts, scan_stored_batch
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.resources import memory
+from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.storage.errors import SnapshotFailed
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, FinalRecord, ReceiptsRecord, Record, TurnRecord
+from p2pledger.primitives.chain.records import (
+    BatchRecord,
+    BlockRecord,
+    FinalRecord,
+    ReceiptsRecord,
+    Record,
+    ValidatorProofRecord,
+)
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault, SignerFailed
 from p2pledger.primitives.keys import Keypair
 
 __all__ = ["StateSync"]
 
-_PATIENCE_S: Final = 12.0
+_TIMEOUT_S: Final = 12.0
 """The time after which no new round begins. A failing round takes at most 16 s, so the cause is logged within 30 s."""
 _PAUSE_S: Final = 1.0
-_TELL_EVERY_S: Final = 10.0
-_LEAST_BYTES_PER_S: Final = 65_536
+_REPORT_INTERVAL_S: Final = 10.0
+_MIN_BYTES_PER_S: Final = 65_536
 _FRAME_BYTES: Final = 12
 """The overhead of a chunk in the file: its length and checksum."""
 _MIB: Final = 1_048_576
 _NOT_ADMITTED: Final = "stranger"
-_PASSING: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pruned", "no_turns", _NOT_ADMITTED)
+_TRANSIENT_CODES: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pruned", "no_turns", _NOT_ADMITTED)
 """The codes of transient failures, after which the peers are asked for a snapshot again."""
 
 
@@ -60,7 +67,7 @@ _PASSING: Final = ("cannot_connect", "connection_lost", "unknown_snapshot", "pru
 class _Source:
     """A peer, its snapshot offers, and the cause of its last failure. ``first_height`` is 0 until it has answered."""
 
-    place: Place
+    endpoint: Endpoint
     name: str
     first_height: int = 0
     snapshots: tuple[tuple[int, int], ...] = ()
@@ -69,7 +76,7 @@ class _Source:
     is_given_up: bool = False
 
 
-def _offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
+def _rank_offers(sources: list[_Source]) -> list[tuple[int, int, _Source]]:
     """Return the peers' snapshot offers in the order in which to try them.
 
     A lying peer can waste time in proportion to the size that it claims. So an offer of more than twice the median size
@@ -98,11 +105,13 @@ class StateSync:
     ) -> None:
         self._config, self._genesis, self._keypair = config, genesis, keypair
         self._store, self._snapshots, self._journal = store, snapshots, journal
-        places = [Place(*address, key) for key, address in config.peer_addresses.items() if key != keypair.public_key]
-        places += [Place(*seed) for seed in config.seeds or ()]
+        places = [
+            Endpoint(*address, key) for key, address in config.peer_addresses.items() if key != keypair.public_key
+        ]
+        places += [Endpoint(*seed) for seed in config.seeds or ()]
         self._sources = [_Source(place, f"{place.host}:{place.port}") for place in places]
-        self._turns: list[Turn] = []
-        self._told_s = -float("inf")
+        self._validator_proofs: list[ValidatorSetProof] = []
+        self._last_report_s = -float("inf")
 
     async def run(self) -> None:
         """Fetch a snapshot.
@@ -112,16 +121,16 @@ class StateSync:
         if self._genesis.engine != "simplex":
             return self._fall_back(f"under {self._genesis.engine} nobody certifies a state root")
         chain, sources = ValidatorChain(self._genesis), self._sources
-        until_s = trio.current_time() + _PATIENCE_S
-        while not await self._round(chain):
+        until_s = trio.current_time() + _TIMEOUT_S
+        while not await self._try_sources(chain):
             causes = "; ".join(f"{source.name}: {source.cause}" for source in sources) or "config.json names no peer"
             if sum(each.code == _NOT_ADMITTED for each in sources) > sum(each.first_height > 0 for each in sources):
                 # Blocks would be refused as well. The vote that admits this node may take days.
-                self._tell_at_times("state_sync_waiting", ("sentence", f"this node is not admitted yet: {causes}"))
-                until_s = trio.current_time() + _PATIENCE_S
+                self._log_throttled("state_sync_waiting", ("sentence", f"this node is not admitted yet: {causes}"))
+                until_s = trio.current_time() + _TIMEOUT_S
             elif any(source.code == SignerFailed.code for source in sources):
-                until_s = trio.current_time() + _PATIENCE_S
-            elif trio.current_time() > until_s or not any(source.code in _PASSING for source in sources):
+                until_s = trio.current_time() + _TIMEOUT_S
+            elif trio.current_time() > until_s or not any(source.code in _TRANSIENT_CODES for source in sources):
                 return self._fall_back(causes)
             await trio.sleep(_PAUSE_S)
         return None
@@ -138,27 +147,27 @@ class StateSync:
         sentence = f"no peer gave a snapshot, so this node fetches all blocks: {causes}"
         self._journal.write("warning", "state_sync_fallback", (("sentence", sentence),))
 
-    def _tell_at_times(self, event: str, *fields: tuple[str, str | int]) -> None:
-        if trio.current_time() - self._told_s >= _TELL_EVERY_S:
-            self._told_s = trio.current_time()
+    def _log_throttled(self, event: str, *fields: tuple[str, str | int]) -> None:
+        if trio.current_time() - self._last_report_s >= _REPORT_INTERVAL_S:
+            self._last_report_s = trio.current_time()
             self._journal.write("info", event, fields)
 
-    async def _round(self, chain: ValidatorChain) -> bool:
+    async def _try_sources(self, chain: ValidatorChain) -> bool:
         async with trio.open_nursery() as nursery:
             for source in self._sources:
                 if not source.is_given_up:
-                    nursery.start_soon(self._ask, source)
-        for height, size_bytes, source in _offers(self._sources):
+                    nursery.start_soon(self._query_offers, source)
+        for height, size_bytes, source in _rank_offers(self._sources):
             if source.is_given_up or source.code == "no_turns":
                 continue
             try:
                 self._check_size(size_bytes)
                 async with self._connect(source) as client:
-                    await self._install(client, chain, height, size_bytes)
+                    await self._install_snapshot(client, chain, height, size_bytes)
             except (NodeStopped, SnapshotFailed):
                 raise  # The own disk has failed: another peer would not help.
             except P2PLedgerError as error:
-                self._failed(source, error)
+                self._record_failure(source, error)
             else:
                 fields = (("height", height), ("peer", source.name), ("bytes", size_bytes), ("epoch", chain.epoch))
                 self._journal.write("info", "state_synced", fields)
@@ -167,8 +176,8 @@ class StateSync:
 
     @asynccontextmanager
     async def _connect(self, source: _Source) -> AsyncIterator[NodeQueries]:
-        place, name = source.place, self._config.name
-        with trio.move_on_after(ANSWER_S) as opening:
+        place, name = source.endpoint, self._config.name
+        with trio.move_on_after(RESPONSE_TIMEOUT_S) as opening:
             async with NodeQueries.connect(
                 place.host, place.port, self._genesis, self._keypair, name=name, node_key=place.node_key
             ) as client:
@@ -176,20 +185,20 @@ class StateSync:
                 source.name = f"{client.node.name} at {place.host}:{place.port}"
                 yield client
                 return
-        raise TimedOut(f"no session was opened in {ANSWER_S:g} s")
+        raise TimedOut(f"no session was opened in {RESPONSE_TIMEOUT_S:g} s")
 
-    async def _ask(self, source: _Source) -> None:
+    async def _query_offers(self, source: _Source) -> None:
         source.snapshots = ()
         try:
             async with self._connect(source) as client:
-                answer = await in_time(client.storage())
+                answer = await await_with_timeout(client.storage())
         except P2PLedgerError as error:
-            self._failed(source, error)
+            self._record_failure(source, error)
         else:
             source.first_height, source.snapshots = answer.first_height, answer.snapshots
             source.code, source.cause = "", f"it has no snapshot below its height {answer.final_height}"
 
-    def _failed(self, source: _Source, error: P2PLedgerError) -> None:
+    def _record_failure(self, source: _Source, error: P2PLedgerError) -> None:
         code = SignerFailed.code if isinstance(error, SignerFailed) else error.code  # The own signer is waited for.
         is_news, has_lied = source.code != code, isinstance(error, PeerFault)
         source.code, source.cause = code, str(error)[:300]
@@ -197,25 +206,25 @@ class StateSync:
             source.first_height, source.cause = 1, "its program is too old to offer snapshots"
         source.is_given_up = has_lied or (isinstance(error, TimedOut) and bool(source.snapshots))
         if is_news:
-            who = (("peer", source.name), ("key", (source.place.node_key or b"").hex()))
+            who = (("peer", source.name), ("key", (source.endpoint.node_key or b"").hex()))
             event = "state_sync_peer_lied" if has_lied else "state_sync_peer_failed"
             self._journal.write("warning", event, (*who, ("code", error.code), ("sentence", source.cause)))
 
     def _check_size(self, size_bytes: int) -> None:
         what = f"the peer's snapshot has {size_bytes / _MIB:,.1f} MiB"
-        if self._config.limits_snapshots and size_bytes > self._config.max_snapshot_mib * _MIB:
+        if self._config.has_snapshot_limit and size_bytes > self._config.max_snapshot_mib * _MIB:
             raise P2PLedgerError(f"{what}, and max_snapshot_mib is {self._config.max_snapshot_mib}", code="too_large")
-        if size_bytes > memory().limit_bytes:
+        if size_bytes > read_memory().limit_bytes:
             raise P2PLedgerError(f"{what}, which is more than this machine's memory", code="too_large")
         if 2 * size_bytes > shutil.disk_usage(self._config.directory).free:  # The node's next snapshot needs as much.
             raise P2PLedgerError(f"{what}, which is more than half of this node's free disk space", code="too_large")
 
-    async def _install(self, client: NodeQueries, chain: ValidatorChain, height: int, size_bytes: int) -> None:
+    async def _install_snapshot(self, client: NodeQueries, chain: ValidatorChain, height: int, size_bytes: int) -> None:
         if not 0 < height < 2**62:
             raise PeerFault(f"the peer offers a snapshot of the invalid height {height}", code="malformed")
-        above = (await fetch_finality(client, chain, height + 1, self._turns.append)).header
-        records = await self._block_below(client, above)
-        records += [TurnRecord(epoch, turn.encode()) for epoch, turn in enumerate(self._turns, 2)]
+        above = (await fetch_finality(client, chain, height + 1, self._validator_proofs.append)).header
+        records = await self._fetch_snapshot_block(client, above)
+        records += [ValidatorProofRecord(epoch, turn.encode()) for epoch, turn in enumerate(self._validator_proofs, 2)]
 
         def write() -> None:
             root, anchor = above.parent_state_root, self._snapshots.anchor_height
@@ -226,21 +235,21 @@ class StateSync:
             except BaseException:
                 self._snapshots.anchor_height = anchor
                 raise
-            self._store.begin_at(height, records)
+            self._store.begin_at_snapshot(height, records)
 
         await trio.to_thread.run_sync(write)
 
-    async def _block_below(self, client: NodeQueries, above: Header) -> list[Record]:
+    async def _fetch_snapshot_block(self, client: NodeQueries, above: Header) -> list[Record]:
         """Fetch the records of the snapshot's block. A start needs its batches and receipts for the receipts root."""
-        answer = await in_time(client.block(above.height - 1))
+        answer = await await_with_timeout(client.block(above.height - 1))
         block = Block.decode(answer.block)
         if block.id != above.parent or block.seal:
             raise PeerFault("the snapshot's block is not the parent of the certified one", code="other_block")
         records: list[Record] = []
         batches = []
         for digest in block.digests:
-            data = await in_time(client.batch(digest))
-            batches.append(scanned(self._genesis, digest, data))
+            data = await await_with_timeout(client.batch(digest))
+            batches.append(scan_stored_batch(self._genesis, digest, data))
             records.append(BatchRecord(digest, batches[-1].maker, batches[-1].sequence, data))
         if not all(verdict.valid for verdict in core.verify_all(batches)):  # A digest leaves out its maker's signature.
             raise PeerFault("a batch of the snapshot's block has a bad signature", code="bad_batch")
@@ -262,7 +271,7 @@ class StateSync:
         async def fetch() -> bytes:
             nonlocal cursor, got_bytes, waited_s
             asked_s = trio.current_time()
-            answer = await in_time(client.snapshot_chunk(height, cursor))
+            answer = await await_with_timeout(client.snapshot_chunk(height, cursor))
             if not answer.chunk:
                 return b""
             waited_s += trio.current_time() - asked_s
@@ -271,9 +280,9 @@ class StateSync:
                 raise PeerFault(
                     f"the peer's snapshot is longer than the {size_bytes} bytes it offered", code="too_large"
                 )
-            if waited_s > 2 * ANSWER_S + got_bytes / _LEAST_BYTES_PER_S:
-                raise TimedOut(f"the peer sends less than {_LEAST_BYTES_PER_S // 1024} KiB a second")
-            self._tell_at_times("state_sync_progress", ("height", height), ("bytes", got_bytes), ("of", size_bytes))
+            if waited_s > 2 * RESPONSE_TIMEOUT_S + got_bytes / _MIN_BYTES_PER_S:
+                raise TimedOut(f"the peer sends less than {_MIN_BYTES_PER_S // 1024} KiB a second")
+            self._log_throttled("state_sync_progress", ("height", height), ("bytes", got_bytes), ("of", size_bytes))
             return answer.chunk
 
         while chunk := trio.from_thread.run(fetch):

@@ -14,11 +14,11 @@ from typing import IO
 from p2pledger.engine import system
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.storage.copies import copy_database
-from p2pledger.engine.storage.database import VOTES_LOG, Connection, translated
+from p2pledger.engine.storage.database import VOTES_LOG, Connection, translate_errors
 from p2pledger.engine.storage.errors import DirectoryInUse, StorageFailed
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.engine.storage.log_recovery import complete_chain, logged_entries
-from p2pledger.engine.storage.pruning import mark_complete
+from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
+from p2pledger.engine.storage.pruning import clear_logging_format
 from p2pledger.engine.storage.tables import CHAIN_FILE, VOTES_FILE
 
 
@@ -41,16 +41,18 @@ def copy_chain(folder: Path, target: Path, stack: ExitStack) -> dict[Path, IO[by
     if (folder / CHAIN_FILE).exists():
         entries = logged_entries(folder)
         copy_database(folder / CHAIN_FILE, target / CHAIN_FILE, hold_snapshots)
-        complete_chain(target, entries)
+        apply_log_entries(target, entries)
     return held
 
 
 @contextmanager
-def at_rest(folder: Path, name: str) -> Iterator[Path]:
-    """Yield a directory for ``Store.read``: the node's own, or a temporary copy if another process has it locked."""
+def readable_store_directory(folder: Path, name: str) -> Iterator[Path]:
+    """Yield a directory for ``Store.open_read_only``: the node's own, or a temporary copy if another process has it
+    locked.
+    """
     with ExitStack() as stack:
         try:
-            with translated(str(folder)):
+            with translate_errors(str(folder)):
                 DirectoryLock(folder, name, reading=True).release()
         except DirectoryInUse:
             folder = _temporary_copy(folder, stack)
@@ -59,12 +61,12 @@ def at_rest(folder: Path, name: str) -> Iterator[Path]:
 
 def _temporary_copy(folder: Path, stack: ExitStack) -> Path:
     try:
-        with translated(str(folder)):
+        with translate_errors(str(folder)):
             copy = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-store-")))
             # Votes first: a vote is never newer than its block.
             copy_database(folder / VOTES_FILE, copy / VOTES_FILE)
             with closing(Connection(copy, VOTES_LOG)) as votes, votes.transaction():
-                mark_complete(votes)
+                clear_logging_format(votes)
             copy_chain(folder, copy, stack)
     except StorageFailed as error:
         error.hint = f"The store of a running node is read from a copy: set TMPDIR to a disk with room for {CHAIN_FILE}"

@@ -14,19 +14,19 @@ from p2pledger.engine.server.driver import Driver
 from p2pledger.engine.storage.store import Store
 
 
-class StoredBlocks:
+class StoredBlockSignal:
     """Tells a node's index when final blocks are stored (the interface ``BlockSignal``). Create it inside Trio."""
 
     def __init__(self, store: Store, driver: Driver) -> None:
         self._store, self._driver = store, driver
         self._stored, self._token = trio.Event(), trio.lowlevel.current_trio_token()
-        store.on_final_stored(self._announce)
+        store.on_final_stored(self._notify_from_thread)
 
-    def _announce(self) -> None:
+    def _notify_from_thread(self) -> None:
         with suppress(trio.RunFinishedError):
-            self._token.run_sync_soon(self._set, idempotent=True)
+            self._token.run_sync_soon(self._set_event, idempotent=True)
 
-    def _set(self) -> None:
+    def _set_event(self) -> None:
         self._stored.set()
 
     async def wait(self) -> None:
@@ -34,5 +34,5 @@ class StoredBlocks:
         self._stored = trio.Event()
 
     def hurry(self) -> None:
-        self._store.hurry_final()
-        self._driver.hurry_final()
+        self._store.expedite_final_block()
+        self._driver.expedite_final_block()

@@ -29,7 +29,7 @@ class JobThread:
         self.is_done = False
         """Whether the job has ended, and ``finish`` has not been called yet."""
         # A daemon, as Trio's own are: a process that is told to die does not wait for a disk that hangs.
-        self._thread = threading.Thread(target=self._work, name=name, daemon=True)
+        self._thread = threading.Thread(target=self._run_jobs, name=name, daemon=True)
         self._thread.start()
 
     def __enter__(self) -> JobThread:
@@ -64,7 +64,7 @@ class JobThread:
         if error is not None:
             raise error
 
-    def _work(self) -> None:
+    def _run_jobs(self) -> None:
         while (order := self._jobs.get()) is not None:
             job, notify = order
             try:

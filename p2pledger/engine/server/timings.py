@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
 from p2pledger.primitives.chain.votes import VoteKind
@@ -25,11 +26,11 @@ __all__ = ["TIMINGS_FILE", "Timing", "TimingsWriter", "read_timing"]
 
 TIMINGS_FILE: Final = "timings.bin"
 _FORMAT: Final = 1
-_BATCHES: Final = 12
+_MAX_BATCHES_PER_BLOCK: Final = 12
 """The number of batches per block whose times are kept."""
-_SLOT: Final = struct.Struct(f">B7s{3 + _BATCHES}Q")
-_SLOTS: Final = 131_072
-_MOST_OPEN: Final = 4_096
+_SLOT: Final = struct.Struct(f">B7s{3 + _MAX_BATCHES_PER_BLOCK}Q")
+_SLOT_COUNT: Final = 131_072
+_MAX_PENDING_TIMINGS: Final = 4_096
 """The most timings kept for blocks that are not final. The oldest are dropped, and their steps are not shown."""
 _V = TypeVar("_V")
 
@@ -55,17 +56,17 @@ class TimingsWriter:
         self._times: dict[Hashable, int] = {}
         self._blocks: dict[Hashable, bytes] = {}
 
-    def note(self, records: Sequence[Record]) -> None:
+    def record_times(self, records: Sequence[Record]) -> None:
         now_ms = self._now_ms()
         for record in records:
             match record:
                 case BatchRecord():
-                    _keep(self._times, (BatchRecord, record.digest), now_ms)
+                    _insert_bounded(self._times, (BatchRecord, record.digest), now_ms)
                 case BlockRecord():
-                    _keep(self._times, (BlockRecord, record.id), now_ms)
-                    _keep(self._blocks, record.id, record.data)
+                    _insert_bounded(self._times, (BlockRecord, record.id), now_ms)
+                    _insert_bounded(self._blocks, record.id, record.data)
                 case CertificateRecord() if record.kind == VoteKind.NOTARISE:
-                    _keep(self._times, (CertificateRecord, record.block), now_ms)
+                    _insert_bounded(self._times, (CertificateRecord, record.block), now_ms)
                 case FinalRecord():
                     self._write(record, now_ms)
 
@@ -73,29 +74,34 @@ class TimingsWriter:
         steps = [self._times.pop((kind, final.block), 0) for kind in (BlockRecord, CertificateRecord)]
         data = self._blocks.pop(final.block, None)
         held = [self._times.pop((BatchRecord, digest), 0) for digest in (Block.decode(data).digests if data else ())]
-        slot = _SLOT.pack(_FORMAT, final.block, *steps, now_ms, *(held + [0] * _BATCHES)[:_BATCHES])
+        slot = _SLOT.pack(
+            _FORMAT, final.block, *steps, now_ms, *(held + [0] * _MAX_BATCHES_PER_BLOCK)[:_MAX_BATCHES_PER_BLOCK]
+        )
         with suppress(OSError):
             file = os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600)
             try:
-                os.pwrite(file, slot, final.height % _SLOTS * _SLOT.size)
+                os.pwrite(file, slot, final.height % _SLOT_COUNT * _SLOT.size)
             finally:
                 os.close(file)
 
 
-def _keep(kept: dict[Hashable, _V], key: Hashable, value: _V) -> None:
-    kept.setdefault(key, value)
-    if len(kept) > _MOST_OPEN:
-        del kept[next(iter(kept))]
+def _insert_bounded(pending: dict[Hashable, _V], key: Hashable, value: _V) -> None:
+    pending.setdefault(key, value)
+    if len(pending) > _MAX_PENDING_TIMINGS:
+        del pending[next(iter(pending))]
 
 
 def read_timing(directory: Path, height: int, block: bytes) -> Timing:
     """Return when the node in this directory accepted, notarised and finalised a block; all 0 if unrecorded."""
     try:
         with (directory / TIMINGS_FILE).open("rb", buffering=0) as file:
-            slot = _SLOT.unpack(os.pread(file.fileno(), _SLOT.size, height % _SLOTS * _SLOT.size))
+            slot = _SLOT.unpack(os.pread(file.fileno(), _SLOT.size, height % _SLOT_COUNT * _SLOT.size))
     except (OSError, struct.error):
         return Timing()
     version, named, accepted_ms, notarised_ms, final_ms, *batches_ms = slot
     if version != _FORMAT or not block.startswith(named):
         return Timing()
     return Timing(accepted_ms, notarised_ms, final_ms, tuple(batches_ms))
+
+
+add_released_names(__name__)

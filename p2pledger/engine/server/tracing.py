@@ -9,8 +9,9 @@ from itertools import islice
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.network.effects import Event, Mark, Stage, TimedReceived
-from p2pledger.engine.network.tracing import FULL, Trace, header_line, line_of, parse_trace
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.network.effects import Event, Stage, TimedReceived, TraceMark
+from p2pledger.engine.network.tracing import TRUNCATION_MARKER, Trace, format_trace_line, header_line, parse_trace
 from p2pledger.primitives.errors import BadConfiguration
 
 __all__ = ["TRACE_FILE", "Tracer", "clock_us", "read_trace"]
@@ -42,18 +43,18 @@ class Tracer:
             self._file.write(header_line(name, key))
         self._left_bytes = limit_bytes - size_bytes
 
-    def note(self, mark: Mark, event: Event) -> None:
+    def record_mark(self, mark: TraceMark, event: Event) -> None:
         """Record a mark at the current time, or an arrival at the times of its frame's first and last bytes."""
         if mark.stage is Stage.ARRIVED and isinstance(event, TimedReceived):
-            self._write(line_of(event.begun_us, mark, "first_byte"))
-            self._write(line_of(event.came_us, mark, "complete"))
+            self._write(format_trace_line(event.begun_us, mark, "first_byte"))
+            self._write(format_trace_line(event.came_us, mark, "complete"))
         else:
-            self._write(line_of(clock_us(), mark))
+            self._write(format_trace_line(clock_us(), mark))
 
     def _write(self, line: str) -> None:
         if self._left_bytes > 0:
             self._left_bytes -= len(line)
-            self._file.write(line if self._left_bytes > 0 else f"{FULL}\n")
+            self._file.write(line if self._left_bytes > 0 else f"{TRUNCATION_MARKER}\n")
 
     def close(self) -> None:
         self._file.close()
@@ -73,3 +74,6 @@ def read_trace(path: Path, *, only: Iterable[bytes] | None = None) -> Trace:
         why = (error.strerror if isinstance(error, OSError) else "") or str(error)
         raise BadConfiguration("the trace cannot be read", where=str(path), why=why) from None
     return parse_trace(text, where=str(path))
+
+
+add_released_names(__name__)

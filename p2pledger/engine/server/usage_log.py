@@ -15,11 +15,11 @@ from p2pledger.engine.directory.config import LOG_FILE, SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.state_size import memory_bytes
 from p2pledger.engine.server.disk_usage import bytes_on_disk
 from p2pledger.engine.server.journal import Journal, logged_events
-from p2pledger.engine.server.resources import memory
+from p2pledger.engine.server.resources import read_memory
 
 _EVENT: Final = "usage"
-_FIRST_S: Final = 60.0
-_EVERY_S: Final = 3_600.0
+_FIRST_DELAY_S: Final = 60.0
+_LOG_INTERVAL_S: Final = 3_600.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,14 +38,14 @@ async def log_usage(directory: Path, final_version: Callable[[], core.Version], 
 
     def measure(state_bytes: int) -> Usage:
         sizes = bytes_on_disk(directory)
-        return Usage(state_bytes, *memory(), sum(sizes.values()) - sizes.get(SNAPSHOTS_FOLDER, 0))
+        return Usage(state_bytes, *read_memory(), sum(sizes.values()) - sizes.get(SNAPSHOTS_FOLDER, 0))
 
-    await trio.sleep(_FIRST_S)
+    await trio.sleep(_FIRST_DELAY_S)
     while True:
         with suppress(OSError):
             usage = await trio.to_thread.run_sync(measure, memory_bytes(final_version()))
             journal.write("info", _EVENT, tuple(asdict(usage).items()))
-        await trio.sleep(_EVERY_S)
+        await trio.sleep(_LOG_INTERVAL_S)
 
 
 def read_usage(directory: Path) -> list[tuple[float, Usage]]:

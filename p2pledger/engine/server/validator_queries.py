@@ -18,6 +18,7 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import PeerAddress, ServerConfig
 from p2pledger.engine.directory.contacts import Contact, Contacts, host_and_port
 from p2pledger.engine.network.read_only import ReadOnlyPeer
@@ -25,21 +26,21 @@ from p2pledger.engine.network.transport import Address
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.readiness import AGREEING
+from p2pledger.engine.server.readiness import QUORUM_ENGINES
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer, Query
-from p2pledger.primitives.chain.validators import faulty_of
+from p2pledger.primitives.chain.validators import max_faulty_weight
 from p2pledger.primitives.codec import U64_MAX, Value
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError, PeerFault, SignerFailed
 
-__all__ = ["Exchange", "root_after", "with_contacts"]
+__all__ = ["with_contacts"]
 
-_ROUND_S: Final = 0.5
-_ROUNDS_WHILE_MISSING: Final = 10
+_POLL_INTERVAL_S: Final = 0.5
+_DISCONNECTED_QUERY_INTERVAL_POLLS: Final = 10
 """The number of polling rounds between two queries for contacts, while some validator is not connected."""
-_ROUNDS_AT_REST: Final = 600
-_PATIENCE_S: Final = 10.0
-_MOST_TOLD: Final = 1_024
+_QUERY_INTERVAL_POLLS: Final = 600
+_TIMEOUT_S: Final = 10.0
+_MAX_CONTACTS_PER_ANSWER: Final = 1_024
 
 
 def with_contacts(config: ServerConfig) -> ServerConfig:
@@ -52,7 +53,7 @@ def with_contacts(config: ServerConfig) -> ServerConfig:
     return replace(config, peers=(*config.peers, *more))
 
 
-async def root_after(node: NodeQueries, height: int) -> bytes | None:
+async def state_root_after(node: NodeQueries, height: int) -> bytes | None:
     """Return a node's state root after a height; None if it has not reached that height, or has pruned it."""
     status = await node.status()
     if status.final_height <= height:
@@ -63,7 +64,7 @@ async def root_after(node: NodeQueries, height: int) -> bytes | None:
         return None
 
 
-class Exchange:
+class ContactExchange:
     """Exchanges validator addresses with other nodes.
 
     Every node answers the query ``contacts``, and a node with a contacts file also sends it (``run``). ``config`` is
@@ -77,16 +78,18 @@ class Exchange:
         self._network_id = peer.genesis.network_id
         self._key = peer.node.keypair.public_key
         stored = Contacts.load(config.directory)
-        self.asks = stored is not None
+        self.sends_queries = stored is not None
         self.contacts = stored or Contacts()
         self._saved = dict(self.contacts.by_key)
-        self._differing: set[bytes] = set()
-        self._own: tuple[Value, ...] = ()
-        self._unsigned: Contact | None = None
+        self._diverged_keys: set[bytes] = set()
+        self._own_contact: tuple[Value, ...] = ()
+        self._unsigned_contact: Contact | None = None
         if config.address and not config.read_only:
             before = self.contacts.by_key.get(self._key)
             time_ms = max(now_ms, before.time_ms + 1 if before else 0)
-            self._unsigned = Contact(self._key, config.name, *host_and_port(config.address), config.region, time_ms)
+            self._unsigned_contact = Contact(
+                self._key, config.name, *host_and_port(config.address), config.region, time_ms
+            )
             self._sign_own_contact()
 
     def _sign_own_contact(self) -> bool:
@@ -94,10 +97,12 @@ class Exchange:
 
         While an external signer is away, the earlier contact stays.
         """
-        if self._unsigned is not None:
+        if self._unsigned_contact is not None:
             with suppress(SignerFailed):
-                own = self.contacts.by_key[self._key] = self._unsigned.signed(self._peer.node.keypair, self._network_id)
-                self._own, self._unsigned = (own.values(),), None
+                own = self.contacts.by_key[self._key] = self._unsigned_contact.with_signature(
+                    self._peer.node.keypair, self._network_id
+                )
+                self._own_contact, self._unsigned_contact = (own.values(),), None
                 return True
         return False
 
@@ -105,35 +110,35 @@ class Exchange:
         """Return whether a key is among the saved contacts, while the node's state is still too old to verify them."""
         return self._peer.final_height < self.contacts.height and key in self.contacts.by_key
 
-    def _counts(self, key: bytes) -> bool:
+    def _is_current_or_future_validator(self, key: bytes) -> bool:
         """Return whether a key is a validator's in this epoch or a later one."""
         node = self._peer.node
-        if self.is_introduced(key) or node.validators.signer_of(key) is not None:
+        if self.is_introduced(key) or node.validators.signer_index(key) is not None:
             return True
         before = node.validators_of(max(0, node.validators.epoch - 1))
-        return node.is_validator(key) and (before is None or before.signer_of(key) is None)
+        return node.is_validator(key) and (before is None or before.signer_index(key) is None)
 
     def answer(self, query: Query) -> Answer:
         """Answer the query ``contacts``: accept the caller's own contact, if given, and return all signed contacts."""
         try:
-            self._learn(query.arguments[:1])
+            self._merge_contacts(query.arguments[:1])
         except PeerFault as fault:
             return Answer(query.request, "bad_arguments", (str(fault),))
         told = [one.values() for one in self.contacts.by_key.values() if one.signature]
-        return Answer(query.request, "", tuple(told[:_MOST_TOLD]))
+        return Answer(query.request, "", tuple(told[:_MAX_CONTACTS_PER_ANSWER]))
 
-    def _learn(self, told: tuple[Value, ...]) -> None:
+    def _merge_contacts(self, received: tuple[Value, ...]) -> None:
         names = {seat.key: seat.name for seat in self._peer.node.validators.members}
-        for contact in map(Contact.decode, told[:_MOST_TOLD]):
+        for contact in map(Contact.decode, received[:_MAX_CONTACTS_PER_ANSWER]):
             if contact.key == self._key:
                 # Peers keep the contact with the latest time, and an earlier run may have had a wrong clock.
-                own = self.contacts.by_key[self._key] if self._own else contact
+                own = self.contacts.by_key[self._key] if self._own_contact else contact
                 if own.time_ms < contact.time_ms < U64_MAX and contact.is_signed(self._network_id):
-                    self._unsigned = replace(own, time_ms=contact.time_ms + 1, signature=b"")
+                    self._unsigned_contact = replace(own, time_ms=contact.time_ms + 1, signature=b"")
             elif self.contacts.by_key.get(contact.key) != contact:
                 is_posing = names.get(contact.key, contact.name) != contact.name and contact.name in names.values()
-                if self._counts(contact.key) and not is_posing:
-                    self.contacts.learn(contact, self._network_id)
+                if self._is_current_or_future_validator(contact.key) and not is_posing:
+                    self.contacts.add_if_newer(contact, self._network_id)
 
     async def run(self, set_peers: Callable[[Mapping[bytes, Address]], None]) -> None:
         """Query the validators until cancelled.
@@ -146,7 +151,7 @@ class Exchange:
             is_current = bool(peer.nodes) and not peer.catching_up and peer.final_height >= self.contacts.height
             if is_current and epoch != peer.node.validators.epoch:
                 epoch = peer.node.validators.epoch
-                self._forget_leavers()
+                self._drop_former_validators()
             if self._sign_own_contact():
                 asked.clear()
             await self._save()
@@ -160,17 +165,19 @@ class Exchange:
                 asked = set(sessions)
                 seats = {seat.key for seat in peer.node.validators.members} - {self._key}
                 is_complete = peer.is_relaying or seats <= peer.connected_nodes
-                if number % (_ROUNDS_AT_REST if is_complete else _ROUNDS_WHILE_MISSING) == 0:
+                if number % (_QUERY_INTERVAL_POLLS if is_complete else _DISCONNECTED_QUERY_INTERVAL_POLLS) == 0:
                     due.add(list(sessions.values())[next(turns) % len(sessions)])
                 async with trio.open_nursery() as nursery:
                     for key in due:
-                        nursery.start_soon(self._ask, key, known[key])
-                self._require_own_root()
-            await trio.sleep(_ROUND_S)
+                        nursery.start_soon(self._query_validator, key, known[key])
+                self._require_root_agreement()
+            await trio.sleep(_POLL_INTERVAL_S)
 
-    def _forget_leavers(self) -> None:
+    def _drop_former_validators(self) -> None:
         known = self.contacts.by_key.items()
-        self.contacts.by_key = {key: one for key, one in known if key == self._key or self._counts(key)}
+        self.contacts.by_key = {
+            key: one for key, one in known if key == self._key or self._is_current_or_future_validator(key)
+        }
 
     async def _save(self) -> None:
         if self.contacts.by_key == self._saved:
@@ -182,30 +189,30 @@ class Exchange:
         except OSError as error:  # It asks again after its next start.
             self._journal.write("error", "contacts_not_written", (("sentence", error.strerror or str(error)),))
 
-    async def _ask(self, key: bytes, address: Address) -> None:
+    async def _query_validator(self, key: bytes, address: Address) -> None:
         node = self._peer.node
         height, root = node.final_height, node.final_outcome.state_root
         # Who does not answer is asked again when its turn comes.
-        with trio.move_on_after(_PATIENCE_S), suppress(P2PLedgerError):
+        with trio.move_on_after(_TIMEOUT_S), suppress(P2PLedgerError):
             name = self._config.name
             async with NodeQueries.connect(*address, node.genesis, node.keypair, name=name, node_key=key) as other:
-                theirs = await root_after(other, height)
+                theirs = await state_root_after(other, height)
                 fields = (("name", other.node.name), ("height", height), ("root", root.hex()))
                 if theirs == root:
-                    self._differing.discard(key)
+                    self._diverged_keys.discard(key)
                     self._journal.write("info", "root_agrees", fields)
                 elif theirs is not None:
-                    self._differing.add(key)
+                    self._diverged_keys.add(key)
                     sentence = f"after height {height} it has the state root {theirs.hex()}"
                     self._journal.write("error", "root_differs", (*fields, ("sentence", sentence)))
-                self._learn(await other.query("contacts", *self._own))
+                self._merge_contacts(await other.query("contacts", *self._own_contact))
 
-    def _require_own_root(self) -> None:
+    def _require_root_agreement(self) -> None:
         validators = self._peer.node.validators
-        seats = [seat for seat in validators.members if seat.key in self._differing]
+        seats = [seat for seat in validators.members if seat.key in self._diverged_keys]
         # Under work and stake the founders have no say over other nodes.
-        has_say = self._peer.genesis.engine in AGREEING
-        if has_say and sum(seat.weight for seat in seats) > faulty_of(validators.total_weight):
+        has_say = self._peer.genesis.engine in QUORUM_ENGINES
+        if has_say and sum(seat.weight for seat in seats) > max_faulty_weight(validators.total_weight):
             raise NodeStopped(
                 f"the state of this node differs from that of {', '.join(sorted(seat.name for seat in seats))}",
                 where=str(self._config.directory),
@@ -213,3 +220,6 @@ class Exchange:
                 hint="Move chain.db and snapshots away, and keep them until the node has synced again from its peers",
                 code="foreign_state_root",
             )
+
+
+add_released_names(__name__)

@@ -18,29 +18,29 @@ class Workers:
     """Up to ``count`` threads, started when needed. Each calls ``notify`` when it has ended a job."""
 
     def __init__(self, count: int, notify: Callable[[], None]) -> None:
-        self._count = count
+        self._max_threads = count
         self._notify = notify
         self._threads: list[threading.Thread] = []
         self._jobs: queue.SimpleQueue[Compute | None] = queue.SimpleQueue()
         self._uncollected = 0
         self._is_cancelled = False
-        self.ended: deque[Computed | BaseException | None] = deque()
+        self.results: deque[Computed | BaseException | None] = deque()
         """Results and errors that wait for ``collect``; None for a job that was cancelled."""
 
     def start(self, job: Compute) -> None:
         """Run a job as soon as a thread is free."""
         self._uncollected += 1
         self._jobs.put(job)
-        if len(self._threads) < min(self._count, self._uncollected):
+        if len(self._threads) < min(self._max_threads, self._uncollected):
             # A daemon, as Trio's own threads are: it must not keep a process from exiting.
-            thread = threading.Thread(target=self._work, name="compute", daemon=True)
+            thread = threading.Thread(target=self._run_jobs, name="compute", daemon=True)
             thread.start()
             self._threads.append(thread)
 
     def collect(self) -> Computed:
-        """Return the first result of ``ended``, or raise the error of its job."""
+        """Return the first result of ``results``, or raise the error of its job."""
         self._uncollected -= 1
-        outcome = self.ended.popleft()
+        outcome = self.results.popleft()
         assert outcome is not None, "nothing is collected after cancel"
         if isinstance(outcome, BaseException):
             raise outcome
@@ -48,7 +48,7 @@ class Workers:
 
     @property
     def is_busy(self) -> bool:
-        return len(self.ended) < self._uncollected and bool(self._threads)
+        return len(self.results) < self._uncollected and bool(self._threads)
 
     def cancel(self) -> None:
         """Skip the jobs that have not begun."""
@@ -61,11 +61,11 @@ class Workers:
         for thread in self._threads:
             thread.join()
 
-    def _work(self) -> None:
+    def _run_jobs(self) -> None:
         while (job := self._jobs.get()) is not None:
             try:
-                self.ended.append(None if self._is_cancelled else Computed(job.job, job.run()))
+                self.results.append(None if self._is_cancelled else Computed(job.job, job.run()))
             except BaseException as error:
-                self.ended.append(error)
+                self.results.append(error)
             del job  # It may pin a version of the state.
             self._notify()

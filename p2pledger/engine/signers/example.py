@@ -2,7 +2,7 @@
 
     python -m p2pledger.engine.signers.example KEY_FILE [--refuse CODE]... [--may-take ASSET=UNITS]...
 
-It takes its key from a plain key file. For a hardware module, replace the two uses of ``key`` in ``answer``.
+It takes its key from a plain key file. For a hardware module, replace the two uses of ``key`` in ``handle_request``.
 """
 
 from __future__ import annotations
@@ -20,22 +20,24 @@ from typing import Any
 import msgpack
 from nacl.signing import SigningKey
 
-SIGN_DRAFT = 46
+SIGN_DRAFT_CODE = 46
 """The code of ``sign_draft``. It approves operations by their hash, so it could hide any refused operation."""
-ALLOWANCES = {217: 6, 218: 5}
+ALLOWANCE_FIELD_INDEXES = {217: 6, 218: 5}
 """By operation code (deploy_program and call_program), the index of the allowances among the operation's fields."""
 
 
-def allowed(operations: list[list[Any]]) -> Counter[str]:
+def total_allowances(operations: list[list[Any]]) -> Counter[str]:
     """Return the most that programs may take in a transaction, in smallest units by asset."""
     total = Counter[str]()
     for operation in operations:
-        for asset, units in operation[ALLOWANCES[operation[0]]] if operation[0] in ALLOWANCES else ():
+        for asset, units in (
+            operation[ALLOWANCE_FIELD_INDEXES[operation[0]]] if operation[0] in ALLOWANCE_FIELD_INDEXES else ()
+        ):
             total[(asset[:12] + b"@" + asset[12:]).replace(b"\0", b"").decode("ascii", "replace")] += units
     return total
 
 
-def answer(
+def handle_request(
     request: dict[str, Any], key: SigningKey, refused: list[int], limits: Mapping[str, int] | None = None
 ) -> dict[str, str]:
     """Return the answer to one request.
@@ -54,15 +56,15 @@ def answer(
             return {"refused": "the transaction does not match the message"}
         operations = msgpack.unpackb(body)[6]
         for code, *_ in operations:
-            if code in refused or ((refused or limits) and code == SIGN_DRAFT):
+            if code in refused or ((refused or limits) and code == SIGN_DRAFT_CODE):
                 return {"refused": f"operation {code} is not allowed"}
-        for asset, units in allowed(operations).items():
+        for asset, units in total_allowances(operations).items():
             if limits and units > limits.get(asset, 0):
                 return {"refused": f"a program could take {units} units of {asset}"}
     return {"signature": key.sign(message).signature.hex()}
 
 
-def limit(text: str) -> tuple[str, int]:
+def parse_limit(text: str) -> tuple[str, int]:
     asset, _, units = text.partition("=")
     return asset, int(units)
 
@@ -73,7 +75,7 @@ def main() -> None:
     parser.add_argument("key_file", type=Path)
     parser.add_argument("--refuse", type=int, action="append", default=[], metavar="CODE", help="an operation's code")
     parser.add_argument(
-        "--may-take", type=limit, action="append", default=[], metavar="ASSET=UNITS", help="a limit on programs"
+        "--may-take", type=parse_limit, action="append", default=[], metavar="ASSET=UNITS", help="a limit on programs"
     )
     options = parser.parse_args()
     try:
@@ -83,7 +85,7 @@ def main() -> None:
         sys.exit(f"{options.key_file} is not a plain key file: {error}")
     signal.signal(signal.SIGINT, signal.SIG_IGN)  # Ctrl-C is for the caller, who then closes our input.
     for line in sys.stdin:
-        print(json.dumps(answer(json.loads(line), key, options.refuse, dict(options.may_take))), flush=True)
+        print(json.dumps(handle_request(json.loads(line), key, options.refuse, dict(options.may_take))), flush=True)
 
 
 if __name__ == "__main__":

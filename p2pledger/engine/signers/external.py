@@ -20,18 +20,18 @@ from pathlib import Path
 from typing import Any, Final
 
 from p2pledger.engine.signers import session_keys
-from p2pledger.engine.signers.passphrases import PIN_VARIABLE, VARIABLE
+from p2pledger.engine.signers.passphrases import PASSPHRASE_VARIABLE, PIN_VARIABLE
 from p2pledger.primitives.errors import InvalidInput, SignerFailed
 from p2pledger.primitives.hashing import HELLO_TAG
 from p2pledger.primitives.keys import Delegation, Keypair, verify
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.primitives.text.parsers import parse_json
 
 __all__ = ["ExternalSigner"]
 
-_VERSION: Final = 1
-_MOST_ANSWER_BYTES: Final = 4_096
-_MOST_TIMEOUT_S: Final = 3_600
+_PROTOCOL_VERSION: Final = 1
+_MAX_ANSWER_BYTES: Final = 4_096
+_MAX_TIMEOUT_S: Final = 3_600
 PROMPT_TIMEOUT_S: Final = 4.0
 """The timeout for signatures that no person approves. It is below a handshake's 5 s, so errors name the signer."""
 _GRACE_S: Final = 1.0
@@ -52,10 +52,10 @@ class ExternalSigner(Keypair):
         is_list = isinstance(command, list | tuple) and all(isinstance(one, str) for one in command)
         if not (is_list and command):
             raise InvalidInput("the command of a signer must be a list: the executable and its arguments", code="usage")
-        if not 0 < timeout_s <= _MOST_TIMEOUT_S:
-            raise InvalidInput(f"the timeout of a signer must be above 0 and at most {_MOST_TIMEOUT_S} s", code="usage")
+        if not 0 < timeout_s <= _MAX_TIMEOUT_S:
+            raise InvalidInput(f"the timeout of a signer must be above 0 and at most {_MAX_TIMEOUT_S} s", code="usage")
         self.command, self.timeout_s, self.directory = tuple(command), timeout_s, Path(directory).absolute()
-        self.sign_timeout_s = float(_MOST_TIMEOUT_S)
+        self.sign_timeout_s = float(_MAX_TIMEOUT_S)
         """A further timeout for signatures. It does not apply to the start of the process."""
         self.session_key_file: Path | None = None
         self._lock = threading.RLock()
@@ -88,7 +88,7 @@ class ExternalSigner(Keypair):
                 key = self._start()
                 if key != self.public_key:
                     why = f"it has {key.hex()}, not {self.public_key.hex()}"
-                    raise self._fault("signer_wrong_key", "holds another key", why)
+                    raise self._signer_error("signer_wrong_key", "holds another key", why)
 
     def sign(self, message: bytes) -> bytes:
         return self._sign(message)
@@ -101,16 +101,18 @@ class ExternalSigner(Keypair):
         with self._lock:
             if self._process is not None:
                 self._process = None
-                self._end()
+                self._finaliser()
 
     def _sign(self, message: bytes, **more: str) -> bytes:
         timeout_s = min(self.timeout_s, PROMPT_TIMEOUT_S if message.startswith(HELLO_TAG) else self.sign_timeout_s)
         with self._lock:
             self._require_program()
-            signature = self._ask({"request": "sign", "message": message.hex(), **more}, "signature", 64, timeout_s)
+            signature = self._send_request(
+                {"request": "sign", "message": message.hex(), **more}, "signature", 64, timeout_s
+            )
             if not verify(self.public_key, signature, message):
                 why = "it is not an Ed25519 signature of this key over the message"
-                raise self._fault("signer_wrong_signature", "gave a wrong signature", why)
+                raise self._signer_error("signer_wrong_signature", "gave a wrong signature", why)
             return signature
 
     def _start(self) -> bytes:
@@ -119,36 +121,40 @@ class ExternalSigner(Keypair):
 
     def _launch(self, **greeting: object) -> bytes:
         self.close()
-        environment = {name: value for name, value in os.environ.items() if name not in (VARIABLE, PIN_VARIABLE)}
+        environment = {
+            name: value for name, value in os.environ.items() if name not in (PASSPHRASE_VARIABLE, PIN_VARIABLE)
+        }
         try:
             self._process = subprocess.Popen(
                 self.command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=self.directory, env=environment
             )
         except (OSError, ValueError) as error:
-            raise self._fault("signer_not_started", "cannot be started", str(error)) from None
-        self._end = weakref.finalize(self, _end, self._process)
+            raise self._signer_error("signer_not_started", "cannot be started", str(error)) from None
+        self._finaliser = weakref.finalize(self, _stop_process, self._process)
         try:
-            return self._ask({"request": "public_key", **greeting}, "public_key", 32, self.timeout_s)
+            return self._send_request({"request": "public_key", **greeting}, "public_key", 32, self.timeout_s)
         except SignerFailed:
             self.close()
             raise
 
-    def _ask(self, request: dict[str, Any], field: str, size: int, timeout_s: float) -> bytes:
+    def _send_request(self, request: dict[str, Any], field: str, size: int, timeout_s: float) -> bytes:
         try:
-            line = self._exchange(json.dumps({"version": _VERSION, **request}).encode() + b"\n", timeout_s)
+            line = self._exchange_line(
+                json.dumps({"version": _PROTOCOL_VERSION, **request}).encode() + b"\n", timeout_s
+            )
         except BaseException:  # Also Ctrl-C: the answer may still come.
             self.close()
             raise
         with suppress(ValueError, TypeError, KeyError):
             answer = parse_json(line)
             if "refused" in answer:
-                raise self._refusal(answer, visible(str(answer["refused"])))
+                raise self._refusal_error(answer, escape_invisible(str(answer["refused"])))
             if len(value := bytes.fromhex(answer[field])) == size:
                 return value
         why = f"its answer is not one line of JSON with a {field} of {size} bytes in hexadecimal"
-        raise self._fault("signer_bad_answer", "does not follow the protocol", why)
+        raise self._signer_error("signer_bad_answer", "does not follow the protocol", why)
 
-    def _exchange(self, unsent: bytes, timeout_s: float) -> bytes:
+    def _exchange_line(self, unsent: bytes, timeout_s: float) -> bytes:
         """Write one line and read one, within the timeout, even if the process does not read."""
         process, received, until_s = self._process, b"", time.monotonic() + timeout_s
         assert process is not None
@@ -158,10 +164,12 @@ class ExternalSigner(Keypair):
         with selectors.DefaultSelector() as selector:
             selector.register(process.stdin, selectors.EVENT_WRITE)
             selector.register(process.stdout, selectors.EVENT_READ)
-            while b"\n" not in received and len(received) < _MOST_ANSWER_BYTES:
+            while b"\n" not in received and len(received) < _MAX_ANSWER_BYTES:
                 ready = selector.select(until_s - time.monotonic())
                 if not ready:
-                    raise self._fault("signer_timeout", f"did not answer within {timeout_s:g} s", "it was stopped")
+                    raise self._signer_error(
+                        "signer_timeout", f"did not answer within {timeout_s:g} s", "it was stopped"
+                    )
                 for key, _ in ready:
                     if key.fileobj is process.stdin:
                         try:
@@ -170,25 +178,25 @@ class ExternalSigner(Keypair):
                             unsent = b""  # Its last words, or its end, are read next.
                         if not unsent:
                             selector.unregister(process.stdin)
-                    elif data := os.read(key.fd, _MOST_ANSWER_BYTES - len(received)):
+                    elif data := os.read(key.fd, _MAX_ANSWER_BYTES - len(received)):
                         received += data
                     else:
                         self.close()
                         status = process.returncode
                         why = f"signal {-status}" if status < 0 else f"exit status {status}"
-                        raise self._fault("signer_ended", "ended without an answer", why)
+                        raise self._signer_error("signer_ended", "ended without an answer", why)
         return received
 
-    def _refusal(self, answer: dict[str, Any], why: str) -> SignerFailed:
+    def _refusal_error(self, answer: dict[str, Any], why: str) -> SignerFailed:
         return SignerFailed("the signer refused", where=self.location, why=why, code="signer_refused")
 
-    def _fault(self, code: str, what: str, why: str) -> SignerFailed:
+    def _signer_error(self, code: str, what: str, why: str) -> SignerFailed:
         self.close()
         hint = "Check the signer's executable and its device, then try: p2pledger keys check FILE"
         return SignerFailed(f"the signer {what}", where=self.location, why=why, hint=hint, code=code)
 
 
-def _end(process: subprocess.Popen[bytes]) -> None:
+def _stop_process(process: subprocess.Popen[bytes]) -> None:
     """Stop the signer by closing its input, on which a well-behaved one exits."""
     for pipe in (process.stdin, process.stdout):
         if pipe is not None:

@@ -8,11 +8,12 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.signers.permissions import access_of_others
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
 
-__all__ = ["PROTECTED_SCHEMA", "protected_fields", "protected_key"]
+__all__ = ["PROTECTED_SCHEMA", "protected_fields"]
 
 PROTECTED_SCHEMA: Final = "p2pledger.key/2"
 
@@ -35,7 +36,7 @@ def protected_fields(name: str, keypair: Keypair, passphrase: str | None) -> dic
     return {**head, "encrypted": encrypt(keypair, passphrase)}
 
 
-def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None = None) -> Keypair:
+def load_protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None = None) -> Keypair:
     """Return the file's key, without prompting or starting a signer. Raises BadConfiguration ``bad_key_file``."""
     from p2pledger.engine.signers.encrypted import EncryptedKey
 
@@ -49,7 +50,7 @@ def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None 
             raise ValueError(
                 "it names a command to run, so you or root must own it, and others must not write to it (chmod 600)"
             )
-        return _external_key(values, path, public_key)
+        return _load_external_key(values, path, public_key)
     except KeyError as error:
         why = f"{error} is missing"
     except TypeError:
@@ -59,7 +60,7 @@ def protected_key(values: Mapping[str, Any], path: Path, passphrase: str | None 
     raise BadConfiguration("the key file cannot be used", where=str(path), why=why, code="bad_key_file")
 
 
-def _external_key(values: Mapping[str, Any], path: Path, public_key: bytes) -> Keypair:
+def _load_external_key(values: Mapping[str, Any], path: Path, public_key: bytes) -> Keypair:
     from p2pledger.engine.signers.external import ExternalSigner
     from p2pledger.engine.signers.hardware import Pkcs11Key, Pkcs11Token
     from p2pledger.engine.signers.session_keys import SESSION_KEY_FILE
@@ -76,3 +77,6 @@ def _external_key(values: Mapping[str, Any], path: Path, public_key: bytes) -> K
         key = Pkcs11Key(token, place["label"], public_key, timeout_s=place["timeout_s"], key_file=path)
     key.session_key_file = path.absolute().with_name(SESSION_KEY_FILE)  # It counts only if this key has signed it.
     return key
+
+
+add_released_names(__name__)

@@ -10,14 +10,15 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.signers import pins
 from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.errors import InvalidInput, SignerFailed
 
-_DRIVER: Final = Path(__file__).absolute().with_name("pkcs11_driver.py")
+_DRIVER_PATH: Final = Path(__file__).absolute().with_name("pkcs11_driver.py")
 _MAX_LABEL_BYTES: Final = 255
 _PIN_HINT: Final = "Correct the PIN. To try the same one again, run: p2pledger keys check FILE"
-_FAILURES: Final = {
+_FAILURE_MESSAGES: Final = {
     "no_module": ("the PKCS#11 module does not start", "Check the library's path, its configuration and the device"),
     "no_token": ("no token has the label {token!r}", "Check the label, and that the device is connected"),
     "ambiguous_token": ("the token label {token!r} is not unique", "Give each token its own label"),
@@ -32,9 +33,9 @@ _FAILURES: Final = {
 }
 """The error message and the hint for each failure code of the PKCS#11 driver."""
 
-_accepted: Final[dict[Pkcs11Token, str]] = {}
+_accepted_pins: Final[dict[Pkcs11Token, str]] = {}
 """Typed PINs that were right, so that a command with several keys in one token asks only once."""
-_logins: Final[dict[Pkcs11Token, threading.Lock]] = {}
+_login_locks: Final[dict[Pkcs11Token, threading.Lock]] = {}
 """A lock for each token. Its keys log in one after another, so that only the first can try a wrong PIN."""
 
 
@@ -85,20 +86,22 @@ class Pkcs11Key(ExternalSigner):
     ) -> None:
         _require_text(label, "the label of a key")
         self.token, self.label = token, label
-        self.rejections = pins.Rejections(f"{token.module}\n{token.label}", key_file)
-        self._generates, self._typed = generate, ""
-        super().__init__([sys.executable, "-P", str(_DRIVER)], public_key, timeout_s=timeout_s)
-        self._generates = False
+        self.rejections = pins.RejectedPins(f"{token.module}\n{token.label}", key_file)
+        self._should_generate, self._entered_pin = generate, ""
+        super().__init__([sys.executable, "-P", str(_DRIVER_PATH)], public_key, timeout_s=timeout_s)
+        self._should_generate = False
 
     @property
     def location(self) -> str:
         return str(self.token.module)
 
-    def ask_pin(self) -> str:
+    def read_pin(self) -> str:
         """Return the PIN. A file is read each time, so it can be corrected while a node runs."""
-        pin = self.token.pin or pins.configured(self.token.label)
+        pin = self.token.pin or pins.pin_from_environment(self.token.label)
         if pin is None:
-            pin = self._typed = self._typed or _accepted.get(self.token) or pins.typed(self.token.label)
+            pin = self._entered_pin = (
+                self._entered_pin or _accepted_pins.get(self.token) or pins.prompt_pin(self.token.label)
+            )
         if not pin.isprintable():
             raise SignerFailed("the PIN is not printable text", code="no_pin")
         return pin
@@ -107,25 +110,27 @@ class Pkcs11Key(ExternalSigner):
         if find_spec("pkcs11") is None:
             hint = "Run pip install 'p2pledger[pkcs11]'"
             raise SignerFailed("a key in a hardware module needs python-pkcs11", hint=hint, code="missing_extra")
-        with _logins.setdefault(self.token, threading.Lock()):
+        with _login_locks.setdefault(self.token, threading.Lock()):
             return self._log_in()
 
     def _log_in(self) -> bytes:
-        pin = self.ask_pin()
+        pin = self.read_pin()
         if pin in self.rejections:
-            raise self._refusal({"code": "wrong_pin"}, "the PIN was not tried again, because that could lock the token")
+            raise self._refusal_error(
+                {"code": "wrong_pin"}, "the PIN was not tried again, because that could lock the token"
+            )
         which = {"module": self.token.module, "token": self.token.label, "label": self.label}
         try:
             public_key = self._launch(
-                **which, pin=pin, generate=self._generates, first_try_only=self.rejections.would_be_lost
+                **which, pin=pin, generate=self._should_generate, first_try_only=self.rejections.is_unrecordable
             )
         except SignerFailed as error:
             if error.code == "wrong_pin":
                 self.rejections.add(pin)
-                _accepted.pop(self.token, None)
+                _accepted_pins.pop(self.token, None)
             raise
-        if self._typed:
-            _accepted[self.token] = self._typed
+        if self._entered_pin:
+            _accepted_pins[self.token] = self._entered_pin
         return public_key
 
     def _sign(self, message: bytes, **more: str) -> bytes:
@@ -139,9 +144,9 @@ class Pkcs11Key(ExternalSigner):
                     raise
             return super()._sign(message)
 
-    def _refusal(self, answer: dict[str, Any], why: str) -> SignerFailed:
+    def _refusal_error(self, answer: dict[str, Any], why: str) -> SignerFailed:
         self.close()
-        what, hint = _FAILURES[answer["code"]]
+        what, hint = _FAILURE_MESSAGES[answer["code"]]
         what = what.format(token=self.token.label, label=self.label)
         return SignerFailed(what, where=self.location, why=why, hint=hint, code=answer["code"])
 
@@ -149,3 +154,6 @@ class Pkcs11Key(ExternalSigner):
 def _require_text(text: object, what: str, max_bytes: int = _MAX_LABEL_BYTES) -> None:
     if not (isinstance(text, str) and text.isprintable() and 0 < len(text.encode()) <= max_bytes):
         raise InvalidInput(f"{what} must be printable text of 1 to {max_bytes:,} bytes", code="usage")
+
+
+add_released_names(__name__)

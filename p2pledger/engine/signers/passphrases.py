@@ -12,35 +12,36 @@ from getpass import getpass
 from pathlib import Path
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_text import decode_text
 
-__all__ = ["FILE_VARIABLE", "VARIABLE", "configured", "for_new_key", "from_file", "typed", "typed_twice"]
+__all__ = ["from_file"]
 
-VARIABLE: Final = "P2PLEDGER_PASSPHRASE"
-FILE_VARIABLE: Final = "P2PLEDGER_PASSPHRASE_FILE"
+PASSPHRASE_VARIABLE: Final = "P2PLEDGER_PASSPHRASE"
+PASSPHRASE_FILE_VARIABLE: Final = "P2PLEDGER_PASSPHRASE_FILE"
 PIN_VARIABLE: Final = "P2PLEDGER_PIN"
 PIN_FILE_VARIABLE: Final = "P2PLEDGER_PIN_FILE"
-_MOST_BYTES: Final = 4_096
+_MAX_BYTES: Final = 4_096
 
 
-def configured(key_file: Path) -> str | None:
+def passphrase_from_environment(key_file: Path) -> str | None:
     """Return the passphrase named by the environment. If it names a folder, that holds one file for each key file."""
-    if named := os.environ.get(FILE_VARIABLE):
+    if named := os.environ.get(PASSPHRASE_FILE_VARIABLE):
         path = Path(named)
         return from_file(path / key_file.name if path.is_dir() else path)
-    return os.environ.get(VARIABLE) or None
+    return os.environ.get(PASSPHRASE_VARIABLE) or None
 
 
 def from_file(path: Path) -> str:
     """Return the file's only line, without its line ending. Raises BadConfiguration ``no_passphrase``."""
     try:
         with path.open("rb") as file:
-            data = file.read(_MOST_BYTES + 1)
-        line = text_of(data, str(path)).rstrip("\r\n")
-        if line and "\n" not in line and len(data) <= _MOST_BYTES:
+            data = file.read(_MAX_BYTES + 1)
+        line = decode_text(data, str(path)).rstrip("\r\n")
+        if line and "\n" not in line and len(data) <= _MAX_BYTES:
             return line
-        why = f"it has to be one line of 1 to {_MOST_BYTES:,} bytes"
+        why = f"it has to be one line of 1 to {_MAX_BYTES:,} bytes"
     except OSError as error:
         why = error.strerror or str(error)
     except InvalidInput:  # Its own words may quote the secret.
@@ -49,7 +50,7 @@ def from_file(path: Path) -> str:
 
 
 @contextmanager
-def interruptible() -> Iterator[None]:
+def allow_keyboard_interrupt() -> Iterator[None]:
     """Let Ctrl-C end a prompt. A service leaves signals to its event loop, which the prompt blocks."""
     with ExitStack() as stack:
         if threading.current_thread() is threading.main_thread():
@@ -57,27 +58,30 @@ def interruptible() -> Iterator[None]:
         yield
 
 
-def typed(key_file: Path, prompt: str = "Passphrase") -> str:
+def prompt_passphrase(key_file: Path, prompt: str = "Passphrase") -> str:
     """Prompt without echo. Raises BadConfiguration ``no_passphrase`` without a terminal, so no service hangs."""
     why = "there is no terminal to prompt on"
     if sys.stdin is not None and sys.stdin.isatty():
         try:
-            with interruptible():
+            with allow_keyboard_interrupt():
                 return getpass(f"{prompt} for {key_file}: ")
         except (EOFError, UnicodeDecodeError):
             why = "no text was typed"
-    hint = f"Set {FILE_VARIABLE} or {VARIABLE}"
+    hint = f"Set {PASSPHRASE_FILE_VARIABLE} or {PASSPHRASE_VARIABLE}"
     raise BadConfiguration("the key needs a passphrase", where=str(key_file), why=why, hint=hint, code="no_passphrase")
 
 
-def typed_twice(key_file: Path) -> str:
+def prompt_new_passphrase(key_file: Path) -> str:
     """Prompt twice for a new passphrase, because a typing error would lose the key."""
-    passphrase = typed(key_file, "New passphrase")
-    if passphrase != typed(key_file, "Repeat the passphrase"):
+    passphrase = prompt_passphrase(key_file, "New passphrase")
+    if passphrase != prompt_passphrase(key_file, "Repeat the passphrase"):
         raise InvalidInput("the two passphrases differ", hint="Nothing was changed: try again", code="bad_passphrase")
     return passphrase
 
 
-def for_new_key(key_file: Path) -> str:
+def passphrase_for_new_key(key_file: Path) -> str:
     """Return the passphrase for a new key, from the environment or a prompt."""
-    return configured(key_file) or typed_twice(key_file)
+    return passphrase_from_environment(key_file) or prompt_new_passphrase(key_file)
+
+
+add_released_names(__name__)

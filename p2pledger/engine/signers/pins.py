@@ -15,19 +15,20 @@ from hashlib import sha256
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE, from_file, interruptible
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.signers.passphrases import PIN_FILE_VARIABLE, PIN_VARIABLE, allow_keyboard_interrupt, from_file
 from p2pledger.primitives.errors import BadConfiguration, SignerFailed
 
 _SALT_BYTES: Final = 16
 _RECORD_BYTES: Final = _SALT_BYTES + 2
 _MAX_RECORDS: Final = 64
-_FILE: Final = "rejected-pins"
+_REJECTED_PINS_FILE: Final = "rejected-pins"
 
-_unwritten: Final[dict[str, bytes]] = {}
+_unwritten_records: Final[dict[str, bytes]] = {}
 """By token, the rejection records that could not be written to any folder."""
 
 
-def configured(token: str) -> str | None:
+def pin_from_environment(token: str) -> str | None:
     """Return the PIN named by the environment. If it names a folder, that holds one file for each token label."""
     if named := os.environ.get(PIN_FILE_VARIABLE):
         path = Path(named)
@@ -38,56 +39,59 @@ def configured(token: str) -> str | None:
     return os.environ.get(PIN_VARIABLE) or None
 
 
-def typed(token: str) -> str:
+def prompt_pin(token: str) -> str:
     """Prompt without echo. Raises SignerFailed ``no_pin`` without a terminal, so no service hangs."""
     if sys.stdin is not None and sys.stdin.isatty():
-        with suppress(EOFError, UnicodeDecodeError), interruptible():
+        with suppress(EOFError, UnicodeDecodeError), allow_keyboard_interrupt():
             if pin := getpass(f"PIN of token {token}: "):
                 return pin
     raise SignerFailed(f"token {token!r} needs a PIN", hint=f"Set {PIN_FILE_VARIABLE} or {PIN_VARIABLE}", code="no_pin")
 
 
-class Rejections:
+class RejectedPins:
     """The rejected PINs of a token. Without a key file, or in a read-only folder, only this process remembers."""
 
     def __init__(self, token: str, key_file: Path | None) -> None:
         self._token = token
-        self._path = None if key_file is None else key_file.absolute().with_name(_FILE)
+        self._path = None if key_file is None else key_file.absolute().with_name(_REJECTED_PINS_FILE)
         self._is_cleared = False
 
     @property
-    def would_be_lost(self) -> bool:
+    def is_unrecordable(self) -> bool:
         """Return whether a rejection could not be recorded for the next process. It is False after ``clear``."""
         return self._path is not None and not self._is_cleared and not os.access(self._path.parent, os.W_OK)
 
     def __contains__(self, pin: str) -> bool:
-        data = _unwritten.get(self._token, b"") + self._written()
+        data = _unwritten_records.get(self._token, b"") + self._read_records()
         records = (data[at : at + _RECORD_BYTES] for at in range(0, len(data), _RECORD_BYTES))
-        return any(record == self._record(pin, record[:_SALT_BYTES]) for record in records)
+        return any(record == self._hash_pin(pin, record[:_SALT_BYTES]) for record in records)
 
     def add(self, pin: str) -> None:
-        record = self._record(pin, os.urandom(_SALT_BYTES))
+        record = self._hash_pin(pin, os.urandom(_SALT_BYTES))
         if self._path is not None:
             with suppress(OSError):
-                data = record + self._written()[: (_MAX_RECORDS - 1) * _RECORD_BYTES]
+                data = record + self._read_records()[: (_MAX_RECORDS - 1) * _RECORD_BYTES]
                 with open(os.open(self._path, os.O_WRONLY | os.O_CREAT, 0o600), "wb") as file:
                     file.write(data)
                 return
-        _unwritten[self._token] = _unwritten.get(self._token, b"") + record
+        _unwritten_records[self._token] = _unwritten_records.get(self._token, b"") + record
 
     def clear(self) -> None:
         """Allow each PIN one more try, at an operator's request."""
         self._is_cleared = True
-        _unwritten.pop(self._token, None)
+        _unwritten_records.pop(self._token, None)
         if self._path is not None:
             with suppress(OSError):
                 self._path.unlink()
 
-    def _written(self) -> bytes:
+    def _read_records(self) -> bytes:
         if self._path is not None:
             with suppress(OSError), self._path.open("rb") as file:
                 return file.read(_MAX_RECORDS * _RECORD_BYTES)
         return b""
 
-    def _record(self, pin: str, salt: bytes) -> bytes:
+    def _hash_pin(self, pin: str, salt: bytes) -> bytes:
         return (salt + sha256(salt + f"{self._token}\n{pin}".encode()).digest())[:_RECORD_BYTES]
+
+
+add_released_names(__name__)

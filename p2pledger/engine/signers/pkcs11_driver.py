@@ -31,7 +31,7 @@ def find_token(module: str, label: str) -> Any:
     try:
         library = pkcs11.lib(module)
     except (pkcs11.PKCS11Error, RuntimeError) as error:
-        raise Refusal("no_module", _reason(error)) from None
+        raise Refusal("no_module", _error_text(error)) from None
     tokens = []
     for slot in library.get_slots(token_present=True):
         with suppress(pkcs11.TokenNotPresent, pkcs11.TokenNotRecognised):
@@ -64,12 +64,12 @@ def log_in(token: Any, request: dict[str, Any]) -> Any:
     except (pkcs11.PinIncorrect, pkcs11.PinInvalid, pkcs11.PinLenRange):
         raise Refusal("wrong_pin", "") from None
     except (pkcs11.PinLocked, pkcs11.PinExpired, pkcs11.UserPinNotInitialized) as error:
-        raise Refusal("pin_locked", _reason(error)) from None
+        raise Refusal("pin_locked", _error_text(error)) from None
 
 
 def generate(session: Any, label: str) -> None:
     """Generate a key pair whose private half can only sign, and never leaves the token."""
-    if _objects(session, ObjectClass.PRIVATE_KEY, label) or _objects(session, ObjectClass.PUBLIC_KEY, label):
+    if _find_objects(session, ObjectClass.PRIVATE_KEY, label) or _find_objects(session, ObjectClass.PUBLIC_KEY, label):
         raise Refusal("key_exists", "")
     for curve in _CURVE_NAMES:
         try:
@@ -98,7 +98,9 @@ def open_key(request: dict[str, Any]) -> tuple[Any, bytes]:
     session = log_in(token, request)
     if request["generate"]:
         generate(session, label)
-    private, public = (_only(session, kind, label) for kind in (ObjectClass.PRIVATE_KEY, ObjectClass.PUBLIC_KEY))
+    private, public = (
+        _find_single_object(session, kind, label) for kind in (ObjectClass.PRIVATE_KEY, ObjectClass.PUBLIC_KEY)
+    )
     point = public[Attribute.EC_POINT] if public.key_type == private.key_type == KeyType.EC_EDWARDS else b""
     if len(point) != 32:  # Some modules wrap it in DER.
         point = point.removeprefix(_OCTET_STRING_OF_32)
@@ -107,12 +109,12 @@ def open_key(request: dict[str, Any]) -> tuple[Any, bytes]:
     return private, point
 
 
-def _objects(session: Any, kind: ObjectClass, label: str) -> list[Any]:
+def _find_objects(session: Any, kind: ObjectClass, label: str) -> list[Any]:
     return list(session.get_objects({Attribute.CLASS: kind, Attribute.LABEL: label}))
 
 
-def _only(session: Any, kind: ObjectClass, label: str) -> Any:
-    found, name = _objects(session, kind, label), kind.name.lower().replace("_", " ")
+def _find_single_object(session: Any, kind: ObjectClass, label: str) -> Any:
+    found, name = _find_objects(session, kind, label), kind.name.lower().replace("_", " ")
     if len(found) > 1:
         raise Refusal("ambiguous_key", f"{len(found)} {name}s have this label")
     if not found:
@@ -120,7 +122,7 @@ def _only(session: Any, kind: ObjectClass, label: str) -> Any:
     return found[0]
 
 
-def _reason(error: Exception) -> str:
+def _error_text(error: Exception) -> str:
     return str(error)[:400] or type(error).__name__
 
 
@@ -130,7 +132,7 @@ def main() -> None:
     answers = os.dup(1)
     os.dup2(2, 1)  # Some libraries print.
 
-    def answer(**fields: str) -> None:
+    def write_response(**fields: str) -> None:
         with suppress(BrokenPipeError):
             os.write(answers, json.dumps(fields).encode() + b"\n")
 
@@ -138,13 +140,13 @@ def main() -> None:
         for request in map(json.loads, sys.stdin):
             if request["request"] == "public_key":
                 key, public_key = open_key(request)
-                answer(public_key=public_key.hex())
+                write_response(public_key=public_key.hex())
             else:
-                answer(signature=key.sign(bytes.fromhex(request["message"]), mechanism=Mechanism.EDDSA).hex())
+                write_response(signature=key.sign(bytes.fromhex(request["message"]), mechanism=Mechanism.EDDSA).hex())
     except Refusal as refusal:
-        answer(code=refusal.args[0], refused=refusal.args[1])
+        write_response(code=refusal.args[0], refused=refusal.args[1])
     except pkcs11.PKCS11Error as error:
-        answer(code="token_failed", refused=_reason(error))
+        write_response(code="token_failed", refused=_error_text(error))
 
 
 if __name__ == "__main__":

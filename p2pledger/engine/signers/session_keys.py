@@ -20,7 +20,7 @@ from p2pledger.primitives.text.parsers import parse_json
 SESSION_KEY_FILE: Final = "session.key"
 _DAY_MS: Final = 86_400_000
 _LIFETIME_MS: Final = 7 * _DAY_MS
-_MARGIN_MS: Final = 600_000
+_EXPIRY_MARGIN_MS: Final = 600_000
 """A delegation is not offered this close to its end, since a peer's clock may be ahead."""
 _MAX_BYTES: Final = 1_024
 
@@ -32,17 +32,21 @@ def load(path: Path, node_key: bytes) -> tuple[Keypair, Delegation] | None:
         keypair, expires_ms = Keypair.from_seed(bytes.fromhex(values["seed"])), int(values["expires_ms"])
         network_id, signature = bytes.fromhex(values["network"]), bytes.fromhex(values["signature"])
         delegation = Delegation(network_id, keypair.public_key, expires_ms, signature)
-        if delegation.is_signed_by(node_key) and _now_ms() < expires_ms - _MARGIN_MS and not access_of_others(path):
+        if (
+            delegation.is_signed_by(node_key)
+            and _now_ms() < expires_ms - _EXPIRY_MARGIN_MS
+            and not access_of_others(path)
+        ):
             return keypair, delegation
     return None
 
 
-def is_due(held: tuple[Keypair, Delegation] | None, network_id: bytes) -> bool:
+def is_renewal_due(held: tuple[Keypair, Delegation] | None, network_id: bytes) -> bool:
     """Return whether a new session key is needed, including when the current one was made under a wrong clock."""
     return held is None or held[1].network_id != network_id or abs(held[1].expires_ms - _expiry_ms()) > _DAY_MS
 
 
-def renewed(node: Keypair, network_id: bytes) -> bytes:
+def generate_key_file(node: Keypair, network_id: bytes) -> bytes:
     """Return the content of the file for a new session key."""
     keypair = Keypair.generate()
     delegation = Delegation(network_id, keypair.public_key, _expiry_ms())

@@ -9,7 +9,7 @@ import trio
 
 from p2pledger.primitives.keys import Keypair
 
-_END_S: Final = 2.0
+_STOP_TIMEOUT_S: Final = 2.0
 """How long to wait for signers to stop. One that still owes an answer stops later, in its thread."""
 
 
@@ -20,5 +20,5 @@ async def stop_signers(keypairs: Iterable[Keypair]) -> None:
             from p2pledger.engine.signers.external import ExternalSigner
 
             if isinstance(keypair, ExternalSigner):
-                with trio.CancelScope(shield=True, deadline=trio.current_time() + _END_S):
+                with trio.CancelScope(shield=True, deadline=trio.current_time() + _STOP_TIMEOUT_S):
                     await trio.to_thread.run_sync(keypair.close, abandon_on_cancel=True)

@@ -7,18 +7,19 @@ from collections.abc import Callable, Sequence
 from contextlib import closing
 from pathlib import Path
 
-from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection, is_present, translated
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection, is_present, translate_errors
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CERTIFICATES, FINALS, RECEIPTS, Column, Table
 
-__all__ = ["anchor_of", "checked_height", "copy_database", "hand_over"]
+__all__ = ["copy_database"]
 
 
 def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = lambda: None) -> None:
     """Copy a consistent snapshot of an SQLite file in use. ``at_moment`` is called once the snapshot is fixed."""
     with (
-        translated(source.name),
+        translate_errors(source.name),
         closing(sqlite3.connect(f"{source.resolve().as_uri()}?mode=ro", uri=True, isolation_level=None)) as reading,
         closing(sqlite3.connect(target)) as writing,
     ):
@@ -32,7 +33,7 @@ def copy_database(source: Path, target: Path, at_moment: Callable[[], None] = la
             raise StorageFailed(what, where=str(target.parent), why=str(error), hint=hint) from None
 
 
-def checked_height(directory: Path, may_be_damaged: Callable[[int | bytes], bool] = lambda item: False) -> int:
+def verify_block_log(directory: Path, may_be_damaged: Callable[[int | bytes], bool] = lambda item: False) -> int:
     """Check a closed block log, and return its newest final height. Raises DamagedStore if a row is damaged.
 
     ``may_be_damaged`` can excuse a row by its block's height, or a batch by its digest.
@@ -42,13 +43,15 @@ def checked_height(directory: Path, may_be_damaged: Callable[[int | bytes], bool
         for table in CHAIN.tables:
             for rows in chain.walk(table, 64):
                 for row in rows:
-                    if not table.is_intact(row[1:]) and not may_be_damaged(_item_of(chain, table, row[1:])):
-                        table.open(row[1:])
+                    if not table.is_intact(row[1:]) and not may_be_damaged(
+                        _row_height_or_digest(chain, table, row[1:])
+                    ):
+                        table.verify_row(row[1:])
         [height] = chain.row(f"SELECT coalesce(max(height), 0) FROM {FINALS.name}") or (0,)
         return int(height)
 
 
-def _item_of(chain: Connection, table: Table, row: Sequence[Column]) -> int | bytes:
+def _row_height_or_digest(chain: Connection, table: Table, row: Sequence[Column]) -> int | bytes:
     """Return the item to which a row belongs: a batch's digest, a final block's height, or 0 for neither."""
     item = row[0] if table in (BATCHES, FINALS, RECEIPTS) else 0
     if table in (BLOCKS, CERTIFICATES):
@@ -56,18 +59,21 @@ def _item_of(chain: Connection, table: Table, row: Sequence[Column]) -> int | by
     return item if isinstance(item, int | bytes) else 0
 
 
-def anchor_of(directory: Path) -> int:
+def read_anchor_height(directory: Path) -> int:
     """Return the height of the snapshot that a closed block log needs; 0 unless it is pruned."""
     with closing(Connection(directory, CHAIN, alone=True)) as chain:
         return int.from_bytes(chain.meta("anchor") or b"", "big")
 
 
-def hand_over(directory: Path, network_id: bytes, new_key: bytes) -> None:
+def reassign_store(directory: Path, network_id: bytes, new_key: bytes) -> None:
     """Reassign the block log to a new key, with an empty vote log. The caller holds the directory's lock."""
     assert not is_present(directory, VOTES_LOG), "the vote log of the old key is put aside first"
     if is_present(directory, CHAIN):
         with closing(Connection(directory, CHAIN)) as chain, chain.transaction():
             chain.set_meta("node_key", new_key)
     with closing(Connection(directory, VOTES_LOG, create=True)) as votes:
-        votes.create({"network_id": network_id, "node_key": new_key, "may_vote": b"\x01"})
+        votes.create_tables({"network_id": network_id, "node_key": new_key, "may_vote": b"\x01"})
     sync_directory(directory)
+
+
+add_released_names(__name__)

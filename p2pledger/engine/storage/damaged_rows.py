@@ -1,7 +1,7 @@
 """Replaces damaged rows of ``chain.db`` in place, and finds the damage that no read of a final block would meet.
 
 The caller has verified each replacement against the chain. Where SQLite's own pages are damaged no row can be
-replaced: ``want_rebuild`` then leaves a mark, and the next start copies the readable rows (``salvage.py``).
+replaced: ``request_rebuild`` then leaves a mark, and the next start copies the readable rows (``salvage.py``).
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.storage.database import Connection, translated
+from p2pledger.engine.storage.database import Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.engine.storage.tables import (
@@ -27,9 +27,9 @@ from p2pledger.engine.storage.tables import (
     RECEIPTS,
     Column,
     Table,
-    damage,
+    damage_error,
     to_u64,
-    turn_name,
+    validator_proof_key,
 )
 from p2pledger.primitives.chain.records import (
     BatchRecord,
@@ -37,7 +37,7 @@ from p2pledger.primitives.chain.records import (
     CertificateRecord,
     ReceiptsRecord,
     Record,
-    TurnRecord,
+    ValidatorProofRecord,
 )
 from p2pledger.primitives.chain.votes import VoteKind
 
@@ -45,14 +45,14 @@ REBUILD_FILE: Final = f"{CHAIN_FILE}-rebuild"
 """The marker that requests a rebuild. Its name matches ``chain.db*``, so it is moved with those files."""
 INDEXED_TABLES: Final = (META, BATCHES, BLOCKS, CERTIFICATES, OPEN_BATCHES, OPEN_BLOCKS, FINALS)
 """The tables with a separate index. Their keys are stored twice, and a read by key sees only the index's copy."""
-_FOUND_BY_BLOCK: Final = {
+_BLOCK_LOOKUP_SQL: Final = {
     FINALS.name: "SELECT 1 FROM finals WHERE block = one.block AND +rowid = one.rowid",
     CERTIFICATES.name: "SELECT 1 FROM certificates INDEXED BY certificates_by_block "
     "WHERE block = one.block AND kind = one.kind AND +rowid = one.rowid",
 }
 """By table, the SQL that looks up the row aliased as ``one`` through the table's index on blocks."""
 _CHUNK_ROWS: Final = 64
-_MAX_WHY_BYTES: Final = 1_024
+_MAX_REASON_BYTES: Final = 1_024
 
 
 def is_structural(error: BaseException) -> bool:
@@ -60,22 +60,22 @@ def is_structural(error: BaseException) -> bool:
     return isinstance(error, DamagedStore) and error.where == CHAIN_FILE
 
 
-def want_rebuild(directory: Path, why: str) -> None:
+def request_rebuild(directory: Path, why: str) -> None:
     with suppress(OSError):  # The damage is found again.
-        write_durably(directory / REBUILD_FILE, why.encode(errors="replace")[:_MAX_WHY_BYTES])
+        write_durably(directory / REBUILD_FILE, why.encode(errors="replace")[:_MAX_REASON_BYTES])
 
 
-def wanted_rebuild(directory: Path) -> str:
+def rebuild_reason(directory: Path) -> str:
     """Return why the next start rebuilds ``chain.db``; empty if it does not."""
     try:
-        return (directory / REBUILD_FILE).read_bytes()[:_MAX_WHY_BYTES].decode(errors="replace") or "it is marked so"
+        return (directory / REBUILD_FILE).read_bytes()[:_MAX_REASON_BYTES].decode(errors="replace") or "it is marked so"
     except FileNotFoundError:
         return ""
 
 
-def lack_of_room(directory: Path) -> str:
+def check_rebuild_space(directory: Path) -> str:
     """Return an error message if the disk lacks room to rebuild ``chain.db`` with an eighth to spare, else ""."""
-    with translated(CHAIN_FILE):
+    with translate_errors(CHAIN_FILE):
         missing_bytes = (directory / CHAIN_FILE).stat().st_size * 9 // 8 - shutil.disk_usage(directory).free
     if missing_bytes <= 0:
         return ""
@@ -87,17 +87,19 @@ def replace_row(chain: Connection, record: Record) -> None:
     """Write a part of a final block, or a validator-set proof, over its row. Inside the caller's transaction."""
     match record:
         case BatchRecord(digest, maker, sequence, data):
-            chain.run(BATCHES.replace, BATCHES.seal(digest, maker, to_u64(sequence), data))
+            chain.run(BATCHES.replace, BATCHES.add_checksum(digest, maker, to_u64(sequence), data))
         case BlockRecord(block_id, height, view, parent, data):
-            chain.run(BLOCKS.replace, BLOCKS.seal(block_id, to_u64(height), to_u64(view), parent, data))
-            chain.run(FINALS.replace, FINALS.seal(height, block_id, parent))
+            chain.run(BLOCKS.replace, BLOCKS.add_checksum(block_id, to_u64(height), to_u64(view), parent, data))
+            chain.run(FINALS.replace, FINALS.add_checksum(height, block_id, parent))
         case ReceiptsRecord(height, block_id, codes):
-            chain.run(RECEIPTS.replace, RECEIPTS.seal(height, block_id, codes))
+            chain.run(RECEIPTS.replace, RECEIPTS.add_checksum(height, block_id, codes))
         case CertificateRecord(kind, epoch, view, block_id, data):
             drop_finalisation(chain, block_id)
-            chain.run(CERTIFICATES.replace, CERTIFICATES.seal(int(kind), to_u64(view), to_u64(epoch), block_id, data))
-        case TurnRecord(epoch, data):
-            chain.set_meta(turn_name(epoch), data)
+            chain.run(
+                CERTIFICATES.replace, CERTIFICATES.add_checksum(int(kind), to_u64(view), to_u64(epoch), block_id, data)
+            )
+        case ValidatorProofRecord(epoch, data):
+            chain.set_meta(validator_proof_key(epoch), data)
         case _:
             raise AssertionError(f"{type(record).__name__} cannot be replaced")
 
@@ -117,7 +119,9 @@ def drop_damaged_tail(chain: Connection, view: int) -> int:
             for number, *listed in rows:
                 row = chain.row(f"{table.select}WHERE {table.columns[0]} = ?", listed[:1])
                 if not listing.is_intact(listed):
-                    raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{listing.row_name(listed)} has changed")
+                    raise damage_error(
+                        CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{listing.row_name(listed)} has changed"
+                    )
                 if row is None or not table.is_intact(row):
                     dropped += chain.run(f"DELETE FROM {listing.name} WHERE rowid = ?", (number,))
                     chain.delete(table, listed[:1])
@@ -130,7 +134,9 @@ def drop_damaged_tail(chain: Connection, view: int) -> int:
         if CERTIFICATES.is_intact(row[1:]):
             break
         if not chain.run("DELETE FROM certificates WHERE rowid = ?", row[:1]):
-            raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", "an index names a certificate that is missing")
+            raise damage_error(
+                CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", "an index names a certificate that is missing"
+            )
         dropped += 1
     return dropped
 
@@ -145,7 +151,7 @@ def check_rows(
     """
     keys = table.columns[: table.key_width]
     lookup = f"SELECT rowid FROM {table.name} WHERE {' AND '.join(f'{key} = one.{key}' for key in keys)}"
-    found = f"rowid IS ({lookup}) AND EXISTS ({_FOUND_BY_BLOCK.get(table.name, 'SELECT 1')})"
+    found = f"rowid IS ({lookup}) AND EXISTS ({_BLOCK_LOOKUP_SQL.get(table.name, 'SELECT 1')})"
     has_contents = is_pruned if table is BATCHES else table not in (BLOCKS, FINALS)  # Checked with their blocks.
     columns = table.names if has_contents else ", ".join(keys)
     sql = f"SELECT {found}, rowid, {columns} FROM {table.name} AS one WHERE rowid > ? ORDER BY rowid LIMIT ?"
@@ -153,7 +159,9 @@ def check_rows(
     rows = chain.rows(sql, (after, _CHUNK_ROWS))
     for is_indexed, number, *row in rows:
         if not is_indexed or number <= after:
-            raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"table {table.name} disagrees with its index")
+            raise damage_error(
+                CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"table {table.name} disagrees with its index"
+            )
         if has_contents and not table.is_intact(row):
             damaged.append((number, *row))
         after = number

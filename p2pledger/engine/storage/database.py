@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.errors import StorageFailed, UnknownFormat, WrongStore
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.tables import (
@@ -28,20 +29,12 @@ from p2pledger.engine.storage.tables import (
     VOTES_TABLES,
     Column,
     Table,
-    damage,
+    damage_error,
 )
 from p2pledger.engine.storage.wal import inspect_wal
 from p2pledger.primitives.errors import P2PLedgerError
 
-__all__ = [
-    "FORMAT_VERSION",
-    "PRUNED_FORMAT",
-    "Connection",
-    "FileKind",
-    "drop_stray_log",
-    "is_present",
-    "sync_directory",
-]
+__all__ = ["FORMAT_VERSION", "PRUNED_FORMAT", "Connection", "FileKind", "is_present", "sync_directory"]
 
 FORMAT_VERSION: Final = 1
 PRUNED_FORMAT: Final = 2
@@ -52,7 +45,7 @@ CHECKPOINT_PAGES: int = 1000
 """The size of the write-ahead log, in pages, that triggers a checkpoint (4 MiB). The crash tests lower it."""
 _PAGE_BYTES: Final = 4_096
 """SQLite's default page size, which these files use."""
-_ROWS: Final = 8
+_MAX_ROWS_PER_STATEMENT: Final = 8
 """The most rows in one SQL statement.
 
 Each row count needs its own prepared statement, so a low limit keeps them all in the statement cache.
@@ -73,33 +66,33 @@ CHAIN: Final = FileKind(CHAIN_FILE, int.from_bytes(b"p2lc", "big"), CHAIN_TABLES
 VOTES_LOG: Final = FileKind(VOTES_FILE, int.from_bytes(b"p2lv", "big"), VOTES_TABLES, ())
 
 
-_RAISED: Final = (sqlite3.Error, UnicodeDecodeError, OSError)
+_STORAGE_ERRORS: Final = (sqlite3.Error, UnicodeDecodeError, OSError)
 """The exceptions that SQLite and the operating system raise."""
 
 
-def _told(file: str, error: Exception) -> P2PLedgerError:
+def _to_storage_error(file: str, error: Exception) -> P2PLedgerError:
     """Return the DamagedStore or StorageFailed for an error, naming the file."""
     if isinstance(error, sqlite3.Error):
         # Errors of the Python module itself (a closed connection) carry no code.
         code = getattr(error, "sqlite_errorcode", 0) & 0xFF
         # All statements are ours: one that SQLite cannot understand means that the schema is not what it was.
         if code in (sqlite3.SQLITE_CORRUPT, sqlite3.SQLITE_NOTADB, sqlite3.SQLITE_ERROR):
-            return damage(file, "", f"{file} is damaged", str(error))
+            return damage_error(file, "", f"{file} is damaged", str(error))
         hint = "Check the disk and its free space; the store is consistent up to the last acknowledged write"
         return StorageFailed(f"{file} cannot be read or written", why=str(error), hint=hint)
     if isinstance(error, OSError):
         return StorageFailed(f"{file} cannot be read or written", why=error.strerror or str(error))
     # SQLite quotes a damaged schema in its message, and Python cannot decode that.
-    return damage(file, "", f"{file} is damaged", "its schema is not text")
+    return damage_error(file, "", f"{file} is damaged", "its schema is not text")
 
 
 @contextmanager
-def translated(file: str) -> Iterator[None]:
+def translate_errors(file: str) -> Iterator[None]:
     """Convert SQLite and operating system errors into DamagedStore or StorageFailed, naming the file."""
     try:
         yield
-    except _RAISED as error:
-        raise _told(file, error) from error
+    except _STORAGE_ERRORS as error:
+        raise _to_storage_error(file, error) from error
 
 
 class Connection:
@@ -123,8 +116,8 @@ class Connection:
         self.lock = threading.RLock()
         uri = f"{(directory.resolve() / kind.name).as_uri()}?mode={'rwc' if create else 'rw'}"
         if alone:
-            uri = _reading_uri(directory, kind)
-        with translated(kind.name):
+            uri = _read_only_uri(directory, kind)
+        with translate_errors(kind.name):
             self._sqlite = sqlite3.connect(uri, uri=True, isolation_level=None, check_same_thread=False)
             # Damage can turn a blob into text; the checksum then refuses it, and decoding it must not fail before that.
             self._sqlite.text_factory = lambda data: data.decode("utf-8", "replace")
@@ -139,7 +132,7 @@ class Connection:
                 if read_only or alone:
                     self._sqlite.execute("PRAGMA query_only = ON")
                 else:
-                    self._write_ahead()
+                    self._enable_wal()
                     self._sqlite.execute("PRAGMA synchronous = FULL")
                     self._sqlite.execute("PRAGMA fullfsync = ON")
                     self._sqlite.execute("PRAGMA checkpoint_fullfsync = ON")
@@ -148,7 +141,7 @@ class Connection:
                 self._sqlite.close()
                 raise
 
-    def _write_ahead(self) -> None:
+    def _enable_wal(self) -> None:
         """Switch to write-ahead logging. SQLite reports a failure only in its answer; this raises StorageFailed
         then.
         """
@@ -184,7 +177,7 @@ class Connection:
 
     def rows(self, sql: str, values: Sequence[Column] = ()) -> list[tuple[Column, ...]]:
         """Return all rows of a statement. Raises DamagedStore or StorageFailed."""
-        with self.lock, translated(self.kind.name):
+        with self.lock, translate_errors(self.kind.name):
             return self._sqlite.execute(sql, values).fetchall()
 
     def row(self, sql: str, values: Sequence[Column] = ()) -> tuple[Column, ...] | None:
@@ -192,8 +185,8 @@ class Connection:
         with self.lock:
             try:
                 found: tuple[Column, ...] | None = self._sqlite.execute(sql, values).fetchone()
-            except _RAISED as error:
-                raise _told(self.kind.name, error) from error
+            except _STORAGE_ERRORS as error:
+                raise _to_storage_error(self.kind.name, error) from error
             return found
 
     def run(self, sql: str, values: Sequence[Column] = ()) -> int:
@@ -201,8 +194,8 @@ class Connection:
         with self.lock:
             try:
                 return self._sqlite.execute(sql, values).rowcount
-            except _RAISED as error:
-                raise _told(self.kind.name, error) from error
+            except _STORAGE_ERRORS as error:
+                raise _to_storage_error(self.kind.name, error) from error
 
     def insert(self, table: Table, rows: Sequence[tuple[Column, ...]], *, replace: bool = False) -> int:
         """Insert checksummed rows, several per statement.
@@ -210,8 +203,8 @@ class Connection:
         Return the number of new rows, or of all rows with ``replace``.
         """
         verb, written = "REPLACE" if replace else "IGNORE", 0
-        for start in range(0, len(rows), _ROWS):
-            some = rows[start : start + _ROWS]
+        for start in range(0, len(rows), _MAX_ROWS_PER_STATEMENT):
+            some = rows[start : start + _MAX_ROWS_PER_STATEMENT]
             marks = "(" + ", ".join("?" * len(some[0])) + ")"
             sql = f"INSERT OR {verb} INTO {table.name} ({table.names}) VALUES {', '.join([marks] * len(some))}"
             written += self.run(sql, [column for row in some for column in row])
@@ -220,8 +213,8 @@ class Connection:
     def delete(self, table: Table, keys: Sequence[bytes]) -> int:
         """Delete rows by their first column, and return how many were deleted."""
         deleted = 0
-        for start in range(0, len(keys), _ROWS):
-            some = keys[start : start + _ROWS]
+        for start in range(0, len(keys), _MAX_ROWS_PER_STATEMENT):
+            some = keys[start : start + _MAX_ROWS_PER_STATEMENT]
             marks = ", ".join("?" * len(some))
             deleted += self.run(f"DELETE FROM {table.name} WHERE {table.columns[0]} IN ({marks})", some)
         return deleted
@@ -237,7 +230,7 @@ class Connection:
             for row in rows:
                 if row[0] <= last:
                     why = "its rows are out of order"
-                    raise damage(self.kind.name, table.name, f"table {table.name} is damaged", why)
+                    raise damage_error(self.kind.name, table.name, f"table {table.name} is damaged", why)
                 last = row[0]
             yield rows
 
@@ -248,21 +241,24 @@ class Connection:
             self.begin()
             try:
                 yield
-                self.end()
+                self.commit()
             except BaseException:
-                self.undo()
+                self.rollback()
                 raise
 
     def begin(self) -> None:
-        """Begin a transaction, which ``end`` commits or ``undo`` rolls back. The caller holds the lock."""
+        """Begin a transaction, which ``commit`` commits or ``rollback`` rolls back. The caller holds the lock."""
         self.run("BEGIN IMMEDIATE")
 
-    def end(self) -> None:
+    def commit(self) -> None:
         """Commit the transaction, and return once it is synced to disk."""
         self.run("COMMIT")
 
-    def undo(self) -> None:
-        """Roll back any open transaction. A failed ``end`` may have done so already, and its error takes precedence."""
+    def rollback(self) -> None:
+        """Roll back any open transaction.
+
+        A failed ``commit`` may have done so already, and its error takes precedence.
+        """
         with self.lock:
             if self._sqlite.in_transaction:
                 try:
@@ -270,7 +266,7 @@ class Connection:
                 except sqlite3.Error:
                     pass
 
-    def empty_log(self) -> None:
+    def truncate_wal(self) -> None:
         """Checkpoint the write-ahead log and truncate it. Raises StorageFailed while another process is reading.
 
         SQLite itself only reports "busy" in that case. Ignoring that would leave the remains of an interrupted write in
@@ -286,7 +282,7 @@ class Connection:
 
     # Identity
 
-    def create(self, meta: dict[str, bytes]) -> None:
+    def create_tables(self, meta: dict[str, bytes]) -> None:
         """Create the tables and record their owner, in one transaction."""
         with self.transaction():
             for table in self.kind.tables:
@@ -306,7 +302,7 @@ class Connection:
         for noun, name, expected in (("network", "network_id", network_id), ("node", "node_key", node_key)):
             found = self.meta(name)
             if found is None:
-                raise damage(self.kind.name, META.name, f"{self.kind.name} is damaged", f"it has no {name}")
+                raise damage_error(self.kind.name, META.name, f"{self.kind.name} is damaged", f"it has no {name}")
             if expected is not None and found != expected:
                 raise WrongStore(
                     f"{self.kind.name} belongs to {noun} {found.hex()}",
@@ -319,7 +315,9 @@ class Connection:
         if row is None:
             return None
         if not META.is_intact(row):
-            raise damage(self.kind.name, META.name, f"{META.row_name(row)} is damaged", "its checksum does not match")
+            raise damage_error(
+                self.kind.name, META.name, f"{META.row_name(row)} is damaged", "its checksum does not match"
+            )
         value: bytes = row[1]
         return value
 
@@ -328,17 +326,17 @@ class Connection:
         return self.row("SELECT 1 FROM meta WHERE name = ?", (name,)) is not None
 
     def set_meta(self, name: str, value: bytes) -> None:
-        self.run(META.replace, META.seal(name, value))
+        self.run(META.replace, META.add_checksum(name, value))
 
     def check_pages(self, table: Table | None = None) -> None:
         """Raise DamagedStore if SQLite finds the file's structure broken, or that of one table with its indexes."""
         check = "quick_check(3)" if table is None else f"integrity_check({table.name})"
         findings = [str(row[0]) for row in self.rows(f"PRAGMA {check}")[:3]]
         if findings != ["ok"]:
-            raise damage(self.kind.name, "", f"{self.kind.name} is damaged", "; ".join(findings))
+            raise damage_error(self.kind.name, "", f"{self.kind.name} is damaged", "; ".join(findings))
 
 
-def _reading_uri(directory: Path, kind: FileKind) -> str:
+def _read_only_uri(directory: Path, kind: FileKind) -> str:
     """Return a URI that opens a file without any write. Without a log, SQLite would otherwise try to create one."""
     path = directory.resolve() / kind.name
     how = "vfs=unix-none" if path.with_name(f"{kind.name}-wal").exists() else "immutable=1"
@@ -358,9 +356,9 @@ def _is_unfinished(path: Path) -> bool:
     return journal.exists() and not log.exists() and path.stat().st_size <= _PAGE_BYTES
 
 
-def drop_stray_log(directory: Path, kind: FileKind) -> None:
+def remove_orphan_wal(directory: Path, kind: FileKind) -> None:
     """Remove the write-ahead log of a missing database, so that SQLite does not apply it to a new one."""
-    with translated(kind.name):
+    with translate_errors(kind.name):
         if _is_empty(directory / kind.name):
             for suffix in ("-wal", "-shm"):
                 (directory / (kind.name + suffix)).unlink(missing_ok=True)
@@ -371,33 +369,36 @@ def is_present(directory: Path, kind: FileKind) -> bool:
 
     The caller holds the directory's lock. Nothing is written.
     """
-    with translated(kind.name):
+    with translate_errors(kind.name):
         if _is_empty(directory / kind.name) or _is_unfinished(directory / kind.name):
             return False
-    with translated(kind.name), closing(sqlite3.connect(_reading_uri(directory, kind), uri=True)) as probe:
+    with translate_errors(kind.name), closing(sqlite3.connect(_read_only_uri(directory, kind), uri=True)) as probe:
         probe.execute("PRAGMA locking_mode = EXCLUSIVE")
         [tables] = probe.execute("SELECT count(*) FROM sqlite_master").fetchone()
         [application_id] = probe.execute("PRAGMA application_id").fetchone()
     return bool(tables or application_id)
 
 
-def check_log(directory: Path, kind: FileKind) -> str | None:
+def check_wal(directory: Path, kind: FileKind) -> str | None:
     """Inspect a write-ahead log before SQLite opens it.
 
     Raises DamagedStore if synced writes are unreadable. Return a note if the last write was interrupted, else None.
     """
     name = kind.name + "-wal"
-    with translated(name):
+    with translate_errors(name):
         path = directory / kind.name
         if _is_empty(path):
             return None  # without its file a log means nothing
         tail = inspect_wal(directory / name)
     if tail.is_damaged:
         why = "its header" if tail.header_is_damaged else f"what follows frame {tail.committed_frames}"
-        raise damage(kind.name, "", f"{name} is damaged", f"{why} is corrupt")
+        raise damage_error(kind.name, "", f"{name} is damaged", f"{why} is corrupt")
     if tail.is_interrupted:
         return (
             f"The last write to {kind.name} was interrupted and is rolled back "
             f"({tail.lost_frames} pages after page {tail.committed_frames} of its log)"
         )
     return None
+
+
+add_released_names(__name__)

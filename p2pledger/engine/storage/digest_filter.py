@@ -13,7 +13,7 @@ from typing import Final
 
 from p2pledger.engine.storage.database import Connection
 
-_BYTES: Final = 1 << 22
+_FILTER_BYTES: Final = 1 << 22
 _PAGE_ROWS: Final = 512
 _PAGES_AT_START: Final = 32
 
@@ -23,27 +23,27 @@ class DigestFilter:
 
     def __init__(self, chain: Connection) -> None:
         self._chain = chain
-        self._bits = bytearray(_BYTES)
-        self._unread = ["batches", "pruned_batches"]
+        self._bits = bytearray(_FILTER_BYTES)
+        self._unread_tables = ["batches", "pruned_batches"]
         """The tables still to load, in this order because pruning moves digests from the first to the second."""
-        self._last = b""
+        self._last_digest = b""
         for _ in range(_PAGES_AT_START):
             self.load_page()
 
     def load_page(self) -> None:
         """Load the next page of stored or pruned batch digests into the filter, if any are left."""
-        if not self._unread:
+        if not self._unread_tables:
             return
-        table, rows = self._unread[0], []
+        table, rows = self._unread_tables[0], []
         if self._chain.row("SELECT 1 FROM sqlite_master WHERE name = ?", (table,)):
             sql = f"SELECT digest FROM {table} WHERE digest > ? ORDER BY digest LIMIT {_PAGE_ROWS}"
-            rows = self._chain.rows(sql, (self._last,))
+            rows = self._chain.rows(sql, (self._last_digest,))
         for [digest] in rows:
             self.add(digest)
         if rows:
-            self._last = rows[-1][0]
+            self._last_digest = rows[-1][0]
         else:
-            self._unread, self._last = self._unread[1:], b""
+            self._unread_tables, self._last_digest = self._unread_tables[1:], b""
 
     def add(self, digest: bytes) -> None:
         number = int.from_bytes(digest[:4], "big") >> 7
@@ -51,4 +51,4 @@ class DigestFilter:
 
     def may_contain(self, digest: bytes) -> bool:
         number = int.from_bytes(digest[:4], "big") >> 7
-        return bool(self._unread or self._bits[number >> 3] >> (number & 7) & 1)
+        return bool(self._unread_tables or self._bits[number >> 3] >> (number & 7) & 1)

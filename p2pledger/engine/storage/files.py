@@ -29,7 +29,7 @@ def read_bounded(path: Path, max_bytes: int = MAX_DOCUMENT_BYTES) -> bytes:
     """Return the bytes of a file that is to be parsed. OSError, also for one that is too large."""
     with path.open("rb") as file:
         if os.fstat(file.fileno()).st_size > max_bytes:
-            raise _too_large(max_bytes, str(path))
+            raise _too_large_error(max_bytes, str(path))
         return read_stream(file, str(path), max_bytes)
 
 
@@ -46,12 +46,12 @@ def read_stream(file: IO[bytes] | BufferedIOBase, name: str, max_bytes: int = MA
     data = BytesIO()
     while part := file.read(2**20):
         if data.tell() + len(part) > max_bytes:
-            raise _too_large(max_bytes, name)
+            raise _too_large_error(max_bytes, name)
         data.write(part)
     return data.getvalue()
 
 
-def _too_large(max_bytes: int, name: str) -> OSError:
+def _too_large_error(max_bytes: int, name: str) -> OSError:
     return OSError(errno.EFBIG, f"it is larger than {max_bytes / 2**20:,g} MiB", name)
 
 

@@ -12,6 +12,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.tables import (
@@ -22,26 +23,26 @@ from p2pledger.engine.storage.tables import (
     META,
     OPEN_BATCHES,
     OPEN_BLOCKS,
-    PROVED_NAME,
+    PROVED_EPOCH_KEY,
     RECEIPTS,
     VOTES,
     Column,
     Table,
     from_u64,
-    repeated_name,
+    repeated_batch_key,
     to_u64,
-    turn_name,
+    validator_proof_key,
 )
-from p2pledger.engine.storage.verify import block_of, decoded_block
+from p2pledger.engine.storage.verify import decode_block_columns, verify_block_row
 from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
-    TurnRecord,
+    ValidatorProofRecord,
     VoteRecord,
 )
 from p2pledger.primitives.chain.votes import VoteKind
@@ -49,13 +50,13 @@ from p2pledger.primitives.chain.votes import VoteKind
 __all__ = ["GroupWriter"]
 
 _Row = tuple[Column, ...]
-_PROVISIONAL: Final = (int(VoteKind.NOTARISE), int(VoteKind.NULLIFY))
+_PROVISIONAL_KINDS: Final = (int(VoteKind.NOTARISE), int(VoteKind.NULLIFY))
 """Kinds of certificates that are not needed once a later view is final."""
-_PROVED_EVERY: Final = 64
+_PROVED_UPDATE_INTERVAL_EPOCHS: Final = 64
 """The number of epochs between updates of the stored epoch up to which all validator-set proofs are present."""
 
 
-def contradiction(vote: VoteRecord, before: bytes) -> AssertionError:
+def conflicting_vote_error(vote: VoteRecord, before: bytes) -> AssertionError:
     return AssertionError(
         f"vote of kind {vote.kind} in view {vote.view} is for {vote.block.hex()}; "
         f"this node has voted for {before.hex()}"
@@ -64,31 +65,34 @@ def contradiction(vote: VoteRecord, before: bytes) -> AssertionError:
 
 def write_votes(file: Connection, votes: Sequence[VoteRecord]) -> None:
     """Write votes in the caller's transaction. AssertionError if one conflicts with a stored or another new vote."""
-    rows = [VOTES.seal(to_u64(vote.view), int(vote.kind), to_u64(vote.epoch), vote.block, vote.data) for vote in votes]
+    rows = [
+        VOTES.add_checksum(to_u64(vote.view), int(vote.kind), to_u64(vote.epoch), vote.block, vote.data)
+        for vote in votes
+    ]
     if file.insert(VOTES, rows) == len(rows):
         return
     for vote, row in zip(votes, rows, strict=True):
         known = file.row(VOTES.select + "WHERE view = ? AND kind = ? AND epoch = ?", row[:3])
-        before = b"" if known is None else VOTES.open(known)[3]
+        before = b"" if known is None else VOTES.verify_row(known)[3]
         if before != vote.block:
-            raise contradiction(vote, before)
+            raise conflicting_vote_error(vote, before)
 
 
 def without_superseded(records: Sequence[Record]) -> Sequence[Record]:
     """Drop the notarisations and nullifications of views before a block that these records finalise.
 
-    ``Store.load`` would not return them, and the next ``ForgetRecord`` would delete them.
+    ``Store.load`` would not return them, and the next ``DeletionRecord`` would delete them.
     """
     final = {record.block for record in records if type(record) is FinalRecord}
     view = max((record.view for record in records if type(record) is BlockRecord and record.id in final), default=0)
     return [
         record
         for record in records
-        if not (type(record) is CertificateRecord and record.view < view and record.kind in _PROVISIONAL)
+        if not (type(record) is CertificateRecord and record.view < view and record.kind in _PROVISIONAL_KINDS)
     ]
 
 
-def _take_out(keys: Sequence[bytes], new: dict[bytes, None]) -> list[bytes]:
+def _remove_from_new(keys: Sequence[bytes], new: dict[bytes, None]) -> list[bytes]:
     """Remove keys from ``new``, and return the ones that it did not have."""
     others = []
     for key in keys:
@@ -106,11 +110,11 @@ class GroupWriter:
         self._chain = chain
         self.digests: DigestFilter | None = None
         """The filter that gets each batch's digest before the batch can be read."""
-        self.forget_all()
+        self.reset()
 
-    def forget_all(self) -> None:
+    def reset(self) -> None:
         """Clear the caches and the pending rows after an aborted group."""
-        self._newest: tuple[int, bytes] | None = None
+        self._newest_final: tuple[int, bytes] | None = None
         self._open_blocks: dict[bytes, _Row] = {}
         self._open_batches: set[bytes] = set()
         self._clear()
@@ -132,40 +136,40 @@ class GroupWriter:
             match record:
                 case BatchRecord(digest, maker, sequence, data):
                     if digest not in self._open_batches:
-                        self._batches.append(BATCHES.seal(digest, maker, to_u64(sequence), data))
+                        self._batches.append(BATCHES.add_checksum(digest, maker, to_u64(sequence), data))
                         self._open_batches.add(digest)
                         if self.digests is not None:
                             self.digests.add(digest)
                 case BlockRecord(block_id, height, view, parent, data):
                     if block_id not in self._open_blocks:
-                        row = BLOCKS.seal(block_id, to_u64(height), to_u64(view), parent, data)
+                        row = BLOCKS.add_checksum(block_id, to_u64(height), to_u64(view), parent, data)
                         self._blocks.append(row)
                         self._open_blocks[block_id] = row
                 case CertificateRecord(kind, epoch, view, block_id, data):
-                    row = CERTIFICATES.seal(int(kind), to_u64(view), to_u64(epoch), block_id, data)
+                    row = CERTIFICATES.add_checksum(int(kind), to_u64(view), to_u64(epoch), block_id, data)
                     self._certificates.append(row)
                 case FinalRecord(height, block_id):
                     self._finalise(height, block_id)
                 case ReceiptsRecord(height, block_id, codes):
-                    self._receipts.append(RECEIPTS.seal(height, block_id, codes))
-                case TurnRecord(epoch, data):
-                    self._chain.insert(META, [META.seal(turn_name(epoch), data)])
-                    if epoch % _PROVED_EVERY == 0:
-                        self._note_proved()
-                case ForgetRecord(batches, below_view):
+                    self._receipts.append(RECEIPTS.add_checksum(height, block_id, codes))
+                case ValidatorProofRecord(epoch, data):
+                    self._chain.insert(META, [META.add_checksum(validator_proof_key(epoch), data)])
+                    if epoch % _PROVED_UPDATE_INTERVAL_EPOCHS == 0:
+                        self._update_proved_epoch()
+                case DeletionRecord(batches, below_view):
                     self._flush()
-                    self._forget(batches, below_view)
+                    self._delete_stale_rows(batches, below_view)
                 case _:
                     raise AssertionError(f"{type(record).__name__} is not a record of the chain")
         self._flush()
 
-    def _note_proved(self) -> None:
+    def _update_proved_epoch(self) -> None:
         chain = self._chain
-        known = from_u64(chain.meta(PROVED_NAME) or b"") or 1
+        known = from_u64(chain.meta(PROVED_EPOCH_KEY) or b"") or 1
         epoch = known
-        while epoch < known + 8 * _PROVED_EVERY and chain.has_meta(turn_name(epoch + 1)):
+        while epoch < known + 8 * _PROVED_UPDATE_INTERVAL_EPOCHS and chain.has_meta(validator_proof_key(epoch + 1)):
             epoch += 1
-        chain.set_meta(PROVED_NAME, to_u64(epoch))
+        chain.set_meta(PROVED_EPOCH_KEY, to_u64(epoch))
 
     def _flush(self) -> None:
         """Write the collected rows. Existing rows are kept, and are not listed as open again."""
@@ -173,10 +177,10 @@ class GroupWriter:
         new_batches = dict.fromkeys(self._insert_new(BATCHES, self._batches))
         new_blocks = dict.fromkeys(self._insert_new(BLOCKS, self._blocks))
         # A row that is new and already final is never listed as open.
-        closed_batches = _take_out(self._final_batches, new_batches)
-        closed_blocks = _take_out(self._final_blocks, new_blocks)
-        chain.insert(OPEN_BATCHES, [OPEN_BATCHES.seal(key) for key in new_batches])
-        chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.seal(key) for key in new_blocks])
+        closed_batches = _remove_from_new(self._final_batches, new_batches)
+        closed_blocks = _remove_from_new(self._final_blocks, new_blocks)
+        chain.insert(OPEN_BATCHES, [OPEN_BATCHES.add_checksum(key) for key in new_batches])
+        chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.add_checksum(key) for key in new_blocks])
         chain.insert(CERTIFICATES, self._certificates)
         written = chain.insert(FINALS, self._finals)
         assert written == len(self._finals), "a final block was there already"
@@ -184,7 +188,7 @@ class GroupWriter:
         for digest in closed_batches:
             # A batch that was not open has been ordered before. Pruning the earlier block must not delete it.
             if not chain.delete(OPEN_BATCHES, [digest]):
-                chain.set_meta(repeated_name(digest), b"")
+                chain.set_meta(repeated_batch_key(digest), b"")
         chain.insert(RECEIPTS, self._receipts, replace=True)
         self._clear()
 
@@ -199,24 +203,24 @@ class GroupWriter:
 
     def _finalise(self, height: int, block_id: bytes) -> None:
         chain = self._chain
-        newest = self._newest
+        newest = self._newest_final
         if newest is None and (row := chain.row(FINALS.select + "ORDER BY height DESC LIMIT 1")):
-            newest = FINALS.open(row)[:2]
+            newest = FINALS.verify_row(row)[:2]
         if newest is not None:
             newest_height, newest_id = newest
             if height <= newest_height:
                 self._flush()
                 known = chain.row(FINALS.select + "WHERE height = ?", (height,))
-                other = b"" if known is None else FINALS.open(known)[1]
+                other = b"" if known is None else FINALS.verify_row(known)[1]
                 assert other == block_id, f"block {block_id.hex()} is called final at {height}, not {other.hex()}"
                 return
             assert height == newest_height + 1, f"height {height} is called final after height {newest_height}"
         if (row := self._open_blocks.pop(block_id, None)) is not None:
-            block = decoded_block(row[:-1])  # Its checksum was computed here.
+            block = decode_block_columns(row[:-1])  # Its checksum was computed here.
         else:
             row = chain.row(BLOCKS.select + "WHERE id = ?", (block_id,))
             assert row is not None, f"block {block_id.hex()} is marked final, but is not stored"
-            block = block_of(row)
+            block = verify_block_row(row)
         parent = block.header.parent
         assert block.height == height, f"block {block_id.hex()} of height {block.height} is final at {height}"
         if newest is None:
@@ -231,12 +235,12 @@ class GroupWriter:
             )
             assert is_stored, f"batch {digest.hex()} of final block {block_id.hex()} is not stored"
         self._open_batches.difference_update(block.digests)
-        self._finals.append(FINALS.seal(height, block_id, parent))
+        self._finals.append(FINALS.add_checksum(height, block_id, parent))
         self._final_blocks.append(block_id)
         self._final_batches += block.digests
-        self._newest = height, block_id
+        self._newest_final = height, block_id
 
-    def _forget(self, batches: tuple[bytes, ...], below_view: int) -> None:
+    def _delete_stale_rows(self, batches: tuple[bytes, ...], below_view: int) -> None:
         chain, below = self._chain, to_u64(below_view)
         # A batch that a final block orders is not open, and stays.
         dropped = [digest for digest in batches if chain.delete(OPEN_BATCHES, [digest])]
@@ -248,4 +252,7 @@ class GroupWriter:
         chain.delete(BLOCKS, old)
         self._open_blocks = {name: row for name, row in self._open_blocks.items() if row[2] >= below}
         # Finalisations stay, also those whose block has not arrived: it is final, only not known here yet.
-        chain.run("DELETE FROM certificates WHERE kind IN (?, ?) AND view < ?", (*_PROVISIONAL, below))
+        chain.run("DELETE FROM certificates WHERE kind IN (?, ?) AND view < ?", (*_PROVISIONAL_KINDS, below))
+
+
+add_released_names(__name__)

@@ -16,7 +16,7 @@ from p2pledger.engine.storage.files import read_bounded, remove_durably, sync_di
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_text import decode_text
 
 HOLDS_FOLDER: Final = "holds"
 _HOLD_FILE: Final = "hold.json"
@@ -33,7 +33,7 @@ class Hold:
     height: int
     path: Path
 
-    def waiting(self) -> P2PLedgerError:
+    def to_error(self) -> P2PLedgerError:
         """Return the error ``pruning_waits`` that explains this hold."""
         return P2PLedgerError(
             f"pruning is held back by {self.holder}, which has only reached height {self.height}",
@@ -52,7 +52,7 @@ def holds_in(directory: Path) -> list[Hold]:
     holds = []
     for path in sorted((directory / HOLDS_FOLDER).glob(f"*/{_HOLD_FILE}")):
         try:
-            found = parse_json(text_of(read_bounded(path), str(path)))
+            found = parse_json(decode_text(read_bounded(path), str(path)))
             holds.append(Hold(str(found["holder"]), max(0, int(found["height"])), path))
         except FileNotFoundError:
             continue

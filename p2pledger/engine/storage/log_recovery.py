@@ -21,14 +21,21 @@ from pathlib import Path
 from typing import NamedTuple
 
 from p2pledger.engine import system
-from p2pledger.engine.storage.database import CHAIN, LOGGING_FORMAT, Connection, translated
+from p2pledger.engine.storage.database import CHAIN, LOGGING_FORMAT, Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably
 from p2pledger.engine.storage.group_commit import GroupWriter, without_superseded, write_votes
-from p2pledger.engine.storage.pruning import mark_complete
-from p2pledger.engine.storage.record_log import PAGE_BYTES, Cursor, Entry, log_damage, reading_log, untransferred
+from p2pledger.engine.storage.pruning import clear_logging_format
+from p2pledger.engine.storage.record_log import (
+    PAGE_BYTES,
+    Cursor,
+    Entry,
+    damaged_log_error,
+    open_log_reader,
+    untransferred_entries,
+)
 from p2pledger.engine.storage.tables import CHAIN_FILE, LOG_FILE, VOTES_FILE
-from p2pledger.primitives.chain.records import FinalRecord, ForgetRecord, ReceiptsRecord, VoteRecord
+from p2pledger.primitives.chain.records import DeletionRecord, FinalRecord, ReceiptsRecord, VoteRecord
 
 
 class LogTail(NamedTuple):
@@ -41,18 +48,18 @@ class LogTail(NamedTuple):
 
 def inspect_log(directory: Path, votes: Connection) -> LogTail:
     """Compare the log with ``votes.db``, and change nothing. DamagedStore, UnknownFormat or StorageFailed."""
-    cursor, is_needed = Cursor.stored_in(votes), votes.format_version() == LOGGING_FORMAT
-    with reading_log(directory) as log:
+    cursor, is_needed = Cursor.load_from(votes), votes.format_version() == LOGGING_FORMAT
+    with open_log_reader(directory) as log:
         if log is None:
             return LogTail(is_lost=True, note=f"{LOG_FILE} is missing after a crash") if is_needed else LogTail()
         if is_needed and not log.log_id:
-            raise log_damage("its header or its size is corrupt")
+            raise damaged_log_error("its header or its size is corrupt")
         highest, is_named = log.highest_sequence(), log.log_id == cursor.log_id
         entries = list(log.entries_after(cursor)) if is_needed else []
     last = cursor.sequence + len(entries)
     if is_needed and is_named:
         if highest > last + 1:
-            raise log_damage(f"entry {last + 1} cannot be read, and entry {highest} was written after it")
+            raise damaged_log_error(f"entry {last + 1} cannot be read, and entry {highest} was written after it")
         if highest > last:
             return LogTail(entries, note=f"The last write to {LOG_FILE} was interrupted and is rolled back")
         if highest == last or cursor.offset == PAGE_BYTES:
@@ -73,10 +80,10 @@ def recover_log(directory: Path, chain: Connection, votes: Connection) -> list[s
     tail = inspect_log(directory, votes)
     notes = [tail.note]
     if tail.entries:  # A kill may have left the last entry unsynced. Its certificates must not outlive its votes.
-        with translated(LOG_FILE), (directory / LOG_FILE).open("rb") as file:
+        with translate_errors(LOG_FILE), (directory / LOG_FILE).open("rb") as file:
             system.sync_file(file.fileno())
-    if Cursor.stored_in(chain).sequence >= Cursor.stored_in(votes).sequence:
-        notes.append(replay_chain(chain, untransferred(directory, chain)))
+    if Cursor.load_from(chain).sequence >= Cursor.load_from(votes).sequence:
+        notes.append(replay_chain(chain, untransferred_entries(directory, chain)))
     if votes.format_version() == LOGGING_FORMAT:
         with votes.transaction():
             if tail.entries:
@@ -85,8 +92,8 @@ def recover_log(directory: Path, chain: Connection, votes: Connection) -> list[s
                 tail.entries[-1].end.store_in(votes)
             if tail.is_lost:
                 votes.set_meta("may_vote", b"\x00")
-            mark_complete(votes)
-    with translated(LOG_FILE):
+            clear_logging_format(votes)
+    with translate_errors(LOG_FILE):
         remove_durably(directory / LOG_FILE)
     return [note for note in notes if note]
 
@@ -97,21 +104,21 @@ def replay_chain(chain: Connection, entries: Sequence[Entry]) -> str:
     A record that breaks an invariant stops the node, but is in the log by then. So that the node can start again, it
     keeps the blocks, batches and certificates on which its votes rest, and derives finality from them once more.
     """
-    cursor = Cursor.stored_in(chain)
+    cursor = Cursor.load_from(chain)
     entries = [entry for entry in entries if entry.end.log_id == cursor.log_id and entry.end.sequence > cursor.sequence]
     if not entries or entries[0].end.sequence != cursor.sequence + 1:
         return ""
 
-    def store_all_but(*kinds: type) -> None:
+    def store_records_except(*kinds: type) -> None:
         records = [record for entry in entries for record in entry.records() if not isinstance(record, kinds)]
         with chain.transaction():
             GroupWriter(chain).write(without_superseded(records))
             entries[-1].end.store_in(chain)
 
     try:
-        store_all_but(VoteRecord)
+        store_records_except(VoteRecord)
     except AssertionError as error:
-        store_all_but(VoteRecord, FinalRecord, ReceiptsRecord, ForgetRecord)
+        store_records_except(VoteRecord, FinalRecord, ReceiptsRecord, DeletionRecord)
         return f"The blocks in {LOG_FILE} are stored, but not as final: {error}"
     return ""
 
@@ -121,10 +128,10 @@ def logged_entries(directory: Path) -> list[Entry]:
     if not ((directory / LOG_FILE).exists() and (directory / CHAIN_FILE).exists()):
         return []
     with closing(Connection(directory, CHAIN, read_only=True)) as chain:
-        return untransferred(directory, chain)
+        return untransferred_entries(directory, chain)
 
 
-def complete_chain(directory: Path, entries: Sequence[Entry]) -> None:
+def apply_log_entries(directory: Path, entries: Sequence[Entry]) -> None:
     """Store entries in a ``chain.db`` that nobody has open."""
     if entries:
         with closing(Connection(directory, CHAIN)) as chain:

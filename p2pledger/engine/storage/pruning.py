@@ -15,24 +15,33 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.database import FORMAT_VERSION, PRUNED_FORMAT, Connection
-from p2pledger.engine.storage.tables import BATCHES, BLOCKS, CHAIN_FILE, damage, from_u64, repeated_name, to_u64
-from p2pledger.engine.storage.verify import block_of
+from p2pledger.engine.storage.tables import (
+    BATCHES,
+    BLOCKS,
+    CHAIN_FILE,
+    damage_error,
+    from_u64,
+    repeated_batch_key,
+    to_u64,
+)
+from p2pledger.engine.storage.verify import verify_block_row
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import SEAL_KIND
 from p2pledger.primitives.chain.votes import VoteKind
 
-__all__ = ["allow_shrinking", "delete_batch", "delete_blocks", "delete_votes", "number_in", "set_anchor"]
+__all__ = ["allow_shrinking", "delete_batch", "delete_blocks", "delete_votes", "set_anchor"]
 
 _SLICE_BLOCKS: Final = 64
 _SLICE_BYTES: Final = 2 * 1_048_576
 """The size at which a slice of deletions ends. Votes wait for the disk while it runs."""
 _SLICE_PAGES: Final = 2_048
-_INCREMENTAL: Final = 2
-_AT_HEIGHT: Final = "WHERE id = (SELECT block FROM finals WHERE height = ?)"
+_INCREMENTAL_VACUUM: Final = 2
+_AT_HEIGHT_SQL: Final = "WHERE id = (SELECT block FROM finals WHERE height = ?)"
 
 
-def number_in(file: Connection, name: str) -> int:
+def read_meta_number(file: Connection, name: str) -> int:
     """Return the number in the first 8 bytes of an entry of the table ``meta``; 0 if the entry is absent."""
     return from_u64((file.meta(name) or b"")[:8])
 
@@ -58,21 +67,21 @@ def delete_slice(chain: Connection, below_height: int, anchor_height: int) -> tu
     chain.rows("PRAGMA secure_delete = OFF")  # Some builds overwrite each freed page, which doubles the writes.
     with chain.transaction():
         set_anchor(chain, anchor_height)
-        height = number_in(chain, "base")
+        height = read_meta_number(chain, "base")
         end, size_bytes, has_damage = min(below_height, height + _SLICE_BLOCKS), 0, False
         while (block := _final_block(chain, height)) is None or (height < end and size_bytes < _SLICE_BYTES):
             if height >= below_height:
-                raise damage(
+                raise damage_error(
                     CHAIN_FILE,
                     BLOCKS.name,
                     f"block {height} is damaged",
                     "pruning needs it as the oldest block to keep",
                 )
             for digest in () if block is None else block.digests:
-                if not chain.has_meta(repeated_name(digest)):
+                if not chain.has_meta(repeated_batch_key(digest)):
                     size_bytes += (chain.row("SELECT length(data) FROM batches WHERE digest = ?", (digest,)) or (0,))[0]
                     delete_batch(chain, digest)
-            chain.run(f"DELETE FROM blocks {_AT_HEIGHT}", (height,))
+            chain.run(f"DELETE FROM blocks {_AT_HEIGHT_SQL}", (height,))
             height, has_damage = height + 1, has_damage or block is None
         header = block.header
         if has_damage:  # Only a scan finds a block whose entry among the final ones is lost.
@@ -97,13 +106,13 @@ def delete_batch(chain: Connection, digest: bytes) -> None:
 
 def _final_block(chain: Connection, height: int) -> Block | None:
     """Return the final block at a height; None if it is damaged or missing."""
-    row = chain.row(BLOCKS.select + _AT_HEIGHT, (height,))
-    return block_of(row) if row is not None and BLOCKS.is_intact(row) else None
+    row = chain.row(BLOCKS.select + _AT_HEIGHT_SQL, (height,))
+    return verify_block_row(row) if row is not None and BLOCKS.is_intact(row) else None
 
 
 def delete_votes(votes: Connection, below_view: int) -> None:
     """Delete old votes. A producer's newest promise is always kept, since it implies all earlier ones."""
-    below = to_u64(max(below_view, number_in(votes, "floor")))
+    below = to_u64(max(below_view, read_meta_number(votes, "floor")))
     with votes.transaction():
         promise = votes.row("SELECT max(view) FROM votes WHERE kind = ? AND view < ?", (SEAL_KIND, below))
         if votes.run("DELETE FROM votes WHERE view < ?", (promise[0] if promise and promise[0] else below,)):
@@ -112,13 +121,13 @@ def delete_votes(votes: Connection, below_view: int) -> None:
             _shrink(votes)
 
 
-def mark_complete(votes: Connection) -> None:
+def clear_logging_format(votes: Connection) -> None:
     """Give ``votes.db`` the format of a file that needs no record log. Inside the caller's transaction."""
     votes.run(f"PRAGMA user_version = {FORMAT_VERSION if votes.meta('floor') is None else PRUNED_FORMAT}")
 
 
 def _can_shrink(file: Connection) -> bool:
-    return file.row("PRAGMA auto_vacuum") == (_INCREMENTAL,)
+    return file.row("PRAGMA auto_vacuum") == (_INCREMENTAL_VACUUM,)
 
 
 def _shrink(file: Connection) -> None:
@@ -133,6 +142,9 @@ def _shrink(file: Connection) -> None:
 def allow_shrinking(file: Connection) -> None:
     """Rewrite a file once, in one transaction, so that it can give pages back. Nobody else may use it meanwhile."""
     if not _can_shrink(file):
-        file.run(f"PRAGMA auto_vacuum = {_INCREMENTAL}")
+        file.run(f"PRAGMA auto_vacuum = {_INCREMENTAL_VACUUM}")
         file.run("VACUUM")
-    file.empty_log()
+    file.truncate_wal()
+
+
+add_released_names(__name__)

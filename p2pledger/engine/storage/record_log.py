@@ -32,7 +32,7 @@ from typing import Any, Final, NamedTuple
 from zlib import crc32
 
 from p2pledger.engine import system
-from p2pledger.engine.storage.database import Connection, translated
+from p2pledger.engine.storage.database import Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore, UnknownFormat
 from p2pledger.engine.storage.files import sync_directory
 from p2pledger.engine.storage.tables import LOG_FILE, VOTES_HINT
@@ -40,14 +40,14 @@ from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
-    TurnRecord,
+    ValidatorProofRecord,
     VoteRecord,
 )
-from p2pledger.primitives.codec import decode_own, encode_own
+from p2pledger.primitives.codec import decode_trusted, encode_trusted
 
 PAGE_BYTES: Final = 4_096
 LOG_BYTES: int = 4 * 1_048_576
@@ -66,18 +66,20 @@ _ENTRY_HEADER_BYTES: Final = _ENTRY_HEADER.size + _CRC_BYTES
 _CURSOR: Final = struct.Struct(">16sQQ")
 _ZEROS: Final = bytes(PAGE_BYTES)
 
-_KINDS: Final[tuple[type[Record], ...]] = (
+_RECORD_TYPES: Final[tuple[type[Record], ...]] = (
     VoteRecord,
     BatchRecord,
     BlockRecord,
     CertificateRecord,
     FinalRecord,
     ReceiptsRecord,
-    TurnRecord,
-    ForgetRecord,
+    ValidatorProofRecord,
+    DeletionRecord,
 )
 """The record types. A record is stored as its type's index here, followed by its fields."""
-_LAYOUTS: Final = {kind: (tag, attrgetter(*(field.name for field in fields(kind)))) for tag, kind in enumerate(_KINDS)}
+_LAYOUTS: Final = {
+    kind: (tag, attrgetter(*(field.name for field in fields(kind)))) for tag, kind in enumerate(_RECORD_TYPES)
+}
 
 
 class Cursor(NamedTuple):
@@ -91,7 +93,7 @@ class Cursor(NamedTuple):
     offset: int = PAGE_BYTES
 
     @classmethod
-    def stored_in(cls, file: Connection) -> Cursor:
+    def load_from(cls, file: Connection) -> Cursor:
         """Return the position up to which a database has stored the log."""
         data = file.meta("log")
         return cls() if data is None else cls(*_CURSOR.unpack(data))
@@ -109,8 +111,8 @@ class Entry(NamedTuple):
     data: bytes
 
     def records(self) -> list[Record]:
-        rows: Any = decode_own(self.data, what=LOG_FILE)
-        return [_KINDS[tag](*values) for tag, values in rows]
+        rows: Any = decode_trusted(self.data, what=LOG_FILE)
+        return [_RECORD_TYPES[tag](*values) for tag, values in rows]
 
 
 def encode_records(records: Sequence[Record]) -> bytes:
@@ -118,20 +120,20 @@ def encode_records(records: Sequence[Record]) -> bytes:
     for record in records:
         tag, values = _LAYOUTS[type(record)]
         rows.append((tag, values(record)))
-    return encode_own(tuple(rows))
+    return encode_trusted(tuple(rows))
 
 
-def log_damage(why: str) -> DamagedStore:
+def damaged_log_error(why: str) -> DamagedStore:
     return DamagedStore(f"{LOG_FILE} is damaged", where=LOG_FILE, why=why, hint=VOTES_HINT)
 
 
-def _sealed(header: bytes) -> bytes:
+def _append_crc(header: bytes) -> bytes:
     return header + crc32(header).to_bytes(_CRC_BYTES, "big")
 
 
-def _unsealed(layout: struct.Struct, data: bytes) -> tuple[Any, ...] | None:
+def _unpack_if_intact(layout: struct.Struct, data: bytes) -> tuple[Any, ...] | None:
     header = data[: layout.size]
-    is_intact = len(header) == layout.size and data.startswith(_sealed(header))
+    is_intact = len(header) == layout.size and data.startswith(_append_crc(header))
     return layout.unpack(header) if is_intact else None
 
 
@@ -148,7 +150,7 @@ class LogWriter:
         path = directory / LOG_FILE
         self._file = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_CLOEXEC, 0o644)
         try:
-            header = _sealed(_FILE_HEADER.pack(_MAGIC, _FORMAT, self.end.log_id, self.size_bytes))
+            header = _append_crc(_FILE_HEADER.pack(_MAGIC, _FORMAT, self.end.log_id, self.size_bytes))
             self._write(header.ljust(PAGE_BYTES, b"\0"), 0)
             # Page by page: after one long write the kernel caches large folios, which makes each sync slower.
             for offset in range(PAGE_BYTES, self.size_bytes, PAGE_BYTES):
@@ -185,7 +187,7 @@ class LogWriter:
         size_bytes = _entry_bytes(len(data))
         if offset + size_bytes > self.size_bytes:
             offset = PAGE_BYTES
-        header = _sealed(_ENTRY_HEADER.pack(log_id, sequence + 1, final_height, len(data), crc32(data)))
+        header = _append_crc(_ENTRY_HEADER.pack(log_id, sequence + 1, final_height, len(data), crc32(data)))
         self._write(b"".join((header, data, _ZEROS[: size_bytes - _ENTRY_HEADER_BYTES - len(data)])), offset)
         system.sync_data(self._file)
         self.end = Cursor(log_id, sequence + 1, offset + size_bytes)
@@ -198,7 +200,7 @@ class LogReader:
     def __init__(self, file: int) -> None:
         self._file = file
         self.size_bytes = os.fstat(file).st_size
-        magic, version, log_id, size_bytes = _unsealed(_FILE_HEADER, os.pread(file, 64, 0)) or (b"", 0, b"", 0)
+        magic, version, log_id, size_bytes = _unpack_if_intact(_FILE_HEADER, os.pread(file, 64, 0)) or (b"", 0, b"", 0)
         if magic == _MAGIC and version != _FORMAT:
             raise UnknownFormat(
                 f"{LOG_FILE} has format version {version}; this release supports {_FORMAT}",
@@ -207,7 +209,7 @@ class LogReader:
         self.log_id: bytes = log_id if (magic, size_bytes) == (_MAGIC, self.size_bytes) else b""
 
     def _header_at(self, offset: int) -> tuple[Any, ...] | None:
-        header = _unsealed(_ENTRY_HEADER, os.pread(self._file, _ENTRY_HEADER_BYTES, offset))
+        header = _unpack_if_intact(_ENTRY_HEADER, os.pread(self._file, _ENTRY_HEADER_BYTES, offset))
         return header[1:] if header is not None and header[0] == self.log_id else None
 
     def entries_after(self, cursor: Cursor) -> Iterator[Entry]:
@@ -233,9 +235,9 @@ class LogReader:
 
 
 @contextmanager
-def reading_log(directory: Path) -> Iterator[LogReader | None]:
+def open_log_reader(directory: Path) -> Iterator[LogReader | None]:
     """Open a directory's record log; None if it is missing or empty. Raises StorageFailed or UnknownFormat."""
-    with translated(LOG_FILE):
+    with translate_errors(LOG_FILE):
         try:
             file = os.open(directory / LOG_FILE, os.O_RDONLY | os.O_CLOEXEC)
         except FileNotFoundError:
@@ -250,7 +252,7 @@ def reading_log(directory: Path) -> Iterator[LogReader | None]:
             os.close(file)
 
 
-def untransferred(directory: Path, chain: Connection) -> list[Entry]:
+def untransferred_entries(directory: Path, chain: Connection) -> list[Entry]:
     """Return the record log's entries that ``chain.db`` lacks. The node may be running."""
-    with reading_log(directory) as log:
-        return [] if log is None else list(log.entries_after(Cursor.stored_in(chain)))
+    with open_log_reader(directory) as log:
+        return [] if log is None else list(log.entries_after(Cursor.load_from(chain)))

@@ -19,8 +19,8 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.storage import pruning
-from p2pledger.engine.storage.damaged_rows import REBUILD_FILE, want_rebuild
-from p2pledger.engine.storage.database import CHAIN, Connection, translated
+from p2pledger.engine.storage.damaged_rows import REBUILD_FILE, request_rebuild
+from p2pledger.engine.storage.database import CHAIN, Connection, translate_errors
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import remove_durably, set_aside, sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
@@ -33,23 +33,23 @@ from p2pledger.engine.storage.tables import (
     META,
     OPEN_BATCHES,
     OPEN_BLOCKS,
-    PROVED_NAME,
+    PROVED_EPOCH_KEY,
     VOTES_FILE,
     Column,
     Table,
     to_u64,
 )
-from p2pledger.engine.storage.verify import block_of
+from p2pledger.engine.storage.verify import verify_block_row
 
-_UNFINISHED: Final = "rebuilding"
-_FINISHED: Final = "rebuilt"
+_REBUILDING_FOLDER: Final = "rebuilding"
+_REBUILT_FOLDER: Final = "rebuilt"
 _WAL: Final = f"{CHAIN_FILE}-wal"
 _KEPT_WAL: Final = f"{_WAL}-kept"
 """The name under which the write-ahead log is preserved.
 
 SQLite deletes one that it finds empty, even when only reading.
 """
-_COUNT_OPEN: Final = "SELECT count(*) FROM open_batches"
+_COUNT_OPEN_BATCHES_SQL: Final = "SELECT count(*) FROM open_batches"
 _WINDOW_ROWS: Final = 64
 _WINDOWS_PER_COMMIT: Final = 4
 _MAX_FAILURES: Final = 64 * 32
@@ -68,37 +68,41 @@ def open_salvaging(
     """
     notes: list[str] = []
     salvaged: set[str] = set()
-    if (directory / _FINISHED).exists():
-        with _held(directory, name):
-            _exchange(directory)
-    if (directory / _UNFINISHED).exists():  # The copy of a killed rebuild takes the room that the next one needs.
-        with _held(directory, name):
-            shutil.rmtree(directory / _UNFINISHED, ignore_errors=True)
+    if (directory / _REBUILT_FOLDER).exists():
+        with _lock_directory(directory, name):
+            _install_rebuilt_file(directory)
+    # The copy of a killed rebuild takes the room that the next one needs.
+    if (directory / _REBUILDING_FOLDER).exists():
+        with _lock_directory(directory, name):
+            shutil.rmtree(directory / _REBUILDING_FOLDER, ignore_errors=True)
     while True:
         try:
             store = Store.open(
                 directory, network_id=network_id, node_key=node_key, name=name, fresh=fresh, repairs=True
             )
         except DamagedStore as error:
-            file = VOTES_FILE if is_in_votes(error) else CHAIN_FILE
+            file = VOTES_FILE if is_vote_log_damage(error) else CHAIN_FILE
             if file in salvaged:
                 raise
             salvaged.add(file)
             if file == VOTES_FILE:
                 fresh = False
-                notes.append(give_up_votes(directory, name, error))
+                notes.append(set_aside_vote_log(directory, name, error))
                 continue
             found = ": ".join(filter(None, (error.what, error.why)))
-            with _held(directory, name):
-                want_rebuild(directory, found)
+            with _lock_directory(directory, name):
+                request_rebuild(directory, found)
                 if (directory / _WAL).exists() and not (directory / _KEPT_WAL).exists():
                     write_durably(directory / _KEPT_WAL, (directory / _WAL).read_bytes())
                 if not _copy_readable(directory, {"network_id": network_id, "node_key": node_key}) and not has_peers:
-                    shutil.rmtree(directory / _UNFINISHED)
+                    shutil.rmtree(directory / _REBUILDING_FOLDER)
                     raise
-                (directory / _UNFINISHED).rename(directory / _FINISHED)
+                (directory / _REBUILDING_FOLDER).rename(directory / _REBUILT_FOLDER)
                 sync_directory(directory)
-                notes.append(f"{found}. It is rebuilt from its readable rows, and kept in {_exchange(directory).name}")
+                notes.append(
+                    f"{found}. It is rebuilt from its readable rows, "
+                    f"and kept in {_install_rebuilt_file(directory).name}"
+                )
         else:
             store.notes = (*notes, *store.notes)
             store.is_rebuilt = CHAIN_FILE in salvaged
@@ -106,32 +110,32 @@ def open_salvaging(
 
 
 @contextmanager
-def _held(directory: Path, name: str) -> Iterator[None]:
+def _lock_directory(directory: Path, name: str) -> Iterator[None]:
     lock = DirectoryLock(directory, name)
     try:
-        with translated(str(directory)):
+        with translate_errors(str(directory)):
             yield
     finally:
         lock.release()
 
 
-def is_in_votes(error: BaseException) -> bool:
+def is_vote_log_damage(error: BaseException) -> bool:
     """Return whether an error is about damage to ``votes.db`` or the record log."""
     return isinstance(error, DamagedStore) and error.where.startswith(VOTES_FILE)
 
 
-def give_up_votes(directory: Path, name: str, error: DamagedStore) -> str:
+def set_aside_vote_log(directory: Path, name: str, error: DamagedStore) -> str:
     """Set a damaged vote log aside, and return a sentence. ``votes.db`` moves first: the key cannot vote without it."""
-    with _held(directory, name):
+    with _lock_directory(directory, name):
         kept = set_aside(directory, [VOTES_FILE, f"{VOTES_FILE}-wal", f"{VOTES_FILE}-shm"])
         with suppress(FileNotFoundError):  # The log stays too, since chain.db may lack its blocks.
             shutil.copyfile(directory / LOG_FILE, kept / LOG_FILE)
     return f"{': '.join(filter(None, (error.what, error.why)))}. The vote log is kept in {kept.name}"
 
 
-def _exchange(directory: Path) -> Path:
+def _install_rebuilt_file(directory: Path) -> Path:
     """Put the finished file in place, and return the folder of the old one. Every step can be repeated."""
-    finished, kept = directory / _FINISHED, directory
+    finished, kept = directory / _REBUILT_FOLDER, directory
     if (finished / CHAIN_FILE).exists():
         kept = set_aside(directory, [CHAIN_FILE, _WAL, f"{CHAIN_FILE}-shm", _KEPT_WAL])
         with suppress(FileNotFoundError):
@@ -149,12 +153,12 @@ def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
 
     Raises WrongStore if the old one is another node's.
     """
-    folder = directory / _UNFINISHED
+    folder = directory / _REBUILDING_FOLDER
     shutil.rmtree(folder, ignore_errors=True)
     folder.mkdir()
     try:
         with closing(Connection(folder, CHAIN, create=True)) as new:
-            new.create(owner)
+            new.create_tables(owner)
             knows_open_batches = False
             with suppress(DamagedStore), closing(Connection(directory, CHAIN, alone=True)) as old:
                 for table in CHAIN.tables:
@@ -163,12 +167,12 @@ def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
                         new.check_owner(owner["network_id"], owner["node_key"])
                 _copy_pruned_digests(old, new)
                 old.check_pages(OPEN_BATCHES)
-                knows_open_batches = old.rows(_COUNT_OPEN) == new.rows(_COUNT_OPEN)
+                knows_open_batches = old.rows(_COUNT_OPEN_BATCHES_SQL) == new.rows(_COUNT_OPEN_BATCHES_SQL)
             with new.transaction():
                 has_finals = _make_consistent(new)
                 if not knows_open_batches:
-                    _drop_stray_batches(new)
-            new.empty_log()
+                    _drop_orphan_batches(new)
+            new.truncate_wal()
     except BaseException:
         shutil.rmtree(folder, ignore_errors=True)  # The disk may be full.
         raise
@@ -177,13 +181,13 @@ def _copy_readable(directory: Path, owner: dict[str, bytes]) -> bool:
 
 
 def _copy_table(old: Connection, new: Connection, table: Table) -> None:
-    windows = _readable_windows(old, table)
+    windows = _readable_row_ranges(old, table)
     while some := list(islice(windows, _WINDOWS_PER_COMMIT)):
         with new.transaction():
             new.insert(table, [row for rows in some for row in rows if table.is_intact(row)], replace=True)
 
 
-def _readable_windows(old: Connection, table: Table) -> Iterator[list[tuple[Column, ...]]]:
+def _readable_row_ranges(old: Connection, table: Table) -> Iterator[list[tuple[Column, ...]]]:
     """Yield the rows of a table by ranges of rowids. A search by rowid passes a damaged page that would end a scan."""
     try:
         old.rows(table.select + "LIMIT 0")
@@ -212,7 +216,7 @@ def _copy_pruned_digests(old: Connection, new: Connection) -> None:
     if not old.row("SELECT 1 FROM sqlite_master WHERE name = 'pruned_batches'"):
         return
     with new.transaction():
-        pruning.set_anchor(new, pruning.number_in(new, "anchor"))
+        pruning.set_anchor(new, pruning.read_meta_number(new, "anchor"))
         for prefix in range(1 << 12):
             low, high = ((prefix << 4).to_bytes(2, "big"), (prefix << 4 | 15).to_bytes(2, "big") + b"\xff" * 30)
             with suppress(DamagedStore):
@@ -222,7 +226,7 @@ def _copy_pruned_digests(old: Connection, new: Connection) -> None:
 
 def _make_consistent(chain: Connection) -> bool:
     """Recompute the entries that depended on lost rows. Return whether there is a final block."""
-    chain.run("DELETE FROM meta WHERE name = ?", (PROVED_NAME,))
+    chain.run("DELETE FROM meta WHERE name = ?", (PROVED_EPOCH_KEY,))
     lowest = chain.row(FINALS.select + "ORDER BY height LIMIT 1")
     if lowest is None:  # Like a new file. Its blocks would count as not final.
         for table in CHAIN.tables[1:]:
@@ -232,9 +236,9 @@ def _make_consistent(chain: Connection) -> bool:
         return False
     if chain.meta("base") is None:
         chain.set_meta("base", to_u64(lowest[0]) + lowest[2])
-    first = pruning.number_in(chain, "base")
-    if first > 1 or pruning.number_in(chain, "anchor"):
-        pruning.set_anchor(chain, pruning.number_in(chain, "anchor") or first)
+    first = pruning.read_meta_number(chain, "base")
+    if first > 1 or pruning.read_meta_number(chain, "anchor"):
+        pruning.set_anchor(chain, pruning.read_meta_number(chain, "anchor") or first)
     if first > 1:
         # Digests of pruned batches may be lost. Like a node that joined here, it must not propose such a batch again.
         chain.set_meta("joined", to_u64(first))
@@ -244,24 +248,24 @@ def _make_consistent(chain: Connection) -> bool:
     chain.run("DELETE FROM open_batches WHERE digest NOT IN (SELECT digest FROM batches)")
     unlisted = "SELECT id FROM blocks WHERE id NOT IN (SELECT id FROM open_blocks UNION ALL SELECT block FROM finals)"
     for [block_id] in chain.rows(unlisted):
-        block = block_of(chain.rows(BLOCKS.select + "WHERE id = ?", (block_id,))[0])
+        block = verify_block_row(chain.rows(BLOCKS.select + "WHERE id = ?", (block_id,))[0])
         if first <= block.height <= newest and not chain.row("SELECT 1 FROM finals WHERE height = ?", (block.height,)):
             continue  # Its entry among the final blocks is lost, and gets repaired.
-        chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.seal(block_id)])
+        chain.insert(OPEN_BLOCKS, [OPEN_BLOCKS.add_checksum(block_id)])
     for row in chain.rows(BLOCKS.select + "WHERE id IN (SELECT id FROM open_blocks)"):
-        if (block := block_of(row)).height > newest:  # The node may have voted for it.
+        if (block := verify_block_row(row)).height > newest:  # The node may have voted for it.
             held = [one for one in block.digests if chain.row("SELECT 1 FROM batches WHERE digest = ?", (one,))]
-            chain.insert(OPEN_BATCHES, [OPEN_BATCHES.seal(digest) for digest in held])
+            chain.insert(OPEN_BATCHES, [OPEN_BATCHES.add_checksum(digest) for digest in held])
     # A damaged index may have kept a batch open that is final. The node would wait for ever to have it ordered.
     open_batches = {digest for [digest] in chain.rows("SELECT digest FROM open_batches")}
     open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}
     for rows in chain.walk(BLOCKS, _WINDOW_ROWS) if open_batches else ():
-        for block in (block_of(row[1:]) for row in rows if row[1] not in open_blocks):
+        for block in (verify_block_row(row[1:]) for row in rows if row[1] not in open_blocks):
             chain.delete(OPEN_BATCHES, [digest for digest in block.digests if digest in open_batches])
     return True
 
 
-def _drop_stray_batches(chain: Connection) -> None:
+def _drop_orphan_batches(chain: Connection) -> None:
     """Delete the batches that are neither listed as open nor in a final block. They are fetched again if needed.
 
     They would count as ordered, and the node would refuse each block that orders one.
@@ -269,7 +273,9 @@ def _drop_stray_batches(chain: Connection) -> None:
     chain.run("CREATE TEMP TABLE known (digest BLOB PRIMARY KEY) WITHOUT ROWID")
     open_blocks = {block_id for [block_id] in chain.rows("SELECT id FROM open_blocks")}
     for rows in chain.walk(BLOCKS, _WINDOW_ROWS):
-        for digest in (digest for row in rows if row[1] not in open_blocks for digest in block_of(row[1:]).digests):
+        for digest in (
+            digest for row in rows if row[1] not in open_blocks for digest in verify_block_row(row[1:]).digests
+        ):
             chain.run("INSERT OR IGNORE INTO known VALUES (?)", (digest,))
     chain.run("INSERT OR IGNORE INTO known SELECT digest FROM open_batches")
     chain.run("DELETE FROM batches WHERE digest NOT IN (SELECT digest FROM known)")

@@ -36,22 +36,22 @@ _VERSION: Final = 1
 _FORMAT: Final = struct.Struct(">8sI")
 _HEADER: Final = struct.Struct(">8sQ32s32s")
 _CHECKSUM_BYTES: Final = 8
-_CHUNKS_AT: Final = _FORMAT.size + _HEADER.size + 2 * _CHECKSUM_BYTES
+_CHUNKS_OFFSET: Final = _FORMAT.size + _HEADER.size + 2 * _CHECKSUM_BYTES
 _CHUNK: Final = struct.Struct(">I8s")
 _LENGTH: Final = struct.Struct(">I")
 _COUNT: Final = struct.Struct(">Q")
 _SYNC_BYTES: Final = 2 * 1024 * 1024
 """A file is synced in pieces of this size: a vote's sync would wait behind one large write-back."""
 _SUFFIX: Final = ".snapshot"
-_UNFINISHED: Final = ".unfinished"
-_DAMAGED: Final = ".damaged"
+_UNFINISHED_SUFFIX: Final = ".unfinished"
+_DAMAGED_SUFFIX: Final = ".damaged"
 
 
 def _checksum(data: bytes) -> bytes:
     return sha256(data).digest()[:8]
 
 
-def _damaged(path: Path, why: str) -> DamagedStore:
+def _damage_error(path: Path, why: str) -> DamagedStore:
     return DamagedStore(
         f"snapshot {path.name} is damaged",
         where=str(path),
@@ -60,43 +60,46 @@ def _damaged(path: Path, why: str) -> DamagedStore:
     )
 
 
-def _read(file: IO[bytes], size_bytes: int, path: Path) -> bytes:
+def _read_exactly(file: IO[bytes], size_bytes: int, path: Path) -> bytes:
     data = file.read(size_bytes)
     if len(data) < size_bytes:
-        raise _damaged(path, "it ends too early")
+        raise _damage_error(path, "it ends too early")
     return data
 
 
-def _checked(file: IO[bytes], size_bytes: int, path: Path) -> bytes:
-    data = _read(file, size_bytes, path)
-    if _read(file, _CHECKSUM_BYTES, path) != _checksum(data):
-        raise _damaged(path, "the checksum of its header does not match")
+def _read_checksummed(file: IO[bytes], size_bytes: int, path: Path) -> bytes:
+    data = _read_exactly(file, size_bytes, path)
+    if _read_exactly(file, _CHECKSUM_BYTES, path) != _checksum(data):
+        raise _damage_error(path, "the checksum of its header does not match")
     return data
 
 
-def _name(height: int) -> str:
+def _file_stem(height: int) -> str:
     """Return a snapshot's file name without its suffix. Names sort by height."""
     return f"{height:020d}"
 
 
-def _chunks(file: IO[bytes], path: Path, saw: Callable[[bytes], None] = lambda data: None) -> Iterator[bytes]:
-    """Yield the verified chunks after the header, then verify the end marker. ``saw`` gets all bytes that are read."""
+def _read_chunks(file: IO[bytes], path: Path, on_read: Callable[[bytes], None] = lambda data: None) -> Iterator[bytes]:
+    """Yield the verified chunks after the header, then verify the end marker.
+
+    ``on_read`` gets all bytes that are read.
+    """
     count = 0
-    while length := _LENGTH.unpack(prefix := _read(file, _LENGTH.size, path))[0]:
+    while length := _LENGTH.unpack(prefix := _read_exactly(file, _LENGTH.size, path))[0]:
         if length > MAX_CHUNK_BYTES:
-            raise _damaged(path, f"chunk {count} states an invalid length of {length} bytes")
-        expected = _read(file, _CHECKSUM_BYTES, path)
-        data = _read(file, length, path)
+            raise _damage_error(path, f"chunk {count} states an invalid length of {length} bytes")
+        expected = _read_exactly(file, _CHECKSUM_BYTES, path)
+        data = _read_exactly(file, length, path)
         if _checksum(data) != expected:
-            raise _damaged(path, f"the checksum of chunk {count} does not match")
-        saw(prefix + expected)
-        saw(data)
+            raise _damage_error(path, f"the checksum of chunk {count} does not match")
+        on_read(prefix + expected)
+        on_read(data)
         yield data
         count += 1
-    [expected_count] = _COUNT.unpack(_read(file, _COUNT.size, path))
-    saw(prefix + _COUNT.pack(expected_count))
+    [expected_count] = _COUNT.unpack(_read_exactly(file, _COUNT.size, path))
+    on_read(prefix + _COUNT.pack(expected_count))
     if count != expected_count:
-        raise _damaged(path, f"it has {count} chunks instead of {expected_count}")
+        raise _damage_error(path, f"it has {count} chunks instead of {expected_count}")
 
 
 def chunk_at(file: IO[bytes], path: Path, cursor: int, *, most_bytes: int) -> tuple[bytes, int]:
@@ -104,13 +107,13 @@ def chunk_at(file: IO[bytes], path: Path, cursor: int, *, most_bytes: int) -> tu
 
     Raises DamagedStore if no valid chunk is there.
     """
-    file.seek(_CHUNKS_AT + cursor)
-    length, expected = _CHUNK.unpack(_read(file, _CHUNK.size, path))
+    file.seek(_CHUNKS_OFFSET + cursor)
+    length, expected = _CHUNK.unpack(_read_exactly(file, _CHUNK.size, path))
     if length > most_bytes:
-        raise _damaged(path, f"the chunk at {cursor} states an invalid length of {length} bytes")
-    data = _read(file, length, path)
+        raise _damage_error(path, f"the chunk at {cursor} states an invalid length of {length} bytes")
+    data = _read_exactly(file, length, path)
     if data and _checksum(data) != expected:
-        raise _damaged(path, f"the checksum of the chunk at {cursor} does not match")
+        raise _damage_error(path, f"the checksum of the chunk at {cursor} does not match")
     return data, cursor + _CHUNK.size + length
 
 
@@ -128,10 +131,10 @@ class Snapshot:
         """Yield the snapshot's chunks in order. Raises DamagedStore if the file has changed since it was checked."""
         try:
             with self.path.open("rb") as file:
-                file.seek(_CHUNKS_AT)
-                yield from _chunks(file, self.path)
+                file.seek(_CHUNKS_OFFSET)
+                yield from _read_chunks(file, self.path)
         except OSError as error:
-            raise _damaged(self.path, error.strerror or str(error)) from error
+            raise _damage_error(self.path, error.strerror or str(error)) from error
 
 
 class Snapshots:
@@ -142,23 +145,23 @@ class Snapshots:
         assert len(network_id) == 8
         self.directory = directory
         self._network_id = network_id
-        self._keep = keep
+        self._keep_count = keep
         self.anchor_height = 0
         """The height of a snapshot that is never deleted, because the blocks below it are pruned."""
 
     def path_of(self, height: int) -> Path:
-        return self.directory / (_name(height) + _SUFFIX)
+        return self.directory / (_file_stem(height) + _SUFFIX)
 
     def remove_old(self) -> None:
         """Delete all snapshots except the newest ``keep`` and the anchor."""
-        for old in self.paths()[self._keep :]:
+        for old in self.paths()[self._keep_count :]:
             if not self.anchor_height or old != self.path_of(self.anchor_height):
                 old.unlink()
 
     def set_aside(self, height: int) -> None:
         """Keep a damaged snapshot from being read or counted. It is deleted once another one has been written."""
         with suppress(OSError):
-            self.path_of(height).rename(self.path_of(height).with_suffix(_DAMAGED))
+            self.path_of(height).rename(self.path_of(height).with_suffix(_DAMAGED_SUFFIX))
 
     def paths(self) -> list[Path]:
         """Return the snapshot files, newest first, intact or not."""
@@ -170,9 +173,9 @@ class Snapshots:
 
     def remove(self, *, above_height: int = -1) -> None:
         """Delete the snapshots above a height, and all unfinished files."""
-        kept = {_name(height) for height in self.heights() if height <= above_height}
-        for path in (*self.paths(), *self.directory.glob(f"*{_UNFINISHED}")):
-            if path.suffix == _UNFINISHED or path.stem not in kept:
+        kept = {_file_stem(height) for height in self.heights() if height <= above_height}
+        for path in (*self.paths(), *self.directory.glob(f"*{_UNFINISHED_SUFFIX}")):
+            if path.suffix == _UNFINISHED_SUFFIX or path.stem not in kept:
                 path.unlink(missing_ok=True)
 
     def write(self, height: int, block_id: bytes, state_root: bytes, rows: Iterable[bytes]) -> Path:
@@ -181,10 +184,10 @@ class Snapshots:
         Raises SnapshotFailed if the write fails. Older snapshots are then unchanged.
         """
         path = self.path_of(height)
-        unfinished = path.with_suffix(_UNFINISHED)
+        unfinished = path.with_suffix(_UNFINISHED_SUFFIX)
         try:
             self.directory.mkdir(parents=True, exist_ok=True)
-            for leftover in self.directory.glob(f"*{_UNFINISHED}"):
+            for leftover in self.directory.glob(f"*{_UNFINISHED_SUFFIX}"):
                 leftover.unlink()
             try:
                 with unfinished.open("xb") as file:
@@ -198,7 +201,7 @@ class Snapshots:
                     unfinished.unlink(missing_ok=True)
                 raise
             self.remove_old()
-            for damaged in self.directory.glob(f"*{_DAMAGED}"):
+            for damaged in self.directory.glob(f"*{_DAMAGED_SUFFIX}"):
                 damaged.unlink()
         except OSError as error:
             raise SnapshotFailed(
@@ -258,29 +261,29 @@ class Snapshots:
         """Verify a whole snapshot file. Raises DamagedStore, UnknownFormat, or WrongStore for another network's."""
         try:
             with path.open("rb") as file:
-                magic, version = _FORMAT.unpack(_checked(file, _FORMAT.size, path))
+                magic, version = _FORMAT.unpack(_read_checksummed(file, _FORMAT.size, path))
                 if magic != _MAGIC or version != _VERSION:
                     raise UnknownFormat(
                         f"snapshot {path.name} has format version {version}; this release supports {_VERSION}",
                         hint="Use the version of p2pledger that wrote it",
                     )
-                network_id, height, block_id, state_root = _HEADER.unpack(_checked(file, _HEADER.size, path))
-                if path.stem != _name(height):
-                    raise _damaged(path, f"it is the snapshot of height {height}")
+                network_id, height, block_id, state_root = _HEADER.unpack(_read_checksummed(file, _HEADER.size, path))
+                if path.stem != _file_stem(height):
+                    raise _damage_error(path, f"it is the snapshot of height {height}")
                 if network_id != self._network_id:
                     raise WrongStore(
                         f"snapshot {path.name} belongs to network {network_id.hex()}",
                         why=f"this is network {self._network_id.hex()}",
                     )
                 file.seek(0)
-                digest, chunk_count = sha256(_read(file, _CHUNKS_AT, path)), 0
-                for _ in _chunks(file, path, digest.update):
+                digest, chunk_count = sha256(_read_exactly(file, _CHUNKS_OFFSET, path)), 0
+                for _ in _read_chunks(file, path, digest.update):
                     chunk_count += 1
                     pause()
                 if len(last := file.read(33)) != 32:
-                    raise _damaged(path, "it does not end with its checksum")
+                    raise _damage_error(path, "it does not end with its checksum")
                 if last != digest.digest():
-                    raise _damaged(path, "the checksum of the whole file does not match")
+                    raise _damage_error(path, "the checksum of the whole file does not match")
         except OSError as error:
-            raise _damaged(path, error.strerror or str(error)) from error
+            raise _damage_error(path, error.strerror or str(error)) from error
         return Snapshot(path, height, block_id, state_root, chunk_count)

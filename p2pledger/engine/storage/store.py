@@ -37,22 +37,23 @@ from tempfile import TemporaryDirectory
 from types import TracebackType
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage import damaged_rows, pruning
 from p2pledger.engine.storage.database import (
     CHAIN,
     VOTES_LOG,
     Connection,
     FileKind,
-    check_log,
-    drop_stray_log,
+    check_wal,
     is_present,
-    translated,
+    remove_orphan_wal,
+    translate_errors,
 )
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably, sync_directory
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.engine.storage.log_recovery import inspect_log, recover_log
-from p2pledger.engine.storage.record_log import untransferred
+from p2pledger.engine.storage.record_log import untransferred_entries
 from p2pledger.engine.storage.tables import (
     BATCHES,
     BLOCKS,
@@ -63,18 +64,18 @@ from p2pledger.engine.storage.tables import (
     META,
     OPEN_BATCHES,
     OPEN_BLOCKS,
-    PROVED_NAME,
+    PROVED_EPOCH_KEY,
     RECEIPTS,
     VOTES,
     VOTES_FILE,
     Column,
     Table,
-    damage,
+    damage_error,
     from_u64,
     to_u64,
-    turn_name,
+    validator_proof_key,
 )
-from p2pledger.engine.storage.verify import Finding, block_of, findings_of
+from p2pledger.engine.storage.verify import Finding, findings_of, verify_block_row
 from p2pledger.engine.storage.writer import Writer
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import (
@@ -91,20 +92,20 @@ from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 
-__all__ = ["Recovered", "Store", "StoredBlock", "newest_block_of", "verify_directory"]
+__all__ = ["Store", "StoredBlock", "newest_block_of", "verify_directory"]
 
-_NEWEST: Final = 16
+_OPEN_CHECK_BLOCKS: Final = 16
 """The number of newest final blocks whose rows are read when the store is opened."""
-_LINKED: Final = 4_096
+_OPEN_CHECK_LINKS: Final = 4_096
 """The number of newest final blocks whose parent links are checked when the store is opened."""
-_NEWEST_VOTES: Final = 8_192
+_OPEN_CHECK_VOTES: Final = 8_192
 """The number of newest votes that are checked when the store is opened.
 
 A node acts only on the votes since its newest final block, which ``load`` checks.
 """
-_CHECKED_PAGES: Final = 8_192
+_MAX_CHECKED_PAGES: Final = 8_192
 """The size in pages (32 MiB) of the largest file whose structure is checked when the store is opened."""
-_CHUNK: Final = 64
+_BLOCKS_PER_READ: Final = 64
 """The number of final blocks in one read of a long range, so that other readers do not wait long."""
 
 
@@ -122,7 +123,7 @@ class StoredBlock:
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
+class RecoveredRecords:
     """The data that a node needs to resume after a restart.
 
     ``height`` is that of the newest final block, 0 when only the genesis is; ``block`` is then empty and ``view`` 0.
@@ -141,23 +142,23 @@ class Recovered:
     batches: tuple[BatchRecord, ...]
 
 
-def _vote(row: Sequence[Column]) -> VoteRecord:
-    view, kind, epoch, block, data = VOTES.open(row)
+def _vote_from_row(row: Sequence[Column]) -> VoteRecord:
+    view, kind, epoch, block, data = VOTES.verify_row(row)
     return VoteRecord(from_u64(epoch), from_u64(view), kind, block, data)
 
 
-def _certificate(row: Sequence[Column]) -> CertificateRecord:
-    kind, view, epoch, block, data = CERTIFICATES.open(row)
+def _certificate_from_row(row: Sequence[Column]) -> CertificateRecord:
+    kind, view, epoch, block, data = CERTIFICATES.verify_row(row)
     return CertificateRecord(kind, from_u64(epoch), from_u64(view), block, data)
 
 
-def _block(row: Sequence[Column]) -> BlockRecord:
-    block_id, height, view, parent, data = BLOCKS.open(row)
+def _block_from_row(row: Sequence[Column]) -> BlockRecord:
+    block_id, height, view, parent, data = BLOCKS.verify_row(row)
     return BlockRecord(block_id, from_u64(height), from_u64(view), parent, data)
 
 
-def _batch(row: Sequence[Column]) -> BatchRecord:
-    digest, maker, sequence, data = BATCHES.open(row)
+def _batch_from_row(row: Sequence[Column]) -> BatchRecord:
+    digest, maker, sequence, data = BATCHES.verify_row(row)
     return BatchRecord(digest, maker, from_u64(sequence), data)
 
 
@@ -183,26 +184,26 @@ class Store:
         self._reader = reader
         self._votes = votes
         self._writer = Writer(directory, chain, votes)
-        self._closing = threading.Lock()
+        self._close_lock = threading.Lock()
         self._scratch = ExitStack()
         self.directory = directory
         self.notes = notes
-        self.knows_votes = may_vote
+        self.has_complete_vote_log = may_vote
         """Whether the vote log has never been lost.
 
         ``may_vote`` also requires that the final chain has passed all views whose votes were pruned.
         """
-        self._proved_epoch = pruning.number_in(chain, PROVED_NAME) or 1
-        self.first_height = pruning.number_in(chain, "base") or 1
+        self._proved_epoch = pruning.read_meta_number(chain, PROVED_EPOCH_KEY) or 1
+        self.first_height = pruning.read_meta_number(chain, "base") or 1
         """The height of the oldest final block that is kept."""
-        self.anchor_height = pruning.number_in(chain, "anchor")
+        self.anchor_height = pruning.read_meta_number(chain, "anchor")
         """The height of the snapshot that replaces the pruned blocks; 0 in an archive."""
-        self.joined_height = pruning.number_in(chain, "joined")
+        self.joined_height = pruning.read_meta_number(chain, "joined")
         self.is_rebuilt = False
         """Whether ``chain.db`` was rebuilt at this start, so that it may have holes anywhere."""
         self.may_vote = False
         with suppress(DamagedStore):  # The newest block has to be repaired first.
-            self.review_votes()
+            self.update_may_vote()
 
     @classmethod
     def open(
@@ -214,24 +215,24 @@ class Store:
         others that find it locked. ``fresh`` declares that this key has never voted anywhere. With ``repairs`` the
         caller repairs damaged blocks. Raises DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or StorageFailed.
         """
-        with translated(str(directory)):
+        with translate_errors(str(directory)):
             directory.mkdir(parents=True, exist_ok=True)
         lock = DirectoryLock(directory, name)
         connections: list[Connection] = []
         try:
             notes: list[str] = []
             for kind in (VOTES_LOG, CHAIN):
-                note = check_log(directory, kind)
+                note = check_wal(directory, kind)
                 if note is not None:
                     notes.append(note)
-                drop_stray_log(directory, kind)
+                remove_orphan_wal(directory, kind)
             has_votes, has_chain = is_present(directory, VOTES_LOG), is_present(directory, CHAIN)
-            if has_chain and repairs and (why := damaged_rows.wanted_rebuild(directory)):
-                if not (lack := damaged_rows.lack_of_room(directory)):
-                    raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", why)
+            if has_chain and repairs and (why := damaged_rows.rebuild_reason(directory)):
+                if not (lack := damaged_rows.check_rebuild_space(directory)):
+                    raise damage_error(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", why)
                 notes.append(lack)  # The node has run with this damage.
             if not has_chain:
-                with translated(CHAIN_FILE):
+                with translate_errors(CHAIN_FILE):
                     remove_durably(directory / damaged_rows.REBUILD_FILE)
             # What is there must be ours before anything is written beside it.
             for kind, is_there in ((VOTES_LOG, has_votes), (CHAIN, has_chain)):
@@ -242,13 +243,13 @@ class Store:
             if not has_votes:
                 never_voted = fresh and not has_chain and not (directory / LOG_FILE).exists()
                 connections.insert(0, Connection(directory, VOTES_LOG, create=True))
-                connections[0].create({**owner, "may_vote": b"\x01" if never_voted else b"\x00"})
+                connections[0].create_tables({**owner, "may_vote": b"\x01" if never_voted else b"\x00"})
                 sync_directory(directory)
                 if has_chain:
                     notes.append("votes.db is missing although chain.db exists")
             if not has_chain:
                 connections.append(Connection(directory, CHAIN, create=True))
-                connections[1].create(owner)
+                connections[1].create_tables(owner)
                 sync_directory(directory)
                 if has_votes and connections[0].row("SELECT 1 FROM votes LIMIT 1"):
                     notes.append("chain.db is new: the votes are kept, the blocks come from the peers")
@@ -256,9 +257,9 @@ class Store:
 
             # The votes come first: the way out of a damaged chain.db relies on them.
             for connection in (votes, chain):
-                if connection.rows("PRAGMA page_count")[0][0] <= _CHECKED_PAGES:
+                if connection.rows("PRAGMA page_count")[0][0] <= _MAX_CHECKED_PAGES:
                     connection.check_pages()
-                connection.empty_log()
+                connection.truncate_wal()
             notes += recover_log(directory, chain, votes)
             may_vote = votes.meta("may_vote") == b"\x01"
             if not may_vote:
@@ -270,9 +271,9 @@ class Store:
             store = cls(lock, chain, reader, votes, directory, tuple(notes), may_vote)
             store._check_votes_are_intact()
             if repairs:
-                store._check_ends()
+                store._check_chain_ends()
             else:
-                store._check_finals()
+                store._check_final_blocks()
         except BaseException:
             for connection in reversed(connections):
                 connection.close()
@@ -281,7 +282,7 @@ class Store:
         return store
 
     @classmethod
-    def read(cls, directory: Path, *, network_id: bytes, node_key: bytes | None, name: str) -> Store:
+    def open_read_only(cls, directory: Path, *, network_id: bytes, node_key: bytes | None, name: str) -> Store:
         """Open a stopped node's store read-only. This also works on read-only media.
 
         Nothing in it changes, so ``commit`` fails. Raises DirectoryInUse, WrongStore, UnknownFormat, DamagedStore or
@@ -292,13 +293,13 @@ class Store:
         connections: list[Connection] = []
         scratch = ExitStack()
         try:
-            notes = [note for kind in (VOTES_LOG, CHAIN) if (note := check_log(directory, kind)) is not None]
+            notes = [note for kind in (VOTES_LOG, CHAIN) if (note := check_wal(directory, kind)) is not None]
             for kind in (VOTES_LOG, CHAIN):
                 connections.append(Connection(directory, kind, alone=True))
                 connections[-1].check_owner(network_id, node_key)
             votes, chain = connections
             tail = inspect_log(directory, votes)
-            if tail.entries or untransferred(directory, chain):
+            if tail.entries or untransferred_entries(directory, chain):
                 copy = scratch.enter_context(_replayed_copy(directory))
                 votes = scratch.enter_context(closing(Connection(copy, VOTES_LOG, alone=True)))
                 chain = scratch.enter_context(closing(Connection(copy, CHAIN, alone=True)))
@@ -308,7 +309,7 @@ class Store:
             store = cls(lock, chain, chain, votes, directory, tuple(notes), may_vote=False)
             store._scratch = scratch
             store._check_votes_are_intact()
-            store._check_finals()
+            store._check_final_blocks()
         except BaseException:
             for connection in connections:
                 connection.close()
@@ -319,7 +320,7 @@ class Store:
 
     def close(self) -> None:
         """Close the files and unlock the directory, after any running commit. Closing twice is harmless."""
-        with self._closing, ExitStack() as stack:
+        with self._close_lock, ExitStack() as stack:
             stack.callback(self._lock.release)
             stack.push(self._scratch)
             for connection in (self._votes, self._chain, self._reader):
@@ -338,39 +339,41 @@ class Store:
 
     def _check_votes_are_intact(self) -> None:
         """Check the newest votes' checksums, and that the index that ``load`` uses has all of them."""
-        self.voted_view()
+        self.highest_voted_view()
         [(last,)] = self._votes.rows("SELECT coalesce(max(rowid), 0) FROM votes")
-        after = last - _NEWEST_VOTES
+        after = last - _OPEN_CHECK_VOTES
         for rows in self._votes.walk(VOTES, 4096, after):
             for row in rows:
-                VOTES.open(row[1:])
+                VOTES.verify_row(row[1:])
         if self._votes.row(
             "SELECT 1 FROM votes AS vote WHERE rowid > ? AND rowid IS NOT "
             "(SELECT rowid FROM votes WHERE view = vote.view AND kind = vote.kind AND epoch = vote.epoch) LIMIT 1",
             (after,),
         ):
-            raise damage(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing from its index")
+            raise damage_error(VOTES_FILE, VOTES.name, f"{VOTES_FILE} is damaged", "a vote is missing from its index")
 
-    def _check_ends(self) -> None:
+    def _check_chain_ends(self) -> None:
         """Check the stored heights of the oldest and the newest final block, and the newest one's identifier."""
         newest = self._chain.row(FINALS.select + "ORDER BY height DESC LIMIT 1")
         if (newest is None) != (self._chain.meta("base") is None):
-            raise damage(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", "its first height is lost")
+            raise damage_error(
+                CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", "its first height is lost"
+            )
         if newest is not None:
-            FINALS.open(newest)
+            FINALS.verify_row(newest)
 
-    def _check_finals(self) -> None:
+    def _check_final_blocks(self) -> None:
         """Check that final blocks have consecutive heights and are linked, and that the newest are complete."""
         base = self._chain.meta("base")
         lowest = self._chain.row(FINALS.select + "ORDER BY height LIMIT 1")
         if base is None and lowest is None:
             return
-        begins = b"" if lowest is None else to_u64(lowest[0]) + FINALS.open(lowest)[2]
+        begins = b"" if lowest is None else to_u64(lowest[0]) + FINALS.verify_row(lowest)[2]
         if lowest is None or base != begins:
             why = "its first height has changed since it was written"
-            raise damage(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", why)
+            raise damage_error(CHAIN_FILE, FINALS.name, "the chain of final blocks is damaged", why)
         [(newest,)] = self._chain.rows("SELECT max(height) FROM finals")
-        first = max(lowest[0], newest - _LINKED)
+        first = max(lowest[0], newest - _OPEN_CHECK_LINKS)
         broken = self._chain.row(
             "SELECT upper.height FROM finals AS upper LEFT JOIN finals AS lower ON lower.height = upper.height - 1 "
             "WHERE upper.height > ? AND (lower.block IS NULL OR lower.block <> upper.parent) "
@@ -379,7 +382,7 @@ class Store:
         )
         if broken is not None:
             why = "its parent is not the final block below it"
-            raise damage(CHAIN_FILE, FINALS.name, f"final block at height {broken[0]} is damaged", why)
+            raise damage_error(CHAIN_FILE, FINALS.name, f"final block at height {broken[0]} is damaged", why)
         absent = self._chain.row(
             "SELECT finals.height FROM finals LEFT JOIN blocks ON blocks.id = finals.block "
             "WHERE finals.height >= ? AND blocks.id IS NULL ORDER BY finals.height LIMIT 1",
@@ -387,19 +390,21 @@ class Store:
         )
         if absent is not None:
             why = "there is no such row"
-            raise damage(CHAIN_FILE, BLOCKS.name, f"the block of final height {absent[0]} is missing", why)
-        for row in self._chain.rows(FINALS.select + "ORDER BY height DESC LIMIT ?", (_NEWEST,)):
-            height, block_id, parent = FINALS.open(row)
-            block = block_of(self._block_row(self._chain, block_id))
+            raise damage_error(CHAIN_FILE, BLOCKS.name, f"the block of final height {absent[0]} is missing", why)
+        for row in self._chain.rows(FINALS.select + "ORDER BY height DESC LIMIT ?", (_OPEN_CHECK_BLOCKS,)):
+            height, block_id, parent = FINALS.verify_row(row)
+            block = verify_block_row(self._block_row(self._chain, block_id))
             if block.height != height or block.header.parent != parent:
                 why = "its bytes have another height or parent"
-                raise damage(CHAIN_FILE, BLOCKS.name, f"block {block_id.hex()} at height {height} is damaged", why)
+                raise damage_error(
+                    CHAIN_FILE, BLOCKS.name, f"block {block_id.hex()} at height {height} is damaged", why
+                )
             for digest in block.digests:
                 found = self._chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
                 if found is None:
                     what = f"batch {digest.hex()} of final block {block_id.hex()} at height {height} is missing"
-                    raise damage(CHAIN_FILE, BATCHES.name, what, "there is no such row")
-                BATCHES.open(found)
+                    raise damage_error(CHAIN_FILE, BATCHES.name, what, "there is no such row")
+                BATCHES.verify_row(found)
 
     # Writing
 
@@ -420,69 +425,69 @@ class Store:
         """Make a group of records durable, usually with one write and one sync of the record log.
 
         Errors are those of ``commit``, except that only votes are checked here: a wrong final block fails the transfer.
-        Reads see the records after the next ``transfer`` or ``commit``.
+        Reads see the records after the next ``transfer_log`` or ``commit``.
         """
         self._writer.append(records)
 
-    def transfer(self) -> None:
+    def transfer_log(self) -> None:
         """Move the appended records into the databases. Appends go on meanwhile."""
-        self._writer.transfer()
+        self._writer.transfer_log()
 
-    def keep_transferring(self) -> None:
+    def run_transfer_loop(self) -> None:
         """Transfer five times a second, or sooner if the log fills, until the log is stopped. Call it in a thread."""
-        self._writer.keep_transferring()
+        self._writer.run_transfer_loop()
 
-    def hurry_final(self) -> None:
+    def expedite_final_block(self) -> None:
         """Move the pending or the next final block from the record log into ``chain.db`` without the usual pause."""
-        self._writer.hurry_final()
+        self._writer.expedite_final_block()
 
     def on_final_stored(self, announce: Callable[[], None]) -> None:
         """Call this function, in the writing thread, whenever ``chain.db`` has got final blocks."""
-        self._writer.final_stored = announce
+        self._writer.on_final_stored = announce
 
     def stop_log(self) -> None:
         """Transfer the record log and remove it, if there is one. StorageFailed if the store has failed."""
         self._writer.stop_log()
 
     @property
-    def appended(self) -> int:
+    def appended_groups(self) -> int:
         """How many groups have gone into the record log."""
-        return self._writer.appended
+        return self._writer.appended_groups
 
     @property
-    def transferred(self) -> int:
+    def transferred_groups(self) -> int:
         """The number of appended groups that have been transferred, and so are visible to reads."""
-        return self._writer.transferred
+        return self._writer.transferred_groups
 
     # Pruning
 
-    def begin_at(self, height: int, records: Sequence[Record]) -> None:
+    def begin_at_snapshot(self, height: int, records: Sequence[Record]) -> None:
         """Atomically make a proved snapshot's block the first block of a store that has no final blocks."""
-        self.transfer()
+        self.transfer_log()
         assert not self.final_height, "a snapshot would leave a gap above the stored blocks"
-        with self._writer.changing(), self._chain.transaction():
+        with self._writer.lock_for_writing(), self._chain.transaction():
             for table in (BATCHES, BLOCKS, OPEN_BATCHES, OPEN_BLOCKS):  # They may be final below the snapshot.
                 self._chain.run(f"DELETE FROM {table.name}")
-            self._writer.rows.write(records)
+            self._writer.group_writer.write(records)
             pruning.set_anchor(self._chain, height)
             self._chain.set_meta("joined", to_u64(height))
         self.first_height = self.anchor_height = self.joined_height = height
-        self.review_votes()
+        self.update_may_vote()
 
-    def review_votes(self) -> None:
+    def update_may_vote(self) -> None:
         """Recompute ``may_vote`` from the newest final block. Call it only before the node runs."""
-        self.may_vote = self.knows_votes and not self.is_below_pruned_votes()
+        self.may_vote = self.has_complete_vote_log and not self.is_below_pruned_votes()
 
     def move_anchor(self, height: int) -> None:
         """Make a newer snapshot the anchor for the pruned blocks. The caller has proved it."""
-        with self._writer.changing(), self._chain.transaction():
+        with self._writer.lock_for_writing(), self._chain.transaction():
             pruning.set_anchor(self._chain, height)
         self.anchor_height = height
 
     def prune(self, below_height: int, anchor_height: int) -> None:
         """Delete one slice of the blocks below a height, and their votes. The caller has proved the anchor."""
         assert below_height <= anchor_height < self.final_height
-        with self._writer.changing():
+        with self._writer.lock_for_writing():
             with self._reader.lock:  # Nobody finds a row gone before learning that it is pruned.
                 self.first_height, view, had_damage = pruning.delete_slice(self._chain, below_height, anchor_height)
                 self.anchor_height = anchor_height
@@ -492,18 +497,18 @@ class Store:
 
     def prune_batch(self, digest: bytes) -> None:
         """Delete a batch that is not open. The caller has checked that no kept block names it."""
-        with self._writer.changing(), self._chain.transaction():
+        with self._writer.lock_for_writing(), self._chain.transaction():
             pruning.delete_batch(self._chain, digest)
 
     def allow_shrinking(self) -> None:
         """Let both files give freed space back from here on. The first call rewrites them; no node may run on them."""
-        with self._writer.changing():
+        with self._writer.lock_for_writing():
             for file in (self._chain, self._votes):
                 pruning.allow_shrinking(file)
 
     def is_below_pruned_votes(self) -> bool:
         """Return whether ``chain.db`` was rolled back to views whose votes have been pruned."""
-        floor = pruning.number_in(self._votes, "floor")
+        floor = pruning.read_meta_number(self._votes, "floor")
         return bool(floor) and self._final_view() < floor
 
     def _final_view(self) -> int:
@@ -517,17 +522,17 @@ class Store:
         return bool(self._reader.row("SELECT 1 FROM pruned_batches WHERE digest = ?", (digest,)))
 
     def _was_never_stored(self, digest: bytes) -> bool:
-        digests = self._writer.rows.digests
+        digests = self._writer.group_writer.digests
         return digests is not None and not digests.may_contain(digest)
 
-    def turn(self, epoch: int) -> bytes | None:
+    def validator_proof(self, epoch: int) -> bytes | None:
         """Return the encoded validator-set proof of an epoch, or None."""
-        return self._reader.meta(turn_name(epoch))
+        return self._reader.meta(validator_proof_key(epoch))
 
     def proved_epoch(self) -> int:
         """Return the last epoch up to which no validator-set proof is missing."""
         with self._reader.lock:
-            while self._reader.has_meta(turn_name(self._proved_epoch + 1)):
+            while self._reader.has_meta(validator_proof_key(self._proved_epoch + 1)):
                 self._proved_epoch += 1
             return self._proved_epoch
 
@@ -538,26 +543,26 @@ class Store:
 
         A batch without a height replaces only a row that exists.
         """
-        with self._writer.changing(), self._chain.transaction():
+        with self._writer.lock_for_writing(), self._chain.transaction():
             if 0 < height < self.first_height:
                 return
             if isinstance(record, BatchRecord):
                 if not height and not self._chain.row("SELECT 1 FROM batches WHERE digest = ?", (record.digest,)):
                     return
-                if self._writer.rows.digests is not None:
-                    self._writer.rows.digests.add(record.digest)
+                if self._writer.group_writer.digests is not None:
+                    self._writer.group_writer.digests.add(record.digest)
             damaged_rows.replace_row(self._chain, record)
 
     def drop_finalisation(self, block_id: bytes) -> None:
         """Delete a damaged finalisation of which there is no good copy."""
-        with self._writer.changing(), self._chain.transaction():
+        with self._writer.lock_for_writing(), self._chain.transaction():
             damaged_rows.drop_finalisation(self._chain, block_id)
 
     def drop_damaged_tail(self) -> int:
         """Delete the damaged rows that ``load`` would read, and return their number. Only before the node runs."""
         view = self._final_view()
-        with self._writer.changing(), self._chain.transaction():
-            self._writer.rows.forget_all()
+        with self._writer.lock_for_writing(), self._chain.transaction():
+            self._writer.group_writer.reset()
             return damaged_rows.drop_damaged_tail(self._chain, view)
 
     def check_rows(self, table: Table, after: int) -> tuple[int | None, list[int], set[bytes]]:
@@ -575,9 +580,9 @@ class Store:
             elif table is META and (digits := str(row[0]).removeprefix("turn ")).isdecimal():
                 epochs.append(int(digits))
             elif table is not CERTIFICATES:
-                raise damage(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{table.row_name(row)} has changed")
+                raise damage_error(CHAIN_FILE, "", f"{CHAIN_FILE} is damaged", f"{table.row_name(row)} has changed")
             elif row[0] != VoteKind.FINALISE or self.height_of(row[3]) is None:
-                with self._writer.changing(), self._chain.transaction():
+                with self._writer.lock_for_writing(), self._chain.transaction():
                     self._chain.run("DELETE FROM certificates WHERE rowid = ? AND checksum = ?", (number, row[-1]))
         return last, epochs, digests
 
@@ -601,13 +606,13 @@ class Store:
         """Return the height of the newest final block in ``chain.db``; 0 if there is none."""
         return int(self._reader.rows("SELECT coalesce(max(height), 0) FROM finals")[0][0])
 
-    def keeps(self, height: int) -> bool:
+    def retains_height(self, height: int) -> bool:
         """Return whether a height is within the kept final blocks. It first waits for a running deletion to end."""
         with self._reader.lock:
             return self.first_height <= height <= self.final_height
 
     @contextmanager
-    def reading(self) -> Iterator[Store]:
+    def open_reader(self) -> Iterator[Store]:
         """Provide this store with a separate connection, for long reads that must not block others. Do not write to
         it.
         """
@@ -617,7 +622,7 @@ class Store:
             yield other
 
     @contextmanager
-    def _one_moment(self) -> Iterator[Connection]:
+    def _read_transaction(self) -> Iterator[Connection]:
         """Run several reads in one consistent snapshot."""
         with self._reader.lock:
             self._reader.run("BEGIN")
@@ -631,7 +636,7 @@ class Store:
         row = connection.row(BLOCKS.select + "WHERE id = ?", (block_id,))
         if row is None:
             what = f"block {block_id.hex()} is missing although other rows name it"
-            raise damage(CHAIN_FILE, BLOCKS.name, what, "there is no such row")
+            raise damage_error(CHAIN_FILE, BLOCKS.name, what, "there is no such row")
         return row
 
     @staticmethod
@@ -639,19 +644,19 @@ class Store:
         row = connection.row(
             CERTIFICATES.select + "WHERE block = ? AND kind = ? LIMIT 1", (block_id, int(VoteKind.FINALISE))
         )
-        return None if row is None else _certificate(row)
+        return None if row is None else _certificate_from_row(row)
 
-    def load(self, *, counts_votes: bool = True) -> Recovered:
+    def load(self, *, counts_votes: bool = True) -> RecoveredRecords:
         """Return the data that a node needs to resume. DamagedStore names an unreadable row.
 
         Counting reads the whole vote log; without ``counts_votes``, ``vote_count`` is 0.
         """
-        with self._one_moment() as chain:
+        with self._read_transaction() as chain:
             height, block_id, view = 0, b"", 0
             newest = chain.row(FINALS.select + "ORDER BY height DESC LIMIT 1")
             if newest is not None:
-                height, block_id, _ = FINALS.open(newest)
-                view = _block(self._block_row(chain, block_id)).view
+                height, block_id, _ = FINALS.verify_row(newest)
+                view = _block_from_row(self._block_row(chain, block_id)).view
             # The newest finalisation proves the newest final block, also where that one has none of its own.
             kept = chain.rows(
                 CERTIFICATES.select + "WHERE kind = ? ORDER BY view DESC LIMIT 1", (int(VoteKind.FINALISE),)
@@ -661,21 +666,21 @@ class Store:
                     CERTIFICATES.select + "WHERE kind = ? AND view >= ? ORDER BY view", (int(kind), to_u64(view))
                 )
             blocks = [
-                _block(self._block_row(chain, OPEN_BLOCKS.open(row)[0]))
+                _block_from_row(self._block_row(chain, OPEN_BLOCKS.verify_row(row)[0]))
                 for row in chain.rows(OPEN_BLOCKS.select + "ORDER BY rowid")
             ]
             batches = []
             for row in chain.rows(OPEN_BATCHES.select + "ORDER BY rowid"):
-                [digest] = OPEN_BATCHES.open(row)
+                [digest] = OPEN_BATCHES.verify_row(row)
                 found = chain.row(BATCHES.select + "WHERE digest = ?", (digest,))
                 if found is None:
                     what = f"batch {digest.hex()} is missing although it is listed as pending"
-                    raise damage(CHAIN_FILE, BATCHES.name, what, "there is no such row")
-                batches.append(_batch(found))
+                    raise damage_error(CHAIN_FILE, BATCHES.name, what, "there is no such row")
+                batches.append(_batch_from_row(found))
         # The newest promise of a producer sums up all before it, and binds also where others have gone on since.
         # A producer's log holds only promises. The inner limit keeps the search out of a long log that holds none.
         promises = self._votes.rows(
-            f"SELECT * FROM ({VOTES.select} WHERE view < ? ORDER BY view DESC LIMIT {_NEWEST_VOTES}) "
+            f"SELECT * FROM ({VOTES.select} WHERE view < ? ORDER BY view DESC LIMIT {_OPEN_CHECK_VOTES}) "
             "WHERE kind = ? ORDER BY view DESC LIMIT 1",
             (to_u64(view), SEAL_KIND),
         )
@@ -683,13 +688,13 @@ class Store:
         vote_count = self._votes.rows("SELECT count(*) FROM votes")[0][0] if counts_votes else 0
         certificates = {
             (certificate.epoch, certificate.view, certificate.kind, certificate.block): certificate
-            for certificate in map(_certificate, kept)
+            for certificate in map(_certificate_from_row, kept)
         }
-        return Recovered(
+        return RecoveredRecords(
             height,
             block_id,
             view,
-            tuple(map(_vote, votes)),
+            tuple(map(_vote_from_row, votes)),
             vote_count,
             tuple(certificates[key] for key in sorted(certificates)),
             tuple(sorted(blocks, key=lambda block: (block.height, block.view))),
@@ -699,14 +704,14 @@ class Store:
     def blocks(self, from_height: int, to_height: int) -> Iterator[StoredBlock]:
         """Yield the stored final blocks from ``from_height`` to ``to_height`` inclusive, in ascending order."""
         while from_height <= to_height:
-            last = min(to_height, from_height + _CHUNK - 1)
+            last = min(to_height, from_height + _BLOCKS_PER_READ - 1)
             chunk = []
-            with self._one_moment() as chain:
+            with self._read_transaction() as chain:
                 for row in chain.rows(
                     FINALS.select + "WHERE height BETWEEN ? AND ? ORDER BY height", (from_height, last)
                 ):
-                    height, block_id, _ = FINALS.open(row)
-                    block = _block(self._block_row(chain, block_id))
+                    height, block_id, _ = FINALS.verify_row(row)
+                    block = _block_from_row(self._block_row(chain, block_id))
                     chunk.append(StoredBlock(height, block_id, block.data, self._finalisation(chain, block_id)))
             yield from chunk
             from_height = last + 1
@@ -719,21 +724,21 @@ class Store:
 
     def final_block(self, height: int) -> bytes | None:
         """Return the bytes of the final block at a height, or None. Its certificate is not read, and may be damaged."""
-        with self._one_moment() as chain:
+        with self._read_transaction() as chain:
             row = chain.row(FINALS.select + "WHERE height = ?", (height,))
-            return None if row is None else _block(self._block_row(chain, FINALS.open(row)[1])).data
+            return None if row is None else _block_from_row(self._block_row(chain, FINALS.verify_row(row)[1])).data
 
     def block_data(self, block_id: bytes) -> bytes | None:
         """Return the bytes of a block, final or not, by its id."""
         row = self._reader.row(BLOCKS.select + "WHERE id = ?", (block_id,))
-        return None if row is None else _block(row).data
+        return None if row is None else _block_from_row(row).data
 
     def block(self, block_id: bytes) -> StoredBlock | None:
         """Return the block with this id, final or not; None if it is not stored."""
         row = self._reader.row(BLOCKS.select + "WHERE id = ?", (block_id,))
         if row is None:
             return None
-        block = _block(row)
+        block = _block_from_row(row)
         return StoredBlock(block.height, block_id, block.data, self._finalisation(self._reader, block_id))
 
     def batch(self, digest: bytes) -> bytes | None:
@@ -741,12 +746,12 @@ class Store:
         if self._was_never_stored(digest):
             return None
         row = self._reader.row(BATCHES.select + "WHERE digest = ?", (digest,))
-        return None if row is None else _batch(row).data
+        return None if row is None else _batch_from_row(row).data
 
     def receipts(self, height: int) -> ReceiptsRecord | None:
         """Return the receipts of the final block at a height; None if they are not stored."""
         row = self._reader.row(RECEIPTS.select + "WHERE height = ?", (height,))
-        return None if row is None else ReceiptsRecord(*RECEIPTS.open(row))
+        return None if row is None else ReceiptsRecord(*RECEIPTS.verify_row(row))
 
     def certificate(
         self, kind: int, *, block: bytes | None = None, view: int | None = None
@@ -760,9 +765,9 @@ class Store:
         row = self._reader.row(
             CERTIFICATES.select + condition + "ORDER BY view DESC, epoch DESC LIMIT 1", (int(kind), key)
         )
-        return None if row is None else _certificate(row)
+        return None if row is None else _certificate_from_row(row)
 
-    def voted_view(self) -> int:
+    def highest_voted_view(self) -> int:
         """Return the highest view in the vote log. It never decreases, even by pruning."""
         [newest] = self._votes.row("SELECT max(view) FROM votes") or (None,)
         return int.from_bytes(max(newest or b"", self._votes.meta("floor") or b""), "big")
@@ -771,7 +776,7 @@ class Store:
         """Return an epoch's first stored finalisation within the 256 views after ``view``, or None."""
         sql = CERTIFICATES.select + "WHERE kind = ? AND view > ? AND view <= ? AND epoch = ? ORDER BY view LIMIT 1"
         row = self._reader.row(sql, (int(VoteKind.FINALISE), to_u64(view), to_u64(view + 256), to_u64(epoch)))
-        return None if row is None else _certificate(row)
+        return None if row is None else _certificate_from_row(row)
 
     def verify(self) -> Iterator[Finding]:
         """Read every row of both files, and yield the faults found. Commits may continue meanwhile."""
@@ -800,14 +805,14 @@ def _replayed_copy(directory: Path) -> Iterator[Path]:
         yield copy
 
 
-def _newest_with(
+def _newest_block_including_log(
     chain: Connection, directory: Path, stored: BlockRecord | None, *, is_final: bool
 ) -> BlockRecord | None:
     """Return the newest final (or not final) block among those of the record log and of ``chain.db``."""
-    records = [record for entry in untransferred(directory, chain) for record in entry.records()]
+    records = [record for entry in untransferred_entries(directory, chain) for record in entry.records()]
     final = {record.block for record in records if isinstance(record, FinalRecord)}
     rows = chain.rows(f"{BLOCKS.select}WHERE id IN (SELECT id FROM {OPEN_BLOCKS.name})") if records else []
-    blocks = [*map(_block, rows), *(record for record in records if isinstance(record, BlockRecord))]
+    blocks = [*map(_block_from_row, rows), *(record for record in records if isinstance(record, BlockRecord))]
     found = [block for block in blocks if (block.id in final) == is_final]
     if stored is not None and (is_final or stored.id not in final):
         found.append(stored)
@@ -824,7 +829,7 @@ def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> byt
         return None
     lock = DirectoryLock(directory, name, reading=True)
     try:
-        check_log(directory, CHAIN)
+        check_wal(directory, CHAIN)
         if not is_present(directory, CHAIN):
             return None
         connection = Connection(directory, CHAIN, alone=True)
@@ -832,8 +837,8 @@ def newest_block_of(directory: Path, *, name: str, is_final: bool = True) -> byt
             final = f"id = (SELECT block FROM {FINALS.name} ORDER BY height DESC LIMIT 1)"
             pending = f"id IN (SELECT id FROM {OPEN_BLOCKS.name}) ORDER BY view DESC LIMIT 1"
             row = connection.row(f"{BLOCKS.select}WHERE {final if is_final else pending}")
-            stored = None if row is None else _block(row)
-            newest = _newest_with(connection, directory, stored, is_final=is_final)
+            stored = None if row is None else _block_from_row(row)
+            newest = _newest_block_including_log(connection, directory, stored, is_final=is_final)
             return None if newest is None else newest.data
         finally:
             connection.close()
@@ -846,7 +851,7 @@ def verify_directory(directory: Path, *, name: str) -> Iterator[Finding]:
 
     Raises DirectoryInUse while a node runs, and UnknownFormat for foreign files. Nothing is written.
     """
-    with translated(str(directory)):
+    with translate_errors(str(directory)):
         lock = DirectoryLock(directory, name, reading=True)
     try:
         for kind in (VOTES_LOG, CHAIN):
@@ -857,7 +862,7 @@ def verify_directory(directory: Path, *, name: str) -> Iterator[Finding]:
 
 def _verify_file(directory: Path, kind: FileKind) -> Iterator[Finding]:
     try:
-        check_log(directory, kind)
+        check_wal(directory, kind)
         if not is_present(directory, kind):
             yield Finding(kind.name, "", "", "the file is missing")
             return
@@ -881,3 +886,6 @@ def _verify_file(directory: Path, kind: FileKind) -> Iterator[Finding]:
                 yield Finding(LOG_FILE, "", "damaged", f"{error.why}. {error.hint}")
     finally:
         connection.close()
+
+
+add_released_names(__name__)

@@ -21,6 +21,7 @@ from dataclasses import dataclass, field
 from hashlib import sha256
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import VOTES_FILE
 
@@ -40,18 +41,15 @@ __all__ = [
     "VOTES_TABLES",
     "Column",
     "Table",
-    "damage",
     "from_u64",
-    "repeated_name",
     "row_name",
     "to_u64",
-    "turn_name",
 ]
 
 Column = Any
 """A column's value: int, str or bytes."""
 
-_TYPES: Final = frozenset((int, str, bytes))
+_COLUMN_TYPES: Final = frozenset((int, str, bytes))
 
 CHAIN_FILE: Final = "chain.db"
 LOG_FILE: Final = "votes.db-records"
@@ -60,7 +58,7 @@ VOTES_HINT: Final = (
     "At its next start the node sets the vote log aside and runs as an observer, because it cannot know what it "
     "voted, until the validators give it a new key"
 )
-PROVED_NAME: Final = "proved"
+PROVED_EPOCH_KEY: Final = "proved"
 """The name of the ``meta`` entry that records an epoch up to which all validator-set proofs are stored.
 
 It saves a starting node from looking up each of those proofs.
@@ -77,12 +75,12 @@ def from_u64(column: bytes) -> int:
     return int.from_bytes(column, "big")
 
 
-def turn_name(epoch: int) -> str:
+def validator_proof_key(epoch: int) -> str:
     """Return the name of the ``meta`` entry with an epoch's validator-set proof. Older releases ignore such entries."""
     return f"turn {epoch:020d}"
 
 
-def repeated_name(digest: bytes) -> str:
+def repeated_batch_key(digest: bytes) -> str:
     """Return the name of the ``meta`` entry that keeps a batch from pruning because two final blocks may order it."""
     return f"repeated {digest.hex()}"
 
@@ -113,7 +111,7 @@ def row_name(key: Sequence[Column]) -> str:
     return " ".join(parts)
 
 
-def damage(file: str, table: str, what: str, why: str) -> DamagedStore:
+def damage_error(file: str, table: str, what: str, why: str) -> DamagedStore:
     """Return the error for corrupted committed data, with the remedy for this file."""
     if file == VOTES_FILE:
         hint = VOTES_HINT
@@ -152,10 +150,10 @@ class Table:
         marks = ", ".join("?" * (len(self.columns) + 1))
         object.__setattr__(self, "replace", f"INSERT OR REPLACE INTO {self.name} ({names}) VALUES ({marks})")
 
-    def seal(self, *columns: Column) -> tuple[Column, ...]:
+    def add_checksum(self, *columns: Column) -> tuple[Column, ...]:
         """Return the columns with their checksum appended, ready for ``insert`` or ``replace``."""
         assert len(columns) == len(self.columns)
-        assert _TYPES.issuperset(map(type, columns)), "another type would come back as one of these"
+        assert _COLUMN_TYPES.issuperset(map(type, columns)), "another type would come back as one of these"
         return (*columns, checksum(self.name, columns))
 
     def is_intact(self, row: Sequence[Column]) -> bool:
@@ -166,55 +164,60 @@ class Table:
         """Return a row's name for messages."""
         return f"{self.noun} {row_name(row[: self.key_width])}"
 
-    def open(self, row: Sequence[Column]) -> tuple[Column, ...]:
+    def verify_row(self, row: Sequence[Column]) -> tuple[Column, ...]:
         """Return a row from ``select`` without its checksum. Raises DamagedStore if the checksum does not match."""
         if not self.is_intact(row):
-            raise damage(self.file, self.name, f"{self.row_name(row)} is damaged", "its checksum does not match")
+            raise damage_error(self.file, self.name, f"{self.row_name(row)} is damaged", "its checksum does not match")
         return tuple(row[:-1])
 
 
-def _table(file: str, name: str, noun: str, columns: dict[str, str], key_width: int, *, also: str = "") -> Table:
-    """Define a table whose first ``key_width`` columns are the primary key. ``also`` has further SQL constraints."""
+def _define_table(
+    file: str, name: str, noun: str, columns: dict[str, str], key_width: int, *, constraints: str = ""
+) -> Table:
+    """Define a table whose first ``key_width`` columns are the primary key.
+
+    ``constraints`` has further SQL constraints.
+    """
     declared = ", ".join(f"{column} {kind} NOT NULL" for column, kind in columns.items())
     key = ", ".join(list(columns)[:key_width])
-    create = f"CREATE TABLE {name} ({declared}, checksum BLOB NOT NULL, PRIMARY KEY ({key}){also})"
+    create = f"CREATE TABLE {name} ({declared}, checksum BLOB NOT NULL, PRIMARY KEY ({key}){constraints})"
     return Table(file, name, noun, tuple(columns), key_width, create)
 
 
 # Data stand last: SQLite then reads the columns before them without following the pages of a long row.
-META: Final = _table("", "meta", "entry", {"name": "TEXT", "value": "BLOB"}, 1)
-BATCHES: Final = _table(
+META: Final = _define_table("", "meta", "entry", {"name": "TEXT", "value": "BLOB"}, 1)
+BATCHES: Final = _define_table(
     CHAIN_FILE, "batches", "batch", {"digest": "BLOB", "maker": "BLOB", "sequence": "BLOB", "data": "BLOB"}, 1
 )
-BLOCKS: Final = _table(
+BLOCKS: Final = _define_table(
     CHAIN_FILE,
     "blocks",
     "block",
     {"id": "BLOB", "height": "BLOB", "view": "BLOB", "parent": "BLOB", "data": "BLOB"},
     1,
 )
-CERTIFICATES: Final = _table(
+CERTIFICATES: Final = _define_table(
     CHAIN_FILE,
     "certificates",
     "certificate (kind, view, epoch, block)",
     {"kind": "INTEGER", "view": "BLOB", "epoch": "BLOB", "block": "BLOB", "data": "BLOB"},
     4,
 )
-FINALS: Final = _table(
+FINALS: Final = _define_table(
     CHAIN_FILE,
     "finals",
     "final block at height",
     {"height": "INTEGER", "block": "BLOB", "parent": "BLOB"},
     1,
-    also=", UNIQUE (block)",
+    constraints=", UNIQUE (block)",
 )
-RECEIPTS: Final = _table(
+RECEIPTS: Final = _define_table(
     CHAIN_FILE, "receipts", "receipts of height", {"height": "INTEGER", "block": "BLOB", "codes": "BLOB"}, 1
 )
-OPEN_BATCHES: Final = _table(CHAIN_FILE, "open_batches", "open batch", {"digest": "BLOB"}, 1)
-OPEN_BLOCKS: Final = _table(CHAIN_FILE, "open_blocks", "open block", {"id": "BLOB"}, 1)
+OPEN_BATCHES: Final = _define_table(CHAIN_FILE, "open_batches", "open batch", {"digest": "BLOB"}, 1)
+OPEN_BLOCKS: Final = _define_table(CHAIN_FILE, "open_blocks", "open block", {"id": "BLOB"}, 1)
 # One vote of a kind in a view, whatever the caller believes: the key itself refuses an equivocation.
-VOTES: Final = _table(
+VOTES: Final = _define_table(
     VOTES_FILE,
     "votes",
     "vote (view, kind, epoch)",
@@ -225,3 +228,6 @@ VOTES: Final = _table(
 CHAIN_TABLES: Final = (META, BATCHES, BLOCKS, CERTIFICATES, FINALS, RECEIPTS, OPEN_BATCHES, OPEN_BLOCKS)
 VOTES_TABLES: Final = (META, VOTES)
 CHAIN_INDEXES: Final = ("CREATE INDEX certificates_by_block ON certificates (block, kind)",)
+
+
+add_released_names(__name__)

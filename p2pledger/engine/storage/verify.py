@@ -11,6 +11,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.tables import (
@@ -21,7 +22,7 @@ from p2pledger.engine.storage.tables import (
     META,
     Column,
     Table,
-    damage,
+    damage_error,
     from_u64,
     row_name,
     to_u64,
@@ -29,7 +30,7 @@ from p2pledger.engine.storage.tables import (
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["Finding", "block_of", "findings_of"]
+__all__ = ["Finding", "findings_of"]
 
 _CHUNK_ROWS: Final = 64
 """The number of rows read at once. It is small because a batch may have 256 KiB, and writers wait meanwhile."""
@@ -49,19 +50,19 @@ class Finding:
         return f"{place}: {self.row + ': ' if self.row else ''}{self.what}"
 
 
-def block_of(row: Sequence[Column]) -> Block:
+def verify_block_row(row: Sequence[Column]) -> Block:
     """Decode a row of BLOCKS. Raises DamagedStore if it is damaged, or its columns disagree with the block."""
-    return decoded_block(BLOCKS.open(row))
+    return decode_block_columns(BLOCKS.verify_row(row))
 
 
-def decoded_block(columns: Sequence[Column]) -> Block:
-    """Like ``block_of``, for columns whose checksum needs no check."""
+def decode_block_columns(columns: Sequence[Column]) -> Block:
+    """Like ``verify_block_row``, for columns whose checksum needs no check."""
     block_id, height, view, parent, data = columns
     what = f"block {block_id.hex()} at height {from_u64(height)} is damaged"
     try:
         block = Block.decode(data)
     except PeerFault as error:
-        raise damage(CHAIN_FILE, BLOCKS.name, what, str(error)) from error
+        raise damage_error(CHAIN_FILE, BLOCKS.name, what, str(error)) from error
     header = block.header
     if (header.id, header.height, header.view, header.parent) != (
         block_id,
@@ -69,7 +70,7 @@ def decoded_block(columns: Sequence[Column]) -> Block:
         from_u64(view),
         parent,
     ):
-        raise damage(CHAIN_FILE, BLOCKS.name, what, "its bytes are those of another block")
+        raise damage_error(CHAIN_FILE, BLOCKS.name, what, "its bytes are those of another block")
     return block
 
 
@@ -94,19 +95,22 @@ def _table_findings(connection: Connection, table: Table) -> Iterator[Finding]:
             row = numbered[1:]
             if not table.is_intact(row):
                 yield Finding(
-                    connection.kind.name, table.name, _described(connection, table, row), "the checksum does not match"
+                    connection.kind.name,
+                    table.name,
+                    _describe_row(connection, table, row),
+                    "the checksum does not match",
                 )
             elif table is BLOCKS:
                 try:
-                    block_of(row)
+                    verify_block_row(row)
                 except DamagedStore as error:
-                    yield Finding(connection.kind.name, table.name, _described(connection, table, row), error.why)
+                    yield Finding(connection.kind.name, table.name, _describe_row(connection, table, row), error.why)
 
 
-def _described(connection: Connection, table: Table, row: Sequence[Column]) -> str:
+def _describe_row(connection: Connection, table: Table, row: Sequence[Column]) -> str:
     """Return a row's name for a finding, with a block's height or a batch's block."""
     text = table.row_name(row)
-    if table is BATCHES and (orderer := _orderer(connection, row[0])) is not None:
+    if table is BATCHES and (orderer := _find_block_with_batch(connection, row[0])) is not None:
         text += f", ordered by block {orderer.id.hex()} at height {orderer.height}"
     if table is BLOCKS:
         final = connection.row("SELECT height FROM finals WHERE block = ?", (row[0],))
@@ -115,12 +119,12 @@ def _described(connection: Connection, table: Table, row: Sequence[Column]) -> s
     return text
 
 
-def _orderer(connection: Connection, digest: Column) -> Block | None:
+def _find_block_with_batch(connection: Connection, digest: Column) -> Block | None:
     """Return the block that includes a batch, or None. It reads all blocks, but runs only for damaged batches."""
     for rows in connection.walk(BLOCKS, _CHUNK_ROWS):
         for numbered in rows:
             try:
-                block = block_of(numbered[1:])
+                block = verify_block_row(numbered[1:])
             except DamagedStore:
                 continue  # said with its table
             if digest in block.digests:
@@ -139,7 +143,7 @@ def _chain_findings(connection: Connection) -> Iterator[Finding]:
             if not FINALS.is_intact(final):
                 below = None
                 continue  # said with its table
-            height, block_id, parent = FINALS.open(final)
+            height, block_id, parent = FINALS.verify_row(final)
             name = f"final block at height {height}"
             if was_first:
                 base = connection.row(META.select + "WHERE name = 'base'")
@@ -155,7 +159,7 @@ def _chain_findings(connection: Connection) -> Iterator[Finding]:
                 yield Finding(CHAIN_FILE, BLOCKS.name, f"block {block_id.hex()} at height {height}", "it is missing")
                 continue
             try:
-                block = block_of(row)
+                block = verify_block_row(row)
             except DamagedStore:
                 continue  # said with its table
             if (block.height, block.header.parent) != (height, parent):
@@ -180,3 +184,6 @@ def _chain_findings(connection: Connection) -> Iterator[Finding]:
     for table, noun, what, sql in strays:
         for [key] in connection.rows(sql):
             yield Finding(CHAIN_FILE, table, f"{noun} {row_name([key])}", what)
+
+
+add_released_names(__name__)

@@ -1,12 +1,12 @@
 """Makes records durable: through the record log, or directly in the two databases.
 
-``append`` writes a group to the log and keeps it in memory. ``transfer`` moves all such groups into the databases, in
-one transaction for each, chain before votes; then their part of the ring is free. ``commit`` is a transfer with further
-records after those of the log. A crash between the two transactions loses only votes that no other node can have seen
-or can get from this one.
+``append`` writes a group to the log and keeps it in memory. ``transfer_log`` moves all such groups into the databases,
+in one transaction for each, chain before votes; then their part of the ring is free. ``commit`` is a transfer with
+further records after those of the log. A crash between the two transactions loses only votes that no other node can
+have seen or can get from this one.
 
-Appends take ``_appending`` and transfers take ``_writing``, so a transfer does not hold up a vote. A thread that needs
-both takes them in this order. After the first error of the disk nothing is written any more.
+Appends take ``_append_lock`` and transfers take ``_write_lock``, so a transfer does not hold up a vote. A thread that
+needs both takes them in this order. After the first error of the disk nothing is written any more.
 """
 
 from __future__ import annotations
@@ -17,13 +17,13 @@ from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.storage.damaged_rows import want_rebuild
-from p2pledger.engine.storage.database import LOGGING_FORMAT, Connection, translated
+from p2pledger.engine.storage.damaged_rows import request_rebuild
+from p2pledger.engine.storage.database import LOGGING_FORMAT, Connection, translate_errors
 from p2pledger.engine.storage.digest_filter import DigestFilter
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.engine.storage.files import remove_durably
-from p2pledger.engine.storage.group_commit import GroupWriter, contradiction, without_superseded, write_votes
-from p2pledger.engine.storage.pruning import mark_complete
+from p2pledger.engine.storage.group_commit import GroupWriter, conflicting_vote_error, without_superseded, write_votes
+from p2pledger.engine.storage.pruning import clear_logging_format
 from p2pledger.engine.storage.record_log import Cursor, LogWriter, encode_records
 from p2pledger.engine.storage.tables import BLOCKS, CHAIN_FILE, FINALS, LOG_FILE, OPEN_BLOCKS, from_u64
 from p2pledger.primitives.chain.records import (
@@ -31,18 +31,18 @@ from p2pledger.primitives.chain.records import (
     CertificateRecord,
     FinalRecord,
     Record,
-    TurnRecord,
+    ValidatorProofRecord,
     VoteRecord,
 )
 from p2pledger.primitives.errors import P2PLedgerError
 
-_INTERVAL_S: Final = 0.2
+_TRANSFER_INTERVAL_S: Final = 0.2
 """The pause between transfers from the record log into the databases.
 
 Once the pause is over, a new final block is transferred at once, because other processes read it from ``chain.db``.
 """
-_HURRY_SHARE: Final = 4
-"""A transfer starts at once when the ring is at least 1 / ``_HURRY_SHARE`` full."""
+_TRANSFER_THRESHOLD_DIVISOR: Final = 4
+"""A transfer starts at once when the ring is at least 1 / ``_TRANSFER_THRESHOLD_DIVISOR`` full."""
 _MAX_RECENT_VOTES: Final = 2_048
 
 
@@ -65,13 +65,14 @@ def _split_after_votes(records: Sequence[Record]) -> Iterator[Sequence[Record]]:
 class Writer:
     """The thread-safe writer of a store. Without ``start_log``, ``append`` is ``commit``.
 
-    ``appended`` counts the groups that went into the log, and ``transferred`` those of them that the databases hold.
+    ``appended_groups`` counts the groups that went into the log, and ``transferred_groups`` those of them that the
+    databases hold.
     """
 
     def __init__(self, directory: Path, chain: Connection, votes: Connection) -> None:
         self._directory, self._chain, self._votes = directory, chain, votes
-        self.rows = GroupWriter(chain)
-        self._appending, self._writing = threading.Lock(), threading.Lock()
+        self.group_writer = GroupWriter(chain)
+        self._append_lock, self._write_lock = threading.Lock(), threading.Lock()
         self._failure: BaseException | None = None
         self._is_closed = False
         self._log: LogWriter | None = None
@@ -80,13 +81,13 @@ class Writer:
         self._cursor = Cursor()
         self._final_height = self._stored_height = 0
         """The heights of the newest final block that this writer has put into the log, and into ``chain.db``."""
-        self._hurries_final = False
-        self.final_stored: Callable[[], None] = lambda: None
+        self._expedites_final_block = False
+        self.on_final_stored: Callable[[], None] = lambda: None
         self._recent_votes: dict[tuple[int, int, int], bytes] = {}
         """The block id of each recent vote, keyed by (view, kind, epoch), for views from ``_recent_view`` on."""
         self._recent_view = 0
-        self._wake, self._hurry = threading.Event(), threading.Event()
-        self.appended = self.transferred = 0
+        self._wake, self._skip_pause = threading.Event(), threading.Event()
+        self.appended_groups = self.transferred_groups = 0
 
     def _require_usable(self) -> None:
         if self._is_closed:
@@ -97,9 +98,9 @@ class Writer:
             )
 
     @contextmanager
-    def changing(self) -> Iterator[None]:
+    def lock_for_writing(self) -> Iterator[None]:
         """Hold the write lock, for a direct change to the databases between transfers."""
-        with self._writing:
+        with self._write_lock:
             self._require_usable()
             try:
                 yield
@@ -110,10 +111,10 @@ class Writer:
     # The log
 
     def start_log(self) -> None:
-        with self._appending, self.changing():
-            self.rows.digests = DigestFilter(self._chain)
-            with translated(LOG_FILE):
-                log = self._log = LogWriter(self._directory, Cursor.stored_in(self._votes).sequence)
+        with self._append_lock, self.lock_for_writing():
+            self.group_writer.digests = DigestFilter(self._chain)
+            with translate_errors(LOG_FILE):
+                log = self._log = LogWriter(self._directory, Cursor.load_from(self._votes).sequence)
             self._cursor = log.end
             with self._chain.transaction():
                 log.end.store_in(self._chain)
@@ -124,17 +125,17 @@ class Writer:
             self._recent_votes, self._recent_view = {}, 0 if newest is None else from_u64(newest) + 1
 
     def stop_log(self) -> None:
-        with self._appending, self._writing:
+        with self._append_lock, self._write_lock:
             if self._log is None:
                 return
             log, self._log = self._log, None
             log.close()
-            self._hurry.set()
+            self._skip_pause.set()
             self._wake.set()
             self._write(())
             with self._votes.transaction():
-                mark_complete(self._votes)
-            with translated(LOG_FILE):
+                clear_logging_format(self._votes)
+            with translate_errors(LOG_FILE):
                 remove_durably(self._directory / LOG_FILE)
 
     def close(self) -> None:
@@ -143,11 +144,11 @@ class Writer:
             with suppress(P2PLedgerError):
                 self.stop_log()
         finally:
-            with self._appending, self._writing:
+            with self._append_lock, self._write_lock:
                 self._is_closed = True
 
     def append(self, records: Sequence[Record]) -> None:
-        with self._appending:
+        with self._append_lock:
             self._require_usable()
             log, final_height, batch_bytes, is_direct = self._log, self._final_height, 0, False
             votes: dict[tuple[int, int, int], bytes] = {}
@@ -156,13 +157,13 @@ class Writer:
                     key = record.view, record.kind, record.epoch
                     before = votes.setdefault(key, self._recent_votes.get(key, record.block))
                     if before != record.block:
-                        raise contradiction(record, before)
+                        raise conflicting_vote_error(record, before)
                     is_direct |= record.view < self._recent_view  # Only votes.db can check it.
                 elif type(record) is BatchRecord:
                     batch_bytes += len(record.data)
                 elif type(record) is FinalRecord:
                     final_height = max(final_height, record.height)
-                elif type(record) is TurnRecord:
+                elif type(record) is ValidatorProofRecord:
                     is_direct = True  # The node reads epoch changes from chain.db.
             if log is None or is_direct or batch_bytes > log.max_group_bytes:
                 self._commit(records)
@@ -174,37 +175,37 @@ class Writer:
             try:
                 end = log.append(data, final_height)
             except OSError:
-                with self._recording_failure(), translated(LOG_FILE):
+                with self._record_failure(), translate_errors(LOG_FILE):
                     raise
             self._backlog.append((end, tuple(records)))
-            self.appended += 1
-            self._remember(votes)
-            is_filling = log.used_bytes(self._cursor) >= log.size_bytes // _HURRY_SHARE
+            self.appended_groups += 1
+            self._remember_votes(votes)
+            is_filling = log.used_bytes(self._cursor) >= log.size_bytes // _TRANSFER_THRESHOLD_DIVISOR
             has_final, self._final_height = final_height > self._final_height, final_height
-            if (is_filling or self._is_awaited) and not self._hurry.is_set():
-                self._hurry.set()
+            if (is_filling or self._is_final_block_awaited) and not self._skip_pause.is_set():
+                self._skip_pause.set()
             if (is_filling or has_final) and not self._wake.is_set():
                 self._wake.set()
 
     @property
-    def _is_awaited(self) -> bool:
-        return self._hurries_final and self._final_height > self._stored_height
+    def _is_final_block_awaited(self) -> bool:
+        return self._expedites_final_block and self._final_height > self._stored_height
 
-    def hurry_final(self) -> None:
-        self._hurries_final = True
-        if self._is_awaited:
-            self._hurry.set()
+    def expedite_final_block(self) -> None:
+        self._expedites_final_block = True
+        if self._is_final_block_awaited:
+            self._skip_pause.set()
             self._wake.set()
 
     @contextmanager
-    def _recording_failure(self) -> Iterator[None]:
+    def _record_failure(self) -> Iterator[None]:
         try:
             yield
         except Exception as error:
             self._failure = self._failure or error
             raise
 
-    def _remember(self, votes: dict[tuple[int, int, int], bytes]) -> None:
+    def _remember_votes(self, votes: dict[tuple[int, int, int], bytes]) -> None:
         self._recent_votes.update(votes)
         if len(self._recent_votes) > _MAX_RECENT_VOTES:
             middle = sorted(self._recent_votes)[_MAX_RECENT_VOTES // 2][0]
@@ -215,39 +216,39 @@ class Writer:
 
     def commit(self, records: Sequence[Record]) -> None:
         if any(isinstance(record, VoteRecord) for record in records):
-            with self._appending:
+            with self._append_lock:
                 self._commit(records)
         else:
-            with self._writing:
+            with self._write_lock:
                 self._write(records)
 
     def _commit(self, records: Sequence[Record]) -> None:
-        with self._writing:
+        with self._write_lock:
             for part in _split_after_votes(records):
                 self._write(part)
         if self._log is not None:
             votes = (record for record in records if isinstance(record, VoteRecord))
-            self._remember({(vote.view, vote.kind, vote.epoch): vote.block for vote in votes})
+            self._remember_votes({(vote.view, vote.kind, vote.epoch): vote.block for vote in votes})
 
-    def transfer(self) -> None:
-        with self._writing, self._recording_failure():
+    def transfer_log(self) -> None:
+        with self._write_lock, self._record_failure():
             if self._backlog:
                 self._write(())
 
-    def keep_transferring(self) -> None:
+    def run_transfer_loop(self) -> None:
         while self._log is not None:
-            self._wake.wait(_INTERVAL_S)
+            self._wake.wait(_TRANSFER_INTERVAL_S)
             self._wake.clear()
             if self._backlog:
-                self.transfer()
-                self._hurry.clear()  # The next append sets it again if the ring is still filling.
-                if not self._is_awaited:
-                    self._hurry.wait(_INTERVAL_S)
+                self.transfer_log()
+                self._skip_pause.clear()  # The next append sets it again if the ring is still filling.
+                if not self._is_final_block_awaited:
+                    self._skip_pause.wait(_TRANSFER_INTERVAL_S)
 
     def _write_chain(self, records: Sequence[Record]) -> None:
         """Write rows of ``chain.db``. An invariant also seems broken where a damaged page hides a row."""
         try:
-            self.rows.write(records)
+            self.group_writer.write(records)
         except AssertionError:
             for table in (FINALS, OPEN_BLOCKS, BLOCKS):
                 self._chain.check_pages(table)
@@ -270,20 +271,20 @@ class Writer:
                 self._write_chain(chain)
                 write_votes(self._votes, votes)
                 for file in files:
-                    file.end()
+                    file.commit()
             except BaseException as error:
                 if isinstance(error, P2PLedgerError):
                     self._failure = error
                 if isinstance(error, DamagedStore) and error.where.startswith(CHAIN_FILE):
-                    want_rebuild(self._directory, f"{error.what}: {error.why}")
-                self._chain.undo()
-                self._votes.undo()
-                self.rows.forget_all()
+                    request_rebuild(self._directory, f"{error.what}: {error.why}")
+                self._chain.rollback()
+                self._votes.rollback()
+                self.group_writer.reset()
                 raise
         if backlog:
             del self._backlog[: len(backlog)]
             self._cursor = backlog[-1][0]
-            self.transferred += len(backlog)
+            self.transferred_groups += len(backlog)
         if height := max((record.height for record in chain if type(record) is FinalRecord), default=0):
-            self._stored_height, self._hurries_final = max(height, self._stored_height), False
-            self.final_stored()
+            self._stored_height, self._expedites_final_block = max(height, self._stored_height), False
+            self.on_final_stored()

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from p2pledger.cluster.local import Cluster
-from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
+from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS, Parameters
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
@@ -20,7 +20,7 @@ _PATIENCE_S: Final = 120.0
 
 def terms_to_vote(settings: Mapping[str, int], parameters: Parameters) -> dict[str, int]:
     """Return the settings that need a vote. With ``elastic``, the terms that are left out get usual values."""
-    terms = {name: value for name, value in settings.items() if name in VOTED_ONLY}
+    terms = {name: value for name, value in settings.items() if name in VOTE_ONLY_PARAMETERS}
     if not terms.get("elastic"):
         return terms
     return {

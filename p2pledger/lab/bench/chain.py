@@ -21,7 +21,7 @@ from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 
 __all__ = ["START_MS", "Chain"]
@@ -80,7 +80,7 @@ class Chain:
         This ledger checks who signs, but not the signatures.
         """
         self._salts += 1
-        salt, payer = self._salts.to_bytes(16, "big"), account_named(signers[0])
+        salt, payer = self._salts.to_bytes(16, "big"), genesis_account_id(signers[0])
         body = Transaction(self._spec.network_id, self._height + 100_000, salt, payer, tuple(operations)).encode()
         keys = sorted(self._keys[name].public_key for name in signers)
         return b"\x92" + body + encode([(key, bytes(64)) for key in keys])

@@ -20,7 +20,7 @@ from typing import Final
 from p2pledger.client.access.consortium import BANK, MemberPlan
 from p2pledger.client.confidential.keys import ViewingKey
 from p2pledger.client.confidential.legs import prove_leg
-from p2pledger.client.confidential.notes import Contents, new_ticket, note_keypair, seal
+from p2pledger.client.confidential.notes import NoteContents, new_ticket, note_keypair, seal
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import AssetPlan, carry_out
 from p2pledger.lab.load.generator import Load, Session, percentile
@@ -32,7 +32,7 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.confidential import EnterPool, NoteLeg, OpenPool, TransferNotes, note_id
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys, PoolLine
 from p2pledger.primitives.schema.forms import Operation
 
@@ -76,12 +76,14 @@ class _Prover:
     def __init__(self) -> None:
         self.viewers = regulator, keeper = [ViewingKey.derive(_seed(name)) for name in (_REGULATOR, _KEEPER)]
         self._keys = PoolKeys(1, regulator.public, keeper.public, regulator.box_key, keeper.box_key)
-        self._empty = Contents(new_ticket(_seed(), account_named(_KEEPER), _seed()), 0, _seed("empty"))
+        self._empty = NoteContents(new_ticket(_seed(), genesis_account_id(_KEEPER), _seed()), 0, _seed("empty"))
         self._entry = prove_leg({}, (self._spent(0), self._empty), self._keys, entering=_NOTE_UNITS)
 
-    def _spent(self, number: int) -> Contents:
+    def _spent(self, number: int) -> NoteContents:
         owner = _SIDES[number % 2][1]
-        return Contents(new_ticket(_seed(owner), account_named(owner), _seed(number)), _NOTE_UNITS, _seed("spent"))
+        return NoteContents(
+            new_ticket(_seed(owner), genesis_account_id(owner), _seed(number)), _NOTE_UNITS, _seed("spent")
+        )
 
     def entry(self, number: int) -> tuple[NoteLeg, Keypair]:
         """Return a set-up leg, and the key of the note that it creates. The timed leg ``number`` spends that note."""
@@ -93,7 +95,7 @@ class _Prover:
         asset, deliverer, receiver = _SIDES[number % 2]
         amount = random.Random(number).randrange(1, _NOTE_UNITS)
         outputs = [
-            Contents.new(new_ticket(_seed(owner), account_named(owner)), units)
+            NoteContents.new(new_ticket(_seed(owner), genesis_account_id(owner)), units)
             for owner, units in ((receiver, amount), (deliverer, _NOTE_UNITS - amount))
         ]
         return TransferNotes(asset_id(asset), prove_leg({bytes(32): self._spent(number)}, outputs, self._keys))
@@ -135,7 +137,7 @@ class _Market:
     def _body(self, operations: Sequence[Operation]) -> Transaction:
         genesis, salt = self._cluster.genesis, next(self._salts).to_bytes(16, "big")
         valid_until, fee = genesis.parameters.replay_window, genesis.parameters.least_fee * len(operations)
-        return Transaction(genesis.network_id, valid_until, salt, account_named(_KEEPER), tuple(operations), fee)
+        return Transaction(genesis.network_id, valid_until, salt, genesis_account_id(_KEEPER), tuple(operations), fee)
 
     def _keys(self, *members: str) -> list[Keypair]:
         return [self._cluster.consortium.keypair(name) for name in (_KEEPER, BANK, *members)]
@@ -145,7 +147,7 @@ class _Market:
         plans = [AssetPlan(_BOND, AssetKind.SECURITY, 0, "Bond"), AssetPlan(_MONEY, AssetKind.MONEY, 2, "Yuan")]
         await self._cluster.open_ledger(plans, {(asset, owner): len(legs) * _NOTE_UNITS for asset, owner, _ in _SIDES})
         keys = [viewer.pool_key() for viewer in self._prover.viewers]
-        opening = self._body([OpenPool(asset_id(each[0]), account_named(_REGULATOR), *keys) for each in _SIDES])
+        opening = self._body([OpenPool(asset_id(each[0]), genesis_account_id(_REGULATOR), *keys) for each in _SIDES])
         ready: list[tuple[TransferNotes, Keypair]] = []
         async with self._cluster.connect(_KEEPER) as client:
             send = partial(carry_out, client, failure="the benchmark could not be set up", timeout_s=_PATIENCE_S)
@@ -153,7 +155,7 @@ class _Market:
             for first in range(0, len(legs), _ENTRIES_AT_ONCE):
                 part = legs[first : first + _ENTRIES_AT_ONCE]
                 entries = [self._prover.entry(first + at) for at in range(len(part))]
-                owners = (account_named(_SIDES[at % 2][1]) for at in count())
+                owners = (genesis_account_id(_SIDES[at % 2][1]) for at in count())
                 body = self._body(
                     [
                         EnterPool(owner, each.asset, _NOTE_UNITS, entry)

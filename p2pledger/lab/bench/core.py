@@ -28,7 +28,7 @@ from typing import Any, Final
 import msgpack
 
 from p2pledger import core
-from p2pledger.client.confidential.proofs import Half, encrypt, prove_range, prove_validity
+from p2pledger.client.confidential.proofs import HalfAmountWitness, encrypt, prove_range, prove_validity
 from p2pledger.engine import system
 from p2pledger.lab.bench.machine import commit_of, cpu_model
 from p2pledger.lab.bench.market import Market
@@ -422,7 +422,7 @@ def _identifier(kind: str, number: int) -> bytes:
 
 def _leg_proofs(number: int) -> list[tuple[int, bytes]]:
     keys = [core.ristretto_from_hash(_identifier("viewing key", i) * 2) for i in range(2)]
-    halves = [Half(i, _identifier("blinder", i)[:31] + b"\0") for i in range(4 * number, 4 * number + 4)]
+    halves = [HalfAmountWitness(i, _identifier("blinder", i)[:31] + b"\0") for i in range(4 * number, 4 * number + 4)]
     ciphertexts = [encrypt(half, keys) for half in halves]
     commitments = b"".join(ciphertext[:32] for ciphertext in ciphertexts)
     found: list[tuple[int, bytes]] = [

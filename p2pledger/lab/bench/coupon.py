@@ -18,7 +18,7 @@ from p2pledger.lab.bench.chain import START_MS, Chain
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -50,7 +50,7 @@ class _Ledger(Chain):
 
     def __init__(self, holders: int) -> None:
         super().__init__(_NAMES)
-        issuer, bank, broker = account_named("csdc"), account_named("icbc"), account_named("broker")
+        issuer, bank, broker = genesis_account_id("csdc"), genesis_account_id("icbc"), genesis_account_id("broker")
         today = START_MS // DAY_MS
         self._action = AnnounceAction(
             issuer, bytes(16), ActionKind.INTEREST, _BOND, 100, _CASH, 150, today, today + 2
@@ -68,7 +68,7 @@ class _Ledger(Chain):
 
     def _spread(self, holders: int) -> None:
         """Write the holders' rows directly, since transfers would take longer than the whole measurement."""
-        policy, broker = Account(Policy.of(self._maker.public_key)).encode(), account_named("broker")
+        policy, broker = Account(Policy.of(self._maker.public_key)).encode(), genesis_account_id("broker")
         with self.version.branch() as branch:
             for number in range(holders - 1):
                 holder = sha256(f"holder {number}".encode()).digest()
@@ -105,7 +105,7 @@ class _Ledger(Chain):
         """Return transfers of one bond, back and forth."""
         pairs = (("broker", "dealer"), ("dealer", "broker"))
         return [
-            self.signed(Transfer(account_named(source), account_named(target), _BOND, 1), source)
+            self.signed(Transfer(genesis_account_id(source), genesis_account_id(target), _BOND, 1), source)
             for source, target in (pairs[number % 2] for number in range(count))
         ]
 

@@ -16,7 +16,7 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Settle
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 
 __all__ = ["CreditDesk"]
 
@@ -36,8 +36,8 @@ class CreditDesk(VenueDesk):
         for text, units in world.opening.items():
             asset = asset_id(text)
             for name in world.brokers:
-                broker = account_named(name)
-                credit = SetLimit(account_named(BANK), broker, LimitKind.CREDIT, asset, units)
+                broker = genesis_account_id(name)
+                credit = SetLimit(genesis_account_id(BANK), broker, LimitKind.CREDIT, asset, units)
                 cover = credit if text == money else CommitUnits(broker, VENUE_ACCOUNT, asset, units, CALENDAR)
                 at_venue = SetLimit(VENUE_ACCOUNT, broker, LimitKind.VENUE, asset, units)
                 limits.append(self._signed([cover, at_venue], name, BANK, VENUE.name))
@@ -58,13 +58,15 @@ class CreditDesk(VenueDesk):
 
         Each must be unused, and must have freed exactly the amount that its broker delivered.
         """
-        given = Counter({(account_named(name), asset_id(text)): units for (name, text), units in self._given.items()})
+        given = Counter(
+            {(genesis_account_id(name), asset_id(text)): units for (name, text), units in self._given.items()}
+        )
         for trade in settled:
-            given[account_named(trade.seller), asset_id(trade.source)] += trade.quantity
-            given[account_named(trade.buyer), asset_id(trade.money)] += trade.price
+            given[genesis_account_id(trade.seller), asset_id(trade.source)] += trade.quantity
+            given[genesis_account_id(trade.buyer), asset_id(trade.money)] += trade.price
         wrong = 2 * len(self._world.brokers) * len(self._world.opening)
         async with self._cluster.connect() as client:
             for name in self._world.brokers:
-                lines = (await client.limits(account_named(name))).statement.lines
+                lines = (await client.limits(genesis_account_id(name))).statement.lines
                 wrong -= sum((line.used, line.freed) == (0, given[line.account, line.asset]) for line in lines)
         return (f"{wrong} credit limits were not released after their trades",) if wrong else ()

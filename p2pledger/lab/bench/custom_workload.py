@@ -31,7 +31,7 @@ from pathlib import Path
 from types import ModuleType
 from typing import Any, Final, TypeAlias
 
-from p2pledger.client.access.consortium import suggestion
+from p2pledger.client.access.consortium import suggest_name
 from p2pledger.lab.load.tape import tape_files
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.lab.load.workload import Request, Setup
@@ -106,7 +106,9 @@ def _function_of(module: str, name: str) -> Callable[..., Any]:
     function = getattr(found, name, None)
     if not callable(function):
         known = [each for each, thing in vars(found).items() if callable(thing) and each[0] != "_"]
-        raise InvalidInput(f"{module} has no function {name!r}", hint=suggestion(name, known), code="unknown_workload")
+        raise InvalidInput(
+            f"{module} has no function {name!r}", hint=suggest_name(name, known), code="unknown_workload"
+        )
     if iscoroutinefunction(function):
         hint = "After its set-up, a workload yields a Request for each transaction"
         raise InvalidInput(f"{module}:{name} has no 'yield'", hint=hint, code="bad_workload")

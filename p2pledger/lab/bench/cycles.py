@@ -17,17 +17,17 @@ from p2pledger.lab.bench.chain import START_MS, Chain
 from p2pledger.lab.bench.coupon import Phase, phase_of
 from p2pledger.market.features.netting import cycles
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, LateInstructionPolicy, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, isin_is_valid
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, is_valid_isin
 from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["measure"]
 
 _CASH: Final = asset_id("CNY@ICBC")
-_VENUE, _DEPOSITORY, _BANK = (account_named(name) for name in ("venue", "csdc", "icbc"))
+_VENUE, _DEPOSITORY, _BANK = (genesis_account_id(name) for name in ("venue", "csdc", "icbc"))
 _DAY: Final = START_MS // DAY_MS
 _CLOSE_MINUTE: Final = 720
 _PER_BLOCK: Final = 2_000
@@ -39,9 +39,9 @@ def measure(instructions: int, members: int, securities: int, short: int) -> Ite
     A block that spans two phases is counted in the first.
     """
     names = [f"member-{number}" for number in range(members)]
-    accounts, dice = [account_named(name) for name in names], random.Random(0)
+    accounts, dice = [genesis_account_id(name) for name in names], random.Random(0)
     isins = (f"DE{number:09}{digit}" for number in count() for digit in range(10))
-    assets = [asset_id(f"{isin}@CSDC") for isin in islice(filter(isin_is_valid, isins), securities)]
+    assets = [asset_id(f"{isin}@CSDC") for isin in islice(filter(is_valid_isin, isins), securities)]
     trades: list[Operation] = []
     debits: Counter[tuple[bytes, bytes]] = Counter()
     for number, asset in enumerate(dice.choices(assets, [1 / (at + 1) for at in range(securities)], k=instructions)):
@@ -77,7 +77,7 @@ def _market(names: Sequence[str], assets: Sequence[bytes]) -> Chain:
     roles = {"csdc": ("depository", "issuer"), "icbc": ("bank",), "venue": ("venue",)}
     chain = Chain(roles | dict.fromkeys(names, ("broker",)))
     opening: list[Operation] = [
-        SetCalendar(_VENUE, "NET", NO_OFFSET, (), (), 0, 1_440, _CLOSE_MINUTE, Lateness.REFUSE),
+        SetCalendar(_VENUE, "NET", NO_OFFSET, (), (), 0, 1_440, _CLOSE_MINUTE, LateInstructionPolicy.REFUSE),
         SetNetting(_VENUE, "NET", NettingMode.BOTH),
         Define(_CASH, AssetKind.MONEY, 2, _BANK, "Renminbi"),
     ]
@@ -85,7 +85,9 @@ def _market(names: Sequence[str], assets: Sequence[bytes]) -> Chain:
         opening.append(Define(asset, AssetKind.SECURITY, 0, _DEPOSITORY, asset[:12].decode()))
         opening.append(SetVenue(_DEPOSITORY, asset, _VENUE, True))
     _send(chain, opening, *roles)
-    chain.block(START_MS, [chain.signed(AuthoriseVenue(account_named(name), _VENUE, True), name) for name in names])
+    chain.block(
+        START_MS, [chain.signed(AuthoriseVenue(genesis_account_id(name), _VENUE, True), name) for name in names]
+    )
     return chain
 
 

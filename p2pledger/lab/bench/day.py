@@ -34,17 +34,17 @@ from p2pledger.oversight.reports.liquidity import (
 )
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, LateInstructionPolicy, SetCalendar
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Origin, Settle
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
 from p2pledger.primitives.text.dates import DAY_MS
 
 __all__ = ["Cost", "Day", "measure"]
 
-_VENUE, _DEPOSITORY, _BANK = (account_named(name) for name in ("venue", "csdc", "icbc"))
+_VENUE, _DEPOSITORY, _BANK = (genesis_account_id(name) for name in ("venue", "csdc", "icbc"))
 _MARKET: Final = "TAPE"
 _DAY: Final = START_MS // DAY_MS
 _LAST_MINUTE: Final = 1_439
@@ -133,7 +133,7 @@ def _trades(bars: Sequence[Bar], names: Sequence[str], decimals: int, seed: int)
         hint = "Give a folder with the files of one day"
         raise InvalidInput(f"the tape runs from {days[0]} to {days[-1]}", hint=hint, code="bad_tape")
     accounts, sizes, sides = (
-        [account_named(name) for name in names],
+        [genesis_account_id(name) for name in names],
         random.Random(seed),
         random.Random(f"sides {seed}"),
     )
@@ -173,7 +173,7 @@ class _Run:
         self._chain = chain = Chain(roles | dict.fromkeys(names, ("broker",)))
         moneys, turnover = dict.fromkeys(trade.money for trade in trades), sum(trade.cash for trade in trades)
         market: list[Operation] = [
-            SetCalendar(_VENUE, _MARKET, NO_OFFSET, (), (), 0, 1_440, max(cycles), Lateness.REFUSE),
+            SetCalendar(_VENUE, _MARKET, NO_OFFSET, (), (), 0, 1_440, max(cycles), LateInstructionPolicy.REFUSE),
             *(Define(money, AssetKind.MONEY, decimals, _BANK, asset_text(money)) for money in moneys),
         ]
         if is_net:
@@ -185,7 +185,7 @@ class _Run:
         issues = [Issue(*position, units) for position, units in self._opening.items()]
         self._send(START_MS, (chain.signed_all(issues[at : at + 200], *roles) for at in range(0, len(issues), 200)))
         for name in names:
-            account = account_named(name)
+            account = genesis_account_id(name)
             lines = [SetLimit(_BANK, account, LimitKind.CREDIT, money, turnover) for money in moneys]
             self._send(START_MS, [chain.signed_all([AuthoriseVenue(account, _VENUE, True), *lines], name, "icbc")])
 
@@ -222,7 +222,7 @@ class _Run:
 
     def credit(self, money: bytes) -> Credit:
         books = Books(self._chain.version)
-        prefixes = [limit_prefix(LimitKind.CREDIT, account_named(name)) + money for name in self._names]
+        prefixes = [limit_prefix(LimitKind.CREDIT, genesis_account_id(name)) + money for name in self._names]
         lines = [line for prefix in prefixes for _, line in books.rows(LimitRow, prefix)]
         freed = sum(line.freed for line in lines)
         return Credit(freed + sum(line.used for line in lines), freed, sum(line.peak for line in lines))

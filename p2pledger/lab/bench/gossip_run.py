@@ -29,7 +29,7 @@ from p2pledger.engine.gossip.links import Links
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Disconnect, Event, Send
 from p2pledger.engine.network.relay import HEARTBEAT_MS, Relay
-from p2pledger.engine.network.transport import LocalEnd, Sessions
+from p2pledger.engine.network.transport import LocalIdentity, Sessions
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.lab.bench.progress import Progress
 from p2pledger.lab.load.arrivals import Arrivals
@@ -159,7 +159,7 @@ class _Node:
         self.links = Links(self.relay)
         self.board = board
         self.sessions = Sessions(
-            LocalEnd(_NETWORK, self.keypair, VALIDATOR, f"node-{number}"),
+            LocalIdentity(_NETWORK, self.keypair, VALIDATOR, f"node-{number}"),
             NodeCertificate.fresh(),
             admit=lambda identity: None,
             deliver=self.deliver,

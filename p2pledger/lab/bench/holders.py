@@ -25,13 +25,13 @@ from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Define, Issue
-from p2pledger.primitives.garbage import without_collector
-from p2pledger.primitives.names import AssetKind, account_named
+from p2pledger.primitives.garbage import pause_collector
+from p2pledger.primitives.names import AssetKind, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.history import History
 from p2pledger.primitives.text.dates import DAY_MS
 
-_ISSUER: Final = account_named("csdc")
+_ISSUER: Final = genesis_account_id("csdc")
 _CLAIMS_END_DAYS: Final = 40
 """The days after which the rows of a dividend's holders are deleted."""
 _INDEXED_TOGETHER: Final = 50
@@ -43,7 +43,7 @@ class _Ledger(Chain):
 
     def __init__(self, register: Register) -> None:
         super().__init__({"csdc": ("depository", "issuer"), "icbc": ("bank",)})
-        bank = account_named("icbc")
+        bank = genesis_account_id("icbc")
         opening = (
             Define(SHARE, AssetKind.SECURITY, 0, _ISSUER, "Share"),
             Define(MONEY, AssetKind.MONEY, 2, bank, "Dollar"),
@@ -72,7 +72,7 @@ class _Ledger(Chain):
             executing.append(seconds)
             if index is not None:
                 begun = time.thread_time()
-                with without_collector():
+                with pause_collector():
                     # The index has only the measured blocks.
                     header = replace(self.header, height=index.height + 1 + len(histories))
                     histories.append(history_of(Block(header, ()), before, outcome, ()))

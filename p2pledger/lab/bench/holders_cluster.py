@@ -32,7 +32,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatu
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Reorganisation
 from p2pledger.primitives.chain.transactions import Lock, Open, Transaction, Transfer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.names import AssetKind, account_named, account_opened, asset_text
+from p2pledger.primitives.names import AssetKind, asset_text, genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
@@ -123,7 +123,7 @@ class _Market:
 
     def __init__(self, cluster: Cluster) -> None:
         self._cluster, self._key, self._salts = cluster, cluster.consortium.keypair(_ISSUER), count()
-        self.issuer = account_named(_ISSUER)
+        self.issuer = genesis_account_id(_ISSUER)
 
     def now_ms(self) -> int:
         return time.time_ns() // 10**6 + self._cluster.ahead_ms
@@ -142,9 +142,9 @@ class _Market:
 
     async def open(self, holders: int) -> Register:
         """Open the brokers' market, and the register of a share that they do not trade."""
-        policy, issuer, bank = Policy.of(self._key.public_key), self.issuer, account_named(BANK)
+        policy, issuer, bank = Policy.of(self._key.public_key), self.issuer, genesis_account_id(BANK)
         salts = [number.to_bytes(16, "big") for number in range(holders)]
-        register = Register(account_opened(issuer, salt, policy.values()) for salt in salts)
+        register = Register(opened_account_id(issuer, salt, policy.values()) for salt in salts)
         await open_world(self._cluster, workload("dvp", 0, 1, money_register=BANK).world, timeout_s=_PATIENCE_S)
         share, money = asset_text(SHARE), asset_text(MONEY)
         plans = [AssetPlan(share, AssetKind.SECURITY, 0, "Share"), AssetPlan(money, AssetKind.MONEY, 2, "Dollar")]

@@ -9,7 +9,7 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.index import Index, index_of
+from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.engine import system
 from p2pledger.primitives.chain.blocks import Block
 
@@ -21,18 +21,18 @@ def child_of(pid: int) -> int:
     return next(iter(system.child_pids(pid)), 0)
 
 
-async def patient_index(client: Client) -> Index:
+async def patient_index(client: Client) -> IndexClient:
     """Open a session with the index, however long it takes to start."""
     while True:
         try:
-            return await index_of(client)
+            return await connect_index(client)
         except RequestFailed as error:
             if error.code not in ("index_starting", "index_behind"):
                 raise
         await trio.sleep(_SAMPLE_S)
 
 
-async def lag_s(client: Client, index: Index) -> float:
+async def lag_s(client: Client, index: IndexClient) -> float:
     """Return the block time from the first final block that the index lacks to the newest; 0 if it lacks none."""
     indexed, final = (await index.index_status()).height, await client.final_height()
     if indexed + 1 >= final:
@@ -41,14 +41,14 @@ async def lag_s(client: Client, index: Index) -> float:
     return (last - first) / 1000
 
 
-async def wait_indexed(client: Client, index: Index) -> None:
+async def wait_indexed(client: Client, index: IndexClient) -> None:
     """Wait until the index has all blocks that are final now."""
     final = await client.final_height()
     while (await index.index_status()).height < final:  # noqa: ASYNC110
         await trio.sleep(_SAMPLE_S)
 
 
-async def sample_lags(client: Client, index: Index, opened_s: float, seconds: float) -> list[tuple[float, float]]:
+async def sample_lags(client: Client, index: IndexClient, opened_s: float, seconds: float) -> list[tuple[float, float]]:
     """Return (seconds since ``opened_s``, lag in seconds), up to the first sample after the window has closed."""
     samples: list[tuple[float, float]] = []
     while not samples or samples[-1][0] < seconds:

@@ -31,7 +31,7 @@ from p2pledger.primitives.market.instructions import (
     legs_digest,
     terms_digest,
 )
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 
 __all__ = ["LEGS", "ThousandLegs"]
 
@@ -81,7 +81,7 @@ class ThousandLegs:
         """Yield for each instruction the order that settles it."""
         for number, prepared in enumerate(self._prepared):
             by = BROKERS[number % len(BROKERS)]
-            data, identifier = self._signed((Settle(prepared.id, account_named(by)),), by)
+            data, identifier = self._signed((Settle(prepared.id, genesis_account_id(by)),), by)
             yield Order(prepared.trades[0], identifier, self._valid_until, data, prepared.trades[1:])
 
     def _entered(self, number: int, day: int) -> tuple[list[bytes], _Prepared]:
@@ -94,11 +94,16 @@ class ThousandLegs:
             asset = dice.choice(assets)
             trades.append(Trade(LEGS * number + leg, giver, taker, asset, asset, dice.randint(1, 100), assets[-1], 0))
         legs = [
-            Leg(account_named(trade.seller), account_named(trade.buyer), asset_id(trade.source), trade.quantity)
+            Leg(
+                genesis_account_id(trade.seller),
+                genesis_account_id(trade.buyer),
+                asset_id(trade.source),
+                trade.quantity,
+            )
             for trade in trades
         ]
         maker = BROKERS[number % len(BROKERS)]
-        by = account_named(maker)
+        by = genesis_account_id(maker)
         salt = sha256(f"instruction {self._seed} {number}".encode()).digest()[:16]
         first = Instruct(by, salt, Origin.PARTY, b"", f"bench {number}", day, day, "", 0, LEGS, tuple(legs[:_PART]))
         parts: list[tuple[Operation, ...]] = [(first,)]
@@ -106,7 +111,7 @@ class ThousandLegs:
             parts.append((AddLegs(first.id, by, at, tuple(legs[at : at + _PART])),))
         digest = legs_digest(legs, terms_digest(day, day, ""))
         transactions = [self._signed(part, maker)[0] for part in parts]
-        affirmations = tuple(Affirm(first.id, account_named(name), digest) for name in BROKERS)
+        affirmations = tuple(Affirm(first.id, genesis_account_id(name), digest) for name in BROKERS)
         transactions.append(self._signed(affirmations, *BROKERS)[0])
         return transactions, _Prepared(first.id, tuple(trades))
 
@@ -116,7 +121,7 @@ class ThousandLegs:
             self._cluster.genesis.network_id,
             self._valid_until,
             next(self._salts).to_bytes(16, "big"),
-            account_named(signers[0]),
+            genesis_account_id(signers[0]),
             tuple(operations),
         )
         return transaction.sign(self._cluster.consortium.member_keys[name] for name in signers), transaction.id

@@ -34,7 +34,7 @@ from p2pledger.engine import system
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Event, Identity, Received, SessionOpened
 from p2pledger.engine.network.frames import HEADER_BYTES
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.topology import NodeLinks, Topology
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.server.children import module_command
@@ -154,7 +154,7 @@ class _Place:
         """The frames received in a bandwidth test, by the sender's number, as (arrival time in seconds, bytes)."""
         self.news = trio.Event()
         self.sessions = Sessions(
-            LocalEnd(bytes(32), self.keypair, VALIDATOR, name),
+            LocalIdentity(bytes(32), self.keypair, VALIDATOR, name),
             NodeCertificate.fresh(),
             admit=lambda identity: None,
             deliver=self._deliver,
@@ -162,7 +162,7 @@ class _Place:
         )
         if topology is not None:
             links = NodeLinks(topology, name, random.Random(number))
-            self.sessions.shape(lambda identity: links.link(identity.name))
+            self.sessions.shape_links(lambda identity: links.make_link(identity.name))
 
     async def _deliver(self, events: Sequence[Event]) -> None:
         now_ns = _now_ns()
@@ -261,13 +261,13 @@ def _floods(topology: Topology, names: Sequence[str]) -> list[tuple[str, tuple[s
     floods: list[tuple[str, tuple[str, ...], float, bool]] = []
     for source in names:
         others = [name for name in names if name != source and not topology.is_cut(source, name)]
-        uplink = topology.uplink(source)
-        free = tuple(name for name in others if not topology.shape(source, name).bytes_per_s)
+        uplink = topology.uplink_rate(source)
+        free = tuple(name for name in others if not topology.link_shape(source, name).bytes_per_s)
         if uplink and free:
-            lossless = not any(topology.shape(source, name).loss for name in free)
+            lossless = not any(topology.link_shape(source, name).loss for name in free)
             floods.append((source, free, uplink / 125_000, lossless))
         for name in others:
-            shape = topology.shape(source, name)
+            shape = topology.link_shape(source, name)
             if shape.bytes_per_s:
                 rate = min(shape.bytes_per_s, uplink or shape.bytes_per_s)
                 floods.append((source, (name,), rate / 125_000, not shape.loss))
@@ -290,7 +290,7 @@ async def measure(
         tell(f"delays: {samples} frames on each of {sum(len(place.numbers) for place in places)} ways")
         delays = []
         for (source, target), found in (await _delays(places, samples)).items():
-            shape = topology.shape(source, target)
+            shape = topology.link_shape(source, target)
             manifest_ms = (shape.latency_us + shape.jitter_us / 2) / 1_000
             delays.append(
                 DelayFigure(source, target, manifest_ms, statistics.median(found), min(found), max(found), len(found))

@@ -25,7 +25,7 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.development import block_ms
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import CannotConnect, Client, RequestFailed
 from p2pledger.client.api.names import rows_of_kind
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow
@@ -69,7 +69,7 @@ from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.garbage import without_collector
+from p2pledger.primitives.garbage import pause_collector
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
 
@@ -207,7 +207,7 @@ class _Network:
 
     def __init__(self, target: Target) -> None:
         self._target = target
-        self.remote = remote = Remote(target.directory)
+        self.remote = remote = RemoteNetwork(target.directory)
         consortium = remote.consortium
         if remote.institution is not None:
             candidates = [remote.institution.card.name]
@@ -329,7 +329,7 @@ class _Network:
                 nursery.start_soon(_require_opening, load)
                 nursery.start_soon(self._follow_height, desk, ahead_s / 4)
                 nursery.start_soon(note_first_height)
-                with ahead_of_others(), without_collector():
+                with ahead_of_others(), pause_collector():
                     await load.run(None if start_ms is None else start_ms / 1000 - offset_s)
                 nursery.cancel_scope.cancel()
         blocks = max(0, load.last_height - height)

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger import __version__, core
 from p2pledger.engine import system
-from p2pledger.engine.server.resources import memory, processors
+from p2pledger.engine.server.resources import processor_count, read_memory
 from p2pledger.engine.system import cpu_model
 from p2pledger.lab.bench.histogram import Histogram
 from p2pledger.primitives.errors import InvalidInput
@@ -47,8 +47,8 @@ def describe_machine(folder: Path) -> Machine:
     fsyncs = fsync_histogram(folder)
     return Machine(
         cpu=cpu_model(),
-        cores=processors(),
-        memory_mib=memory().limit_bytes // 2**20,
+        cores=processor_count(),
+        memory_mib=read_memory().limit_bytes // 2**20,
         kernel=f"{platform.system()} {platform.release()}",
         python=f"{platform.python_implementation()} {platform.python_version()}",
         version=__version__,
@@ -67,10 +67,10 @@ def busy_cores(seconds: float = 0.3) -> float:
 
 def require_memory(setting: str, min_bytes: float) -> None:
     """Raise InvalidInput, naming the ``setting`` to lower, if a run needs more memory than this machine has."""
-    if min_bytes > memory().limit_bytes:
+    if min_bytes > read_memory().limit_bytes:
         raise InvalidInput(
             "the run does not fit into this machine's memory",
-            why=f"it needs at least {min_bytes / 2**30:,.1f} GiB of {memory().limit_bytes / 2**30:,.1f}",
+            why=f"it needs at least {min_bytes / 2**30:,.1f} GiB of {read_memory().limit_bytes / 2**30:,.1f}",
             hint=f"Lower {setting}",
             code="usage",
         )

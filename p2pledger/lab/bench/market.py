@@ -34,7 +34,7 @@ from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import PlaceOffer
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -133,7 +133,7 @@ class Market:
     # --- before it is measured --------------------------------------------------------------------------------------
 
     def _open(self) -> None:
-        of = account_named
+        of = genesis_account_id
         self._block([Define(_PLAIN, AssetKind.SECURITY, 0, of("csdc"), "Plain share")], "csdc")
         self._block([Define(_RULED, AssetKind.SECURITY, 0, of("csdc"), "Share with rules")], "csdc")
         self._block([Define(_CASH, AssetKind.MONEY, 2, of("icbc"), "Renminbi")], "icbc")
@@ -162,16 +162,18 @@ class Market:
         return core.scan_batch(sign_batch(unsigned, self._maker), self._spec.network_id, _LIMITS)
 
     def _transfer(self, seller: str, buyer: str, asset: bytes) -> bytes:
-        return self._signed([Transfer(account_named(seller), account_named(buyer), asset, 1)], seller)
+        return self._signed([Transfer(genesis_account_id(seller), genesis_account_id(buyer), asset, 1)], seller)
 
     def _offer(self, seller: str) -> bytes:
         salt = next(self._numbers).to_bytes(16, "big")
-        return self._signed([PlaceOffer(account_named(seller), salt, _PLAIN, 1, _CASH, 100, 1, _FAR_MS, b"")], seller)
+        return self._signed(
+            [PlaceOffer(genesis_account_id(seller), salt, _PLAIN, 1, _CASH, 100, 1, _FAR_MS, b"")], seller
+        )
 
     def _instruction(self, seller: str, buyer: str) -> bytes:
         salt, today = next(self._numbers).to_bytes(16, "big"), _START_MS // DAY_MS
-        legs = (Leg(account_named(seller), account_named(buyer), _PLAIN, 1),)
-        by, other = account_named(seller), account_named(buyer)
+        legs = (Leg(genesis_account_id(seller), genesis_account_id(buyer), _PLAIN, 1),)
+        by, other = genesis_account_id(seller), genesis_account_id(buyer)
         return self._signed([Instruct(by, salt, Origin.PARTY, other, "", today, today, "", 0, 1, legs)], seller)
 
     def _side(self, seller: str, buyer: str, at: int) -> bytes:
@@ -179,11 +181,13 @@ class Market:
         salt, today = next(self._numbers).to_bytes(16, "big"), _START_MS // DAY_MS
         by, other = ((seller, buyer), (buyer, seller))[at]
         legs = (
-            Leg(account_named(seller), account_named(buyer), _PLAIN, 1),
-            Leg(account_named(buyer), account_named(seller), _CASH, 100),
+            Leg(genesis_account_id(seller), genesis_account_id(buyer), _PLAIN, 1),
+            Leg(genesis_account_id(buyer), genesis_account_id(seller), _CASH, 100),
         )
         terms = (today, today + 1, "", 0, len(legs), legs)
-        return self._signed([Instruct(account_named(by), salt, Origin.PARTY, account_named(other), "", *terms)], by)
+        return self._signed(
+            [Instruct(genesis_account_id(by), salt, Origin.PARTY, genesis_account_id(other), "", *terms)], by
+        )
 
     def _signed(self, operations: Sequence[Operation], *signers: str) -> bytes:
         """Return a transaction with all-zero signatures. Only the signers matter here."""
@@ -191,7 +195,7 @@ class Market:
             self._spec.network_id,
             self._height + 100_000,
             next(self._numbers).to_bytes(16, "big"),
-            account_named(signers[0]),
+            genesis_account_id(signers[0]),
             tuple(operations),
         ).encode()
         keys = sorted(self._keys[name].public_key for name in signers)

@@ -52,16 +52,23 @@ from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.instructions import Instruct, Origin, Settle
 from p2pledger.primitives.market.links import Cross
-from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, RegisterParty, RoleNumber, Tier
+from p2pledger.primitives.market.parties import (
+    AccountKind,
+    Allocate,
+    CustodyTier,
+    RegisterAccount,
+    RegisterParty,
+    RoleNumber,
+)
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo
-from p2pledger.primitives.names import account_named, asset_text
+from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.rates import read_rate
 
 REGULATORS: Final = (MemberPlan("REGULATOR", ("regulator",)), MemberPlan("COURT", ("regulator",)))
 MAX_TRANSACTIONS: Final = 120 * 256 * TRANSACTIONS_PER_ROUND // MIX["repos"]
 """The most transactions in a run: each of the 120 pairs of brokers can have 256 open repos."""
-_DEPOSITORY: Final = account_named(DEPOSITORY)
+_DEPOSITORY: Final = genesis_account_id(DEPOSITORY)
 _INVESTORS_AT_ONCE: Final = 500
 """The number of investors registered at once, which takes well under a view's timeout."""
 _MAX_OPERATIONS: Final = 128
@@ -86,7 +93,7 @@ class MarketDesk(OrderFlowDesk):
         self._market = MarketFlow(self._people, VENUE.name, CALENDAR, self._day, seed)
         self._flow = self._market.orders
         self._brokers |= {each.account: each.broker for each in self._people.investors}
-        self._members = {account_named(name): name for name in keys}
+        self._members = {genesis_account_id(name): name for name in keys}
         self._issues: list[Issue] = []
         self._shares: defaultdict[tuple[bytes, bytes], Counter[bytes]] = defaultdict(Counter)
         """The expected units of each customer, by omnibus account and asset."""
@@ -144,9 +151,9 @@ class MarketDesk(OrderFlowDesk):
     async def _open_omnibus_accounts(self, client: Client) -> None:
         accounts, failure = self._people.omnibus, "the omnibus accounts were not opened"
         await self._do(client, failure, [((DEPOSITORY,), [opening for _, opening in accounts.values()])])
-        kind = Tier.BROKER, AccountKind.OMNIBUS
+        kind = CustodyTier.BROKER, AccountKind.OMNIBUS
         registrations = _grouped(
-            ((DEPOSITORY, broker), RegisterAccount(account, account_named(broker), _DEPOSITORY, *kind))
+            ((DEPOSITORY, broker), RegisterAccount(account, genesis_account_id(broker), _DEPOSITORY, *kind))
             for broker, (account, _) in accounts.items()
         )
         await self._do(client, failure, registrations)
@@ -181,8 +188,8 @@ class MarketDesk(OrderFlowDesk):
 
     async def _freeze(self, client: Client) -> None:
         names = [each.name for each in REGULATORS]
-        authority, approver = map(account_named, names)
-        power = regulatory.Power.FREEZE
+        authority, approver = map(genesis_account_id, names)
+        power = regulatory.RegulatoryPower.FREEZE
         freezes: list[Operation] = [
             regulatory.Order(authority, approver, each.opening.salt, power, b"", each.account, each.security)
             for each in self._people.frozen
@@ -200,7 +207,10 @@ class MarketDesk(OrderFlowDesk):
         await self._do(client, "the gross market was not opened", [((DEPOSITORY,), market), ((DEPOSITORY,), prices)])
         terms = money, tuple(Eligible(bond, read_rate("2%")) for bond in bonds), (_DEPOSITORY,)
         agreements = _grouped(
-            ((one, other), AgreeRepoTerms(account_named(one), account_named(other), *terms, calendar=GROSS_CALENDAR))
+            (
+                (one, other),
+                AgreeRepoTerms(genesis_account_id(one), genesis_account_id(other), *terms, calendar=GROSS_CALENDAR),
+            )
             for one, other in combinations(self._world.brokers, 2)
         )
         await self._do(client, "the repo terms were not agreed", agreements)
@@ -274,7 +284,7 @@ class MarketDesk(OrderFlowDesk):
                 self._matched["fails"].append(side)
                 continue
             broker = self._brokers[leg.giver]
-            supplies.append(((broker,), Transfer(account_named(broker), leg.giver, leg.asset, leg.amount)))
+            supplies.append(((broker,), Transfer(genesis_account_id(broker), leg.giver, leg.asset, leg.amount)))
             self._supplied.append(side)
             self._supplied_sellers.add(leg.giver)
         if signed := self._packed(_grouped(supplies), _SETTLED_AT_ONCE):
@@ -335,7 +345,7 @@ class MarketDesk(OrderFlowDesk):
         regulator, wrong = REGULATORS[0].name, 0
         async with self._cluster.connect(regulator) as client:
             for (account, asset), expected in self._shares.items():
-                lines = (await client.beneficiaries(account_named(regulator), account, asset)).statement.lines
+                lines = (await client.beneficiaries(genesis_account_id(regulator), account, asset)).statement.lines
                 wrong += {line.party: line.amount for line in lines if line.party not in self._members} != +expected
         return [f"the customers' shares of {wrong:,} omnibus holdings differ from the recount"] if wrong else []
 

@@ -10,7 +10,7 @@ from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator, Sequence
 from typing import Final
 
-from p2pledger.client.api.block_contents import transactions_of
+from p2pledger.client.api.block_contents import fetch_transactions
 from p2pledger.client.api.client import Client
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.bench.venue import VENUE, VENUE_ACCOUNT, VenueDesk
@@ -21,7 +21,7 @@ from p2pledger.lab.load.trades import Trade, World
 from p2pledger.market.features.exchange.rows import BookRow, Ticker
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, SetBook, Side, book_id
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 
 _MAX_OPENING_ORDERS: Final = 20_000
 NO_TRADE: Final = Trade.plain("", "", "", 0, "", price=0)
@@ -35,7 +35,7 @@ class OrderFlowDesk(VenueDesk):
         super().__init__(cluster, world, valid_until)
         self._money = world.moneys[0][0]
         self._securities = {book_id(VENUE_ACCOUNT, each.isin): each.asset("CSDC") for each in world.instruments}
-        self._brokers = {account_named(name): name for name in world.brokers}
+        self._brokers = {genesis_account_id(name): name for name in world.brokers}
         self._flow = OrderFlow(list(self._securities), list(self._brokers), seed)
         self._opening_orders = 0
 
@@ -96,7 +96,7 @@ class OrderFlowDesk(VenueDesk):
         """
         recount, trades, messages, faults = Recount(self._money), Counter[str](), -self._opening_orders, []
         for height in heights:
-            for signed, code in await transactions_of(client, client.genesis, await client.block(height)):
+            for signed, code in await fetch_transactions(client, client.genesis, await client.block(height)):
                 operations = () if code else signed.transaction.operations
                 messages += bool(operations) and self._enter(operations, books)
                 for message in operations:

@@ -19,8 +19,8 @@ from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.venue import VENUE
 from p2pledger.lab.load.timer import alarm
 from p2pledger.lab.load.trades import World
-from p2pledger.primitives.names import account_named, asset_id
-from p2pledger.primitives.responses.credit import MOST_CHECKS
+from p2pledger.primitives.names import asset_id, genesis_account_id
+from p2pledger.primitives.responses.credit import MAX_CHECKS
 
 __all__ = ["Checker"]
 
@@ -38,7 +38,7 @@ class Checker:
 
     plan: Plan
     checks_per_s: int = 20_000
-    call_size: int = MOST_CHECKS
+    call_size: int = MAX_CHECKS
     latencies_s: list[float] = field(default_factory=list)
     heights: set[int] = field(default_factory=set)
     """The block heights at which the node answered the checks."""
@@ -46,7 +46,7 @@ class Checker:
 
     async def run(self, cluster: Cluster, world: World, task_status: trio.TaskStatus[None]) -> None:
         dice, size = random.Random(self.plan.seed), self.call_size
-        accounts, assets = list(map(account_named, world.brokers)), list(map(asset_id, world.opening))
+        accounts, assets = list(map(genesis_account_id, world.brokers)), list(map(asset_id, world.opening))
         amounts = [100, 200, 500, 1_000, 5_000, _TOO_MUCH]
         calls = [
             (dice.choices(accounts, k=size), dice.choices(assets, k=size), dice.choices(amounts, k=size))
@@ -63,7 +63,7 @@ class Checker:
                     nursery.start_soon(self._call, client, calls[number % len(calls)], due_s, counts)
 
     async def _call(self, client: Client, columns: _Columns, due_s: float, counts: bool) -> None:
-        answer = await client.check_trades(account_named(VENUE.name), *columns)
+        answer = await client.check_trades(genesis_account_id(VENUE.name), *columns)
         if counts:
             self.latencies_s.append(trio.current_time() - due_s)
             self.heights.add(answer.height)

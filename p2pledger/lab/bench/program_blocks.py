@@ -22,16 +22,16 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import PublishValue
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_GAS, Allowance, CallProgram, DeployProgram
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.text.dates import DAY_MS
 
 BUDGET_GAS: Final = GAS_PER_MS * Parameters().view_timeout_ms
 HALF_VIEW_MS: Final = Parameters().view_timeout_ms // 2
 _LARGE_PROGRAMS: Final = 100
 _UNDER_PERMISSIONS: Final = "empty calls", "calls of one large program", "system: pay"
-_BANK, _BROKER = account_named("icbc"), account_named("broker")
+_BANK, _BROKER = genesis_account_id("icbc"), genesis_account_id("broker")
 _MONEYS: Final = [asset_id(f"{code}@ICBC") for code in ("CNY", "AUD", "CAD", "CHF", "EUR", "GBP", "HKD", "USD")]
 _CASH: Final = _MONEYS[0]
 _ALLOWANCES: Final = tuple(Allowance(money, 1) for money in _MONEYS[:MAX_ALLOWANCES])
@@ -62,9 +62,11 @@ class _Ledger(Chain):
 
     def add_permissions(self) -> None:
         """Add the maximum number of permissions. Each is evaluated for every call and payment, and refuses none."""
-        operator, codes = account_named("csdc"), (Transfer.code, CallProgram.code)
+        operator, codes = genesis_account_id("csdc"), (Transfer.code, CallProgram.code)
         for number in range(MOST_PERMISSIONS):
-            denial = SetPermission(operator, f"p{number}", Effect.DENY, RoleNumber(0), b"", codes, most_amount=10**12)
+            denial = SetPermission(
+                operator, f"p{number}", PermissionEffect.DENY, RoleNumber(0), b"", codes, most_amount=10**12
+            )
             self.block(START_MS, [self.signed(denial, "csdc")])
 
     def deploy(self, code: bytes) -> bytes:

@@ -19,7 +19,7 @@ from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import Trade
 from p2pledger.market.features.programs.rows import Slot
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram, address_of
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 
 _CALL_GAS: Final = 200_000
 _ASSET, _PAYEE, _AMOUNT = "0 CALLDATALOAD", "32 CALLDATALOAD", "64 CALLDATALOAD"
@@ -33,7 +33,7 @@ _SOURCE: Final = f"""
 
 
 def _word_of(name: str) -> bytes:
-    return address_of(account_named(name)).rjust(32, b"\0")
+    return address_of(genesis_account_id(name)).rjust(32, b"\0")
 
 
 class ProgramDesk(VenueDesk):
@@ -41,7 +41,7 @@ class ProgramDesk(VenueDesk):
 
     @cached_property
     def _deployment(self) -> DeployProgram:
-        return DeployProgram(account_named(BANK), bytes(16), "Payments", creation_code(assemble(_SOURCE)))
+        return DeployProgram(genesis_account_id(BANK), bytes(16), "Payments", creation_code(assemble(_SOURCE)))
 
     @cached_property
     def _received(self) -> Counter[str]:
@@ -55,7 +55,7 @@ class ProgramDesk(VenueDesk):
         asset = asset_id(trade.source)
         data = asset.ljust(32, b"\0") + _word_of(trade.buyer) + trade.quantity.to_bytes(32, "big")
         allowance = Allowance(asset, trade.quantity)
-        call = CallProgram(account_named(trade.seller), self._deployment.id, data, _CALL_GAS, (allowance,))
+        call = CallProgram(genesis_account_id(trade.seller), self._deployment.id, data, _CALL_GAS, (allowance,))
         identifier, signed = self._signed([call], trade.seller)
         return Order(trade, identifier, self._valid_until, signed)
 

@@ -95,18 +95,22 @@ def block_times(timelines: Timelines, weights: Mapping[str, int]) -> list[BlockT
     """
     found = []
     for block in timelines.blocks:
-        made = [time_us for name in weights if (time_us := timelines.first(name, Stage.MADE, block)) is not None]
-        if not made or all(timelines.first(name, Stage.FINAL, block) is None for name in weights):
+        made = [
+            time_us for name in weights if (time_us := timelines.first_reached_us(name, Stage.MADE, block)) is not None
+        ]
+        if not made or all(timelines.first_reached_us(name, Stage.FINAL, block) is None for name in weights):
             continue
         batches = timelines.batches_of.get(block, ())
         times = {
-            clock: _shares(weights, min(made), {name: timelines.first(name, stage, block) for name in weights})
+            clock: _shares(
+                weights, min(made), {name: timelines.first_reached_us(name, stage, block) for name in weights}
+            )
             for clock, stage in (("voted", Stage.VOTED), ("final", Stage.FINAL), ("executed", Stage.EXECUTED))
         }
         began = [
             time_us
             for batch in batches
-            if (time_us := timelines.first(timelines.made_by.get(batch, ""), Stage.MADE, batch)) is not None
+            if (time_us := timelines.first_reached_us(timelines.made_by.get(batch, ""), Stage.MADE, batch)) is not None
         ]
         if began:
             times["data"] = _shares(
@@ -130,8 +134,8 @@ def _broadcast_us(timelines: Timelines, name: str, items: Sequence[bytes]) -> li
     delays: list[int | None] = []
     for item in items:
         maker = timelines.made_by.get(item, name)
-        if maker != name and (made_us := timelines.first(maker, Stage.MADE, item)) is not None:
-            times = (timelines.first(name, stage, item) for stage in (Stage.CHECKED, Stage.EXECUTED))
+        if maker != name and (made_us := timelines.first_reached_us(maker, Stage.MADE, item)) is not None:
+            times = (timelines.first_reached_us(name, stage, item) for stage in (Stage.CHECKED, Stage.EXECUTED))
             delays.append(min((time_us - made_us for time_us in times if time_us is not None), default=None))
     return delays
 
@@ -146,7 +150,7 @@ def _informed(
     producer = timelines.made_by.get(block)
     known = []
     for name, weight in weights.items():
-        time_us = made_us if name == producer else timelines.first(name, Stage.EXECUTED, block)
+        time_us = made_us if name == producer else timelines.first_reached_us(name, Stage.EXECUTED, block)
         if time_us is not None:
             known.append((max(0, time_us - made_us), weight))
     total, weight, steps = sum(weights.values()), 0, dict[float, float]()
@@ -161,7 +165,7 @@ def _all_checked(timelines: Timelines, name: str, batches: Sequence[bytes]) -> i
     latest = 0
     for batch in batches:
         stage = Stage.MADE if timelines.made_by.get(batch) == name else Stage.CHECKED
-        time_us = timelines.first(name, stage, batch)
+        time_us = timelines.first_reached_us(name, stage, batch)
         if time_us is None:
             return None
         latest = max(latest, time_us)

@@ -19,21 +19,21 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.api.ledger import Ledger, Written
+from p2pledger.client.api.ledger import FieldInput, Ledger
 from p2pledger.client.api.signing import keys_for
-from p2pledger.client.api.submissions import groups_of
+from p2pledger.client.api.submissions import split_into_messages
 from p2pledger.lab.bench.custom_workload import Script, user_code
 from p2pledger.lab.bench.order_desk import NO_TRADE
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.spool import Spool
 from p2pledger.lab.load.workload import Request, Setup
 from p2pledger.primitives.chain.transactions import Operation, Transaction, Transfer
-from p2pledger.primitives.codec import decode_own, encode, encode_own
+from p2pledger.primitives.codec import decode_trusted, encode, encode_trusted
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.hashing import TRANSACTION_SIGN_TAG, TRANSACTION_TAG, tagged_hash
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.notation.descriptions import meant
-from p2pledger.primitives.notation.values import field_value
+from p2pledger.primitives.notation.descriptions import suggest_closest
+from p2pledger.primitives.notation.values import parse_scalar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.fields import Account
 
@@ -56,7 +56,7 @@ def _reason(given: Reason | str) -> Reason:
     if not isinstance(given, str):
         return Reason(given)
     if given.upper() not in Reason.__members__:
-        hint = meant(given, [each.title for each in Reason]) or "'p2pledger docs reason-codes' lists them"
+        hint = suggest_closest(given, [each.title for each in Reason]) or "'p2pledger docs reason-codes' lists them"
         raise InvalidInput(f"the expected reason {given!r} is not a reason code", hint=hint, code="bad_workload")
     return Reason[given.upper()]
 
@@ -64,9 +64,9 @@ def _reason(given: Reason | str) -> Reason:
 class WorkloadLedger(Ledger):
     """A ledger that can also build a transaction without sending it."""
 
-    async def operations(self, written: Sequence[tuple[str, Mapping[str, Written]]]) -> list[Operation]:
+    async def operations(self, written: Sequence[tuple[str, Mapping[str, FieldInput]]]) -> list[Operation]:
         """Return the operations that ``all_of`` would send."""
-        return await self._made(self._plain(written))
+        return await self._build_operations(self._normalise_operations(written))
 
     @property
     def keypairs(self) -> Collection[Keypair]:
@@ -109,13 +109,13 @@ class RequestDesk:
         """Return the order unchanged if more than half of its validity is left; otherwise renew and sign it."""
         if order.valid_until > self.height + self._valid_heights // 2:
             return order
-        values: Any = decode_own(order.data, what="transaction")
+        values: Any = decode_trusted(order.data, what="transaction")
         fields = list(values[0])
         fields[_VALID_UNTIL] = valid_until = self.height + self._valid_heights
-        body = encode_own(fields)
+        body = encode_trusted(fields)
         identifier = tagged_hash(TRANSACTION_TAG, body)
         message, keys = TRANSACTION_SIGN_TAG + identifier, self._by_public_key
-        data = encode_own([fields, [(key, keys[key].sign_transaction(message, body)) for key, _ in values[1]]])
+        data = encode_trusted([fields, [(key, keys[key].sign_transaction(message, body)) for key, _ in values[1]]])
         if fields[_SALT][0]:  # The transaction ends with the scalar of a signature, lowest byte first.
             data = data[:-32] + bytes([data[-32] ^ 1]) + data[-31:]
         return Order(NO_TRADE, identifier, valid_until, data, expected=order.expected)
@@ -199,7 +199,7 @@ class RequestDesk:
         salt, last_height = bytes([bool(request.bad_signature)]) + os.urandom(15), 2**64 - 1
         transaction = Transaction(network_id, last_height, salt, accounts[0], tuple(operations), fee)
         data = transaction.signed({key.public_key: _BLANK for key in keypairs})
-        groups_of([data])  # It refuses a transaction that fits no message.
+        split_into_messages([data])  # It refuses a transaction that fits no message.
         expected = _reason(request.expect) or (Reason.BAD_SIGNATURE if request.bad_signature else Reason.OK)
         return Order(NO_TRADE, b"", 0, data, expected=int(expected))
 
@@ -218,7 +218,7 @@ class RequestDesk:
     async def _account(self, name: str) -> bytes:
         if name in self._setup.accounts:
             return bytes.fromhex(name)
-        return bytes(field_value(Account("signed_by"), name, await self._ledger.names()))
+        return bytes(parse_scalar(Account("signed_by"), name, await self._ledger.names()))
 
     async def _keys_of(self, account: bytes) -> list[Keypair]:
         if own := self._setup.accounts.get(account.hex()):

@@ -21,7 +21,7 @@ from p2pledger.engine.storage.files import read_bounded, write_durably
 from p2pledger.lab.bench.machine import Machine
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.csv_writer import compact_csv
-from p2pledger.primitives.text.saved_text import json_of
+from p2pledger.primitives.text.saved_text import parse_json_file
 
 __all__ = ["SCHEMA", "Results"]
 
@@ -64,7 +64,7 @@ class Results:
         """Read a folder. Raises InvalidInput if it is not a result folder, or has another schema version."""
         path = folder / _MANIFEST
         try:
-            manifest = json_of(read_bounded(path), str(path), "result of a measurement", code="no_results")
+            manifest = parse_json_file(read_bounded(path), str(path), "result of a measurement", code="no_results")
         except FileNotFoundError:
             raise InvalidInput(
                 "there are no results", where=str(folder), why=f"the folder has no {_MANIFEST}", code="no_results"
@@ -111,7 +111,7 @@ class Results:
         """Yield all runs in the order in which they ended."""
         for path in sorted((self.folder / _RUNS).glob("*.json")):
             try:
-                yield json_of(read_bounded(path), str(path), "run of a measurement", code="no_results")
+                yield parse_json_file(read_bounded(path), str(path), "run of a measurement", code="no_results")
             except OSError as error:
                 raise _unreadable(path, error) from error
 

@@ -28,7 +28,7 @@ from typing import Any, Final, Self
 import trio
 
 from p2pledger.client.access.consortium import BANK, DEPOSITORIES, node_directory, validator_names
-from p2pledger.client.access.development import development_parameters, finality_s, lasting, with_overrides
+from p2pledger.client.access.development import development_parameters, finality_s, widen_replay_window, with_overrides
 from p2pledger.client.access.directory import usage_of
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.processes import NodeFailed
@@ -72,9 +72,9 @@ from p2pledger.lab.load.trades import TradeSource, World
 from p2pledger.lab.load.workload import Setup
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import ENGINES, Genesis
-from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
+from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS, Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.names import account_named, suggestion
+from p2pledger.primitives.names import genesis_account_id, suggest_name
 from p2pledger.services.web.launcher import require_installed
 
 __all__ = ["Plan", "Run", "Usage", "failed_slots", "lag_allowed_ms", "nullified_between", "run_plan"]
@@ -158,7 +158,7 @@ class Plan:
         self.check_window()
         if self.engine not in ENGINES:
             raise InvalidInput(
-                f"engine {self.engine!r} is not known", hint=suggestion(self.engine, ENGINES), code="usage"
+                f"engine {self.engine!r} is not known", hint=suggest_name(self.engine, ENGINES), code="usage"
             )
         if self.workload != MARKET and self.investors != INVESTORS:
             raise InvalidInput(
@@ -218,7 +218,7 @@ class Plan:
         return list(moments_of(self))
 
     def cluster_parameters(self) -> Parameters:
-        in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTED_ONLY}
+        in_genesis = {name: value for name, value in self.parameters.items() if name not in VOTE_ONLY_PARAMETERS}
         defaults = development_parameters("consortium", self.engine, self.validators)
         seconds = self.seconds
         if self.workload == MARKET:
@@ -227,7 +227,9 @@ class Plan:
             defaults = replace(defaults, block_interval_ms=interval_ms, retention_days=_RETENTION_DAYS)
             seconds += self.limit_s + _AGREE_WITHIN_S  # Cycles close until the last backlog has gone.
         parameters = with_overrides(self.engine, defaults, in_genesis)
-        return parameters if "replay_window" in self.parameters else lasting(self.engine, parameters, seconds)
+        return (
+            parameters if "replay_window" in self.parameters else widen_replay_window(self.engine, parameters, seconds)
+        )
 
 
 def moments_of(plan: Plan) -> Iterator[float]:
@@ -529,7 +531,7 @@ async def _calls(stack: AsyncExitStack, cluster: Cluster, plan: Plan, flow: Orde
     """Start the plan's interface, until ``stack`` closes. The native protocol needs none."""
     if plan.through == NATIVE:
         return None
-    parties = {account_named(name): name for name in cluster.consortium.member_keys}
+    parties = {genesis_account_id(name): name for name in cluster.consortium.member_keys}
     parties |= flow.investor_names if isinstance(flow, MarketDesk) else {}
     opening = _INTERFACES[plan.through](cluster, parties, {} if flow is None else flow.symbols)
     interface = await stack.enter_async_context(opening)

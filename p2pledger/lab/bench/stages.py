@@ -156,8 +156,10 @@ async def find_journeys(
 def stages_us(journey: Journey, timelines: Timelines, weights: Mapping[str, int]) -> list[int] | None:
     """Return how long a trade spent in each of ``STAGES``; None if the traces stop before the trade ended."""
     node, batch, block = journey.node, journey.batch, journey.block
-    batched, proposed = (timelines.first(timelines.made_by.get(item, ""), Stage.MADE, item) for item in (batch, block))
-    executed, final = (timelines.first(node, stage, block) for stage in (Stage.EXECUTED, Stage.FINAL))
+    batched, proposed = (
+        timelines.first_reached_us(timelines.made_by.get(item, ""), Stage.MADE, item) for item in (batch, block)
+    )
+    executed, final = (timelines.first_reached_us(node, stage, block) for stage in (Stage.EXECUTED, Stage.FINAL))
     if batched is None or proposed is None or executed is None or final is None:
         return None
     voted = _quorum_voted_us(timelines, weights, block) or proposed
@@ -167,7 +169,7 @@ def stages_us(journey: Journey, timelines: Timelines, weights: Mapping[str, int]
 
 
 def _quorum_voted_us(timelines: Timelines, weights: Mapping[str, int], block: bytes) -> int | None:
-    votes = ((timelines.first(name, Stage.VOTED, block), weight) for name, weight in weights.items())
+    votes = ((timelines.first_reached_us(name, Stage.VOTED, block), weight) for name, weight in weights.items())
     missing = quorum_of(sum(weights.values()))
     for time_us, weight in sorted((time_us, weight) for time_us, weight in votes if time_us is not None):
         missing -= weight

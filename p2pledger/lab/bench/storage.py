@@ -36,7 +36,7 @@ from p2pledger.lab.load.cluster_queries import open_world, supply_of
 from p2pledger.lab.load.orders import OrderDesk
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.reasons import sentence_of
+from p2pledger.primitives.reasons import reason_message
 
 __all__ = ["Settings", "StoragePlan", "measure_storage", "rows_of", "run_storage"]
 
@@ -238,7 +238,7 @@ async def _settle(cluster: Cluster, plan: StoragePlan, progress: Progress) -> No
                 while open_ids:
                     for outcome in await anext(settlements):
                         if outcome.code:
-                            why = sentence_of(outcome.code) if outcome.reason is None else outcome.reason.title
+                            why = reason_message(outcome.code) if outcome.reason is None else outcome.reason.title
                             raise P2PLedgerError("the ledger refused a trade", why=why, code="bad_workload")
                         open_ids.discard(outcome.id)
                         done += 1

@@ -12,16 +12,16 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import carry_out, keeper_of
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.primitives.chain.transactions import Operation, Transaction
-from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, LateInstructionPolicy, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 
 __all__ = ["CALENDAR", "VENUE", "VENUE_ACCOUNT", "WITHIN_S", "VenueDesk"]
 
 VENUE: Final = MemberPlan("EXCHANGE", ("venue",))
 """The member that these workloads add to their cluster."""
-VENUE_ACCOUNT: Final = account_named(VENUE.name)
+VENUE_ACCOUNT: Final = genesis_account_id(VENUE.name)
 CALENDAR: Final = "BENCH"
 WITHIN_S: Final = 300.0
 
@@ -37,19 +37,20 @@ class VenueDesk:
     def _calendar(self) -> SetCalendar:
         # It is noon in this market whenever it is measured, so no run meets the end of the day.
         offset = NO_OFFSET + (12 - self._hour) * 60
-        return SetCalendar(VENUE_ACCOUNT, CALENDAR, offset, (), (), 0, 1_440, 0, Lateness.REFUSE)
+        return SetCalendar(VENUE_ACCOUNT, CALENDAR, offset, (), (), 0, 1_440, 0, LateInstructionPolicy.REFUSE)
 
     async def _open_market(self) -> None:
         world = self._world
         market = [self._signed([self._calendar()], VENUE.name)]
         market += [
-            self._signed([AuthoriseVenue(account_named(name), VENUE_ACCOUNT, True)], name) for name in world.brokers
+            self._signed([AuthoriseVenue(genesis_account_id(name), VENUE_ACCOUNT, True)], name)
+            for name in world.brokers
         ]
         for text in world.opening:
             keeper = keeper_of(self._cluster.consortium, text)
             if text != world.moneys[0][0]:
                 market.append(
-                    self._signed([SetVenue(account_named(keeper), asset_id(text), VENUE_ACCOUNT, True)], keeper)
+                    self._signed([SetVenue(genesis_account_id(keeper), asset_id(text), VENUE_ACCOUNT, True)], keeper)
                 )
         await self._send(market, "the market was not opened")
 
@@ -58,7 +59,7 @@ class VenueDesk:
             await carry_out(client, [data for _, data in signed], failure, timeout_s=WITHIN_S)
 
     def _instruction(self, trade: Trade) -> Instruct:
-        seller, buyer = account_named(trade.seller), account_named(trade.buyer)
+        seller, buyer = genesis_account_id(trade.seller), genesis_account_id(trade.buyer)
         legs = (
             Leg(seller, buyer, asset_id(trade.source), trade.quantity),
             Leg(buyer, seller, asset_id(trade.money), trade.price),
@@ -69,6 +70,6 @@ class VenueDesk:
     def _signed(self, operations: Sequence[Operation], *signers: str) -> tuple[bytes, bytes]:
         """Return the id of a transaction, and its bytes."""
         genesis, salt = self._cluster.genesis, next(self._salts).to_bytes(16, "big")
-        payer, fee = account_named(signers[0]), genesis.parameters.least_fee * len(operations)
+        payer, fee = genesis_account_id(signers[0]), genesis.parameters.least_fee * len(operations)
         transaction = Transaction(genesis.network_id, self._valid_until, salt, payer, tuple(operations), fee)
         return transaction.id, transaction.sign(self._cluster.consortium.member_keys[name] for name in signers)

@@ -44,9 +44,9 @@ def main() -> int:
         # Importing takes longer than many an interruption waits.
         _run(json.load(sys.stdin))
     except BaseException as error:
-        from p2pledger.primitives.errors import P2PLedgerError, leaves
+        from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
-        causes = leaves(error)
+        causes = leaf_exceptions(error)
         # What else is in a group with an interruption are the ends of what was interrupted.
         if any(isinstance(cause, KeyboardInterrupt) for cause in causes):
             return 130

@@ -26,16 +26,16 @@ from itertools import cycle, islice
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.access.consortium import suggestion
+from p2pledger.client.access.consortium import suggest_name
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.lab.bench.custom_workload import trades_of
 from p2pledger.lab.load.tape import tape_source
 from p2pledger.lab.load.trades import Instrument, Trade, TradeSource, World, generated_world
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_id, isin_is_valid
+from p2pledger.primitives.names import asset_id, is_valid_isin
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
 from p2pledger.primitives.text.saved_tables import Line, Table
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_text import decode_text
 
 __all__ = ["BROKERS", "CREDIT", "NETTING", "ORDERS", "PROGRAMS", "THOUSAND_LEG", "WORKLOADS", "workload"]
 
@@ -86,7 +86,7 @@ def require_known(name: str, without: Sequence[str] = ()) -> None:
     names = [each for each in (*WORKLOADS, THOUSAND_LEG, ORDERS, MARKET) if each not in without]
     if name not in names and not (kind and rest):
         names += ["tape:FOLDER", "file:FILE", "FILE.py:FUNCTION"]
-        hint = f"Name its function too: {file}:FUNCTION" if file.endswith(".py") else suggestion(name, names)
+        hint = f"Name its function too: {file}:FUNCTION" if file.endswith(".py") else suggest_name(name, names)
         raise InvalidInput(f"no workload is called {name!r}", hint=hint, code="unknown_workload")
 
 
@@ -145,7 +145,7 @@ WORKLOADS: Final[dict[str, Callable[[World, random.Random], Iterator[Trade]]]] =
 def _from_file(path: Path, count: int) -> TradeSource:
     """Read the first ``count`` trades of a file. Raises InvalidInput with the line of any invalid one."""
     try:
-        text = text_of(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
+        text = decode_text(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the trades cannot be read", where=str(path), why=why, code="usage") from None
@@ -175,7 +175,7 @@ def _trade(table: Table, number: int, line: Line) -> Trade:
     quantity, price = int(line.cells["quantity"]), int(line.cells["price"])
     trade = Trade(number, seller, buyer, asset, asset, quantity, money, price)
     if fault := _fault_of(trade):
-        raise table.fault(line.number, *fault)
+        raise table.line_error(line.number, *fault)
     return trade
 
 
@@ -194,7 +194,7 @@ def _judged(name: str, trades: Iterable[Trade]) -> Iterator[Trade]:
 def _fault_of(trade: Trade) -> tuple[str, str] | None:
     """Return why a trade is invalid, and a hint; None if it is valid."""
     for asset in (trade.source, trade.target):
-        if not isin_is_valid(asset.partition("@")[0]):
+        if not is_valid_isin(asset.partition("@")[0]):
             return f"{asset!r} does not begin with a valid ISIN", ""
     for name in (trade.source, trade.target, trade.money):
         try:

@@ -12,8 +12,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import Side, TimeInForce
 from p2pledger.primitives.text.prices import read_price
-from p2pledger.primitives.text.saved_tables import Line, Table, folded
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_tables import Line, Table, normalise_column_name
+from p2pledger.primitives.text.saved_text import decode_text
 
 _T = TypeVar("_T")
 Action = Literal["new", "cancel", "call", "uncross"]
@@ -56,21 +56,29 @@ def _text(path: Path) -> str:
         data = file.read(MAX_FILE_BYTES + 1)
     if len(data) > MAX_FILE_BYTES:
         raise InvalidInput(f"the file has more than {MAX_FILE_BYTES:,} bytes", where=str(path), code="too_large")
-    return text_of(data, str(path))
+    return decode_text(data, str(path))
 
 
 def read_orders(path: Path) -> OrderFile:
     """Read all rows. Without a column ``row`` they are numbered from 1."""
     text, wrong = _text(path), "this is not a row of trading orders"
     header = Table(text, str(path), _NEEDED, wrong=wrong).header()
-    columns = (*_NEEDED, *(name for name in _OPTIONAL if folded(name) in map(folded, header)))
+    columns = (
+        *_NEEDED,
+        *(name for name in _OPTIONAL if normalise_column_name(name) in map(normalise_column_name, header)),
+    )
     wholes = ("row",) if "row" in columns else ()
     table = Table(text, str(path), columns, ("price", "quantity"), wholes, wrong, allows_empty=True)
     reader = _Reader(table)
     rows = tuple(map(reader.row, table))
     if not rows:
         raise InvalidInput("the file has no rows", where=str(path), code="bad_table")
-    return OrderFile(rows, tuple(name for name in header if name and folded(name) not in map(folded, columns)))
+    return OrderFile(
+        rows,
+        tuple(
+            name for name in header if name and normalise_column_name(name) not in map(normalise_column_name, columns)
+        ),
+    )
 
 
 class _Reader:
@@ -138,7 +146,7 @@ class _Reader:
 
     def _fault(self, line: Line, column: str, why: str) -> InvalidInput:
         cell = line.cells[column]
-        error = self._table.fault(line.number, f"column {column} is {repr(cell[:40]) if cell else 'empty'}, {why}")
+        error = self._table.line_error(line.number, f"column {column} is {repr(cell[:40]) if cell else 'empty'}, {why}")
         if column != "row":
             error.where += f" (row {self._number})"
         return error

@@ -28,7 +28,7 @@ from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, Transaction
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.trading import Side
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import ExecutionKind
 from p2pledger.primitives.responses.trading import BookDepth
@@ -93,7 +93,7 @@ class LocalLedger:
         while True:
             await trio.lowlevel.checkpoint()
             height = self._place.height + 1
-            body = Transaction(network, height, bytes(16), account_named(signers[0]), tuple(operations))
+            body = Transaction(network, height, bytes(16), genesis_account_id(signers[0]), tuple(operations))
             signed = body.sign(self._keys[name] for name in signers)
             batch = sign_batch(core.encode_batch(network, maker.public_key, 0, height, [signed]), maker)
             columns, verdict = core.validate(batch, network, limits_of(self._genesis.parameters))
@@ -134,7 +134,7 @@ class LocalLedger:
         return self._events
 
     async def holding(self, member: str, asset: bytes) -> int:
-        return queries.holding_of(self._version, asset, account_named(member)).total
+        return queries.holding_of(self._version, asset, genesis_account_id(member)).total
 
     async def findings(self) -> list[str]:
         return [*map(str, check_conservation(self._version)), *check_invariants(self._version)]
@@ -148,7 +148,7 @@ class ClusterLedger:
 
     async def send(self, operations: Sequence[Operation], signers: Sequence[str]) -> Outcome:
         keypairs = [self._cluster.consortium.keypair(name) for name in signers]
-        return await self._client.transact(operations, account_named(signers[0]), keypairs, timeout_s=_PATIENCE_S)
+        return await self._client.transact(operations, genesis_account_id(signers[0]), keypairs, timeout_s=_PATIENCE_S)
 
     async def depth(self, book: bytes, levels: int) -> BookDepth:
         while True:
@@ -171,7 +171,7 @@ class ClusterLedger:
         ]
 
     async def holding(self, member: str, asset: bytes) -> int:
-        lines = (await self._client.holdings(account_named(member))).lines
+        lines = (await self._client.holdings(genesis_account_id(member))).lines
         return sum(line.free + line.locked for line in lines if line.asset == asset)
 
     async def findings(self) -> list[str]:

@@ -30,7 +30,7 @@ from p2pledger.primitives.market.trading import (
     TimeInForce,
     book_id,
 )
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, object_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id, object_id
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.responses.trading import BookDepth
 from p2pledger.primitives.text.prices import PRICE_DECIMALS
@@ -39,8 +39,8 @@ from p2pledger.primitives.text.rates import NO_RATE
 MAX_ROWS_AT_ONCE: Final = 64
 """The most rows in one transaction. Their work fits the smallest block."""
 _SECURITY, _MONEY = asset_id("CNE100000007@CSDC"), asset_id("CNY@ICBC")
-_VENUE: Final = account_named(VENUE)
-_ACCOUNTS: Final = {side: account_named(name) for side, name in TRADERS.items()}
+_VENUE: Final = genesis_account_id(VENUE)
+_ACCOUNTS: Final = {side: genesis_account_id(name) for side, name in TRADERS.items()}
 _SYMBOL: Final = "REPLAY"
 _BOOK: Final = book_id(_VENUE, _SYMBOL)
 
@@ -126,7 +126,7 @@ def decimals_in(number: Decimal) -> int:
 
 async def _open(ledger: ReplayLedger, terms: Terms, decimals: int, money_decimals: int) -> None:
     """List the book, and give the sellers all units and the buyers all money that an asset can have."""
-    depository, bank = account_named("CSDC"), account_named("ICBC")
+    depository, bank = genesis_account_id("CSDC"), genesis_account_id("ICBC")
     lot, buy_lot = int(terms.lot.scaleb(decimals)), int(terms.buy_lot.scaleb(decimals))
     prices = terms.reference_price, terms.price_limit, terms.auction_rule
     operations = (

@@ -8,7 +8,7 @@ from decimal import Decimal
 from functools import partial
 from typing import Final, get_type_hints
 
-from p2pledger.client.api.cap_table import cap_table_of
+from p2pledger.client.api.cap_table import fetch_cap_table
 from p2pledger.client.api.client import Client
 from p2pledger.market.catalogue import FEATURES
 from p2pledger.market.feature import View, texts_of
@@ -20,7 +20,7 @@ async def _viewed(view: View, client: Client, identifier: bytes) -> dict[str, st
 
 
 async def _cap_table(client: Client, company: bytes) -> dict[str, str]:
-    table, shares = (await cap_table_of(client, company)).statement, defaultdict[str, Decimal](Decimal)
+    table, shares = (await fetch_cap_table(client, company)).statement, defaultdict[str, Decimal](Decimal)
     for stake in table.stakes:
         shares[stake.name or stake.account.hex()] += Decimal(stake.shares)
     holders = str(sum(map(bool, shares.values())))

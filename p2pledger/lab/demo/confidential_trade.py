@@ -15,10 +15,10 @@ import trio
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.remote import open_wallet
 from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.ledger import Ledger, signed_by
+from p2pledger.client.api.ledger import Ledger, find_payer_and_keys
 from p2pledger.client.confidential.disclosing import write_opening
 from p2pledger.client.confidential.opening import check_opening
-from p2pledger.client.confidential.oversight import next_key, read_register
+from p2pledger.client.confidential.oversight import next_pool_key, read_register
 from p2pledger.cluster.local import Cluster
 from p2pledger.lab.demo.explorer import explored
 from p2pledger.lab.demo.live import View
@@ -75,10 +75,10 @@ class _Story(Story):
         keypairs, regulator = list(consortium.member_keys.values()), consortium.account(_REGULATOR)
         for asset, keeper in _KEEPERS.items():
             account, named = consortium.account(keeper), asset_id(asset)
-            keys = [await next_key(client, named, reader, keypairs) for reader in (regulator, account)]
+            keys = [await next_pool_key(client, named, reader, keypairs) for reader in (regulator, account)]
             opening = [OpenPool(named, regulator, *keys)]
             opened = await client.transact(
-                opening, *await signed_by(client, opening, keypairs, await self.ledger.names())
+                opening, *await find_payer_and_keys(client, opening, keypairs, await self.ledger.names())
             )
             self._did(f"{asset} gets a pool, which {keeper} keeps and {_REGULATOR} can read", opened)
             node = keeper if keeper in self.cluster.nodes else ""

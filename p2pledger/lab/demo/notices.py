@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.client.api.client import News
+from p2pledger.client.api.client import ProgressUpdate
 from p2pledger.primitives.chain.messages import ProgressStatus
 
 __all__ = ["Notices"]
@@ -27,7 +27,7 @@ class Notices:
         self._settled: dict[bytes, tuple[int, int]] = {}
         self._by_session: set[tuple[int, bytes]] = set()
 
-    def heard(self, session: int, news: News) -> None:
+    def heard(self, session: int, news: ProgressUpdate) -> None:
         """Record a status update that a session got for one of its trades."""
         outcome = news.outcome
         if news.status is None:

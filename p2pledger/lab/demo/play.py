@@ -21,13 +21,13 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.access.consortium import suggestion
+from p2pledger.client.access.consortium import suggest_name
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.client.access.remote import decimals_of
 from p2pledger.client.api.book_names import with_trading_fields
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.subscribing import with_quantities
-from p2pledger.client.api.zones import ZONED, with_offsets
+from p2pledger.client.api.subscribing import convert_quantities
+from p2pledger.client.api.zones import OPERATION_WITH_ZONE, with_offsets
 from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.lab.demo.company_looks import COMPANY_LOOKS
@@ -41,11 +41,17 @@ from p2pledger.primitives.chain.transactions import Open
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import AddLegs, Instruct, legs_digest
-from p2pledger.primitives.names import account_named, account_opened, as_known, asset_id, asset_text
-from p2pledger.primitives.notation.operations import NAMES, Names, assets_named, operation_kind, operation_of
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, rule_named, sentence_of
+from p2pledger.primitives.names import asset_id, asset_text, genesis_account_id, match_known_name, opened_account_id
+from p2pledger.primitives.notation.operations import (
+    OPERATIONS_BY_NAME,
+    Names,
+    operation_kind,
+    parse_operation,
+    referenced_assets,
+)
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message, refusing_rule_name
 from p2pledger.primitives.schema.forms import Blob, Field, ListOf, Operation, Salt, Text, operation_name
-from p2pledger.primitives.text.amounts import amount_text, units_of, units_or_amount
+from p2pledger.primitives.text.amounts import amount_text, parse_amount, parse_units_or_amount
 
 __all__ = ["PlayReport", "StepReport", "operation_fields", "play", "played"]
 
@@ -134,10 +140,12 @@ class PlayReport:
 def operation_fields() -> dict[str, list[tuple[str, bool]]]:
     """Return, for each operation that a step may name, its fields as (name, whether it is optional)."""
     known = {}
-    for name, kind in NAMES.items():
+    for name, kind in OPERATIONS_BY_NAME.items():
         defaults = {item.name for item in fields(kind) if item.default is not MISSING}
         known[name] = [(item.name, item.name in defaults or _may_be_absent(item)) for item in kind.form]
-    known[ZONED] = [(item, may_lack or item == "utc_offset") for item, may_lack in known[ZONED]] + [("zone", True)]
+    known[OPERATION_WITH_ZONE] = [
+        (item, may_lack or item == "utc_offset") for item, may_lack in known[OPERATION_WITH_ZONE]
+    ] + [("zone", True)]
     return known
 
 
@@ -286,8 +294,8 @@ class _Player:
             given, _ = with_offsets(call.operation, self._expanded(call.fields), self._now_ms)
             names = await self._names(client, call.operation, given)
             given = await with_trading_fields(client, names, call.operation, given)
-            given = await with_quantities(client, call.operation, given)
-            operations.append(operation_of(call.operation, given, names, self._salt(f"{step.number}.{number}")))
+            given = await convert_quantities(client, call.operation, given)
+            operations.append(parse_operation(call.operation, given, names, self._salt(f"{step.number}.{number}")))
         transaction = await client.draft(operations, self._account(act.by), salt=self._salt(str(step.number)))
         data = transaction.sign(self._keypair(name) for name in act.sign)
         begun = time.monotonic()
@@ -296,13 +304,13 @@ class _Player:
             self.measured_ms[act.measure] = (time.monotonic() - begun) * 1_000
         self.height = max(self.height, outcome.height)
         at = "" if outcome.operation == WHOLE_TRANSACTION else operation_name(type(operations[outcome.operation]))
-        reason, rule = Reason(outcome.code).title, rule_named(outcome.code, outcome.rule, at)
+        reason, rule = Reason(outcome.code).title, refusing_rule_name(outcome.code, outcome.rule, at)
         if outcome.code == 0:
             for call, operation in zip(act.calls, operations, strict=True):
                 self._save(call, operation)
         ok = reason == act.expect and act.rule in rule
         told = f"{reason}: {rule}" if rule else reason
-        sentence = "" if outcome.code == 0 else sentence_of(outcome.code)
+        sentence = "" if outcome.code == 0 else reason_message(outcome.code)
         return _expected_of(act), told, outcome.code, ok, rule, sentence
 
     async def _names(self, client: Client, operation: str, given: Mapping[str, Any]) -> Names:
@@ -310,10 +318,10 @@ class _Player:
 
         Unknown assets get no decimals, so that a step may name an asset that does not exist and be refused.
         """
-        unknown = assets_named(operation, given) - self.decimals.keys()
+        unknown = referenced_assets(operation, given) - self.decimals.keys()
         if unknown:
             self.decimals.update(await decimals_of(client, None))
-        members = {name: account_named(name) for name in self.cluster.consortium.member_keys}
+        members = {name: genesis_account_id(name) for name in self.cluster.consortium.member_keys}
         decimals = {**dict.fromkeys(unknown, 0), **self.decimals}
         return Names({**members, **self.accounts}, decimals, lambda told: self.view.say(f"              {told}"))
 
@@ -329,12 +337,12 @@ class _Player:
 
     def _account(self, name: str) -> bytes:
         known = [*self.accounts, *self.cluster.consortium.member_keys]
-        name = as_known(name, known)
+        name = match_known_name(name, known)
         if name in self.accounts:
             return self.accounts[name]
         if name in self.cluster.consortium.member_keys:
-            return account_named(name)
-        raise InvalidInput(f"there is no account {name!r}", hint=suggestion(name, known), code="unknown_account")
+            return genesis_account_id(name)
+        raise InvalidInput(f"there is no account {name!r}", hint=suggest_name(name, known), code="unknown_account")
 
     def _save(self, call: Call, operation: Operation) -> None:
         """Save the identifiers that later steps may refer to."""
@@ -351,7 +359,7 @@ class _Player:
         if not call.save:
             return
         if isinstance(operation, Open):
-            account = account_opened(operation.opener, operation.salt, operation.policy.values())
+            account = opened_account_id(operation.opener, operation.salt, operation.policy.values())
             self.accounts[call.save] = account
             self.saved[call.save] = account.hex()
         else:
@@ -398,7 +406,7 @@ class _Player:
                 if name not in found and "refused" not in found and "refused" not in wanted and is_last:
                     raise InvalidInput(
                         f"the look '{look.what}' has no value named {name!r}",
-                        hint=suggestion(name, list(found)),
+                        hint=suggest_name(name, list(found)),
                         code="unknown_name",
                     )
             ok = all(_alike(found.get(name, ""), text) for name, text in wanted.items())
@@ -467,7 +475,7 @@ class _Player:
         amount = 0
         if "amount" in of:
             decimals = (await decimals_of(client, [asset]))[asset] if asset else 0
-            amount = units_or_amount(of["amount"], decimals, of.get("asset", ""))
+            amount = parse_units_or_amount(of["amount"], decimals, of.get("asset", ""))
         decision = (await client.explain(self._account(of["who"]), code, asset, amount)).statement
         return {"allowed": "yes" if decision.is_allowed else "no", "rule": decision.rule}
 
@@ -506,7 +514,7 @@ class _Player:
         account, genesis = self._account(of["account"]), self.cluster.genesis
         data = await fetch_holding_proof(client, genesis, account, asset, least_height=self.height)
         proved = check_holding(data, self.cluster.genesis.hash)
-        amount = units_of(of["amount"], proved.decimals, of["asset"])
+        amount = parse_amount(of["amount"], proved.decimals, of["asset"])
         return {
             "unencumbered": "yes" if proved.is_unencumbered(amount) else "no",
             "free": amount_text(proved.free, proved.decimals),

@@ -26,11 +26,11 @@ from p2pledger import core
 from p2pledger.client.access.consortium import BANK, Consortium
 from p2pledger.client.access.development import (
     block_ms,
-    chosen,
     development_parameters,
     finality_s,
-    lasting,
-    measured_difficulty,
+    measure_difficulty,
+    resolve_profile_and_engine,
+    widen_replay_window,
     with_overrides,
 )
 from p2pledger.client.access.directory import usage_of
@@ -97,12 +97,12 @@ class Settings:
     @property
     def cut_s(self) -> float:
         """The length of a partition: enough for blocks on both sides, even under a lottery engine."""
-        _, engine = chosen(self.profile, self.engine)
+        _, engine = resolve_profile_and_engine(self.profile, self.engine)
         return max(_LEAST_CUT_S * (1.5 if engine in ("pow", "pos") else 1), self.window_s / 3)
 
     def check(self) -> Settings:
         """Return the settings if they can be run. Raises InvalidInput."""
-        _, engine = chosen(self.profile, self.engine)
+        _, engine = resolve_profile_and_engine(self.profile, self.engine)
         if self.rate_per_s <= 0 or self.seconds <= 0:
             raise InvalidInput("--rate and --seconds must be positive", code="usage")
         if self.tape is None:
@@ -126,15 +126,17 @@ class Settings:
         If blocks become final by depth, a partition may last a quarter of that depth
         (docs/operating/consensus-engines.md).
         """
-        profile, engine = chosen(self.profile, self.engine)
-        difficulty = {"difficulty": measured_difficulty()} if engine == "pow" else {}
+        profile, engine = resolve_profile_and_engine(self.profile, self.engine)
+        difficulty = {"difficulty": measure_difficulty()} if engine == "pow" else {}
         parameters = development_parameters(profile, engine, self.validators, **difficulty)
         if self.partition and engine in ("pow", "pos"):
             blocks = ceil(self.cut_s * 1_000 / block_ms(engine, parameters))
             parameters = replace(parameters, finality_depth=max(parameters.finality_depth, 4 * blocks))
         # A tape is played to its limit, however long that takes.
         seconds = self.limit / self.rate_per_s if self.tape is not None and self.limit else self.window_s
-        paced = lasting(engine, with_overrides(engine, parameters, self.overrides), min(seconds, _MAX_SECONDS))
+        paced = widen_replay_window(
+            engine, with_overrides(engine, parameters, self.overrides), min(seconds, _MAX_SECONDS)
+        )
         return replace(parameters, replay_window=paced.replay_window)
 
 
@@ -427,7 +429,7 @@ class _Run:
                 lost = await self._lost(client)
                 supply, found_by_node = await supply_of(client)
                 holdings = await holdings_of(client, self.consortium.member_keys, list(supply))
-                names = {key: name for name, key in self.consortium.node_keys_by_genesis.items()}
+                names = {key: name for name, key in self.consortium.genesis_node_keys.items()}
                 wrote = await proposers(client, names, first_height + 1, height)
             differences = [*found_by_node, *self.books.compare(supply, holdings)]
         else:

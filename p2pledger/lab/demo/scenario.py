@@ -64,7 +64,7 @@ from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
-from p2pledger.client.access.consortium import BANK, DEPOSITORIES, MemberPlan, suggestion, validator_names
+from p2pledger.client.access.consortium import BANK, DEPOSITORIES, MemberPlan, suggest_name, validator_names
 from p2pledger.client.access.keyfiles import development_keypair
 from p2pledger.engine.storage.files import read_input
 from p2pledger.lab.demo import venues
@@ -73,7 +73,7 @@ from p2pledger.primitives.chain.genesis import ROLES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import NO_OFFSET, WEEKDAYS, offset_text
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 
 __all__ = [
@@ -236,7 +236,7 @@ def expanded(text: str, saved: Mapping[str, str], clock: Clock, now_ms: int, see
         known = [*saved, "now+5s", "today+1", "noon"]
         raise InvalidInput(
             f"the placeholder {match.group(0)} is not defined here",
-            hint=suggestion(inner, known),
+            hint=suggest_name(inner, known),
             code="bad_expression",
         )
 
@@ -286,7 +286,7 @@ def find_scenario(name: str) -> Path:
             *(path.stem for folder in folders for path in folder.glob("*.toml")),
         }
     )
-    raise InvalidInput(f"there is no scenario {name!r}", hint=suggestion(name, known), code="unknown_scenario")
+    raise InvalidInput(f"there is no scenario {name!r}", hint=suggest_name(name, known), code="unknown_scenario")
 
 
 def read_scenario(path: Path, operations: Mapping[str, Iterable[tuple[str, bool]]]) -> Scenario:
@@ -295,7 +295,9 @@ def read_scenario(path: Path, operations: Mapping[str, Iterable[tuple[str, bool]
     Raises InvalidInput, which names the step and suggests the nearest name for an unknown one.
     """
     content = read_input(path)
-    data = toml_of(text_of(content, str(path), code="no_file"), str(path), "the scenario", code="bad_scenario")
+    data = parse_toml_file(
+        decode_text(content, str(path), code="no_file"), str(path), "the scenario", code="bad_scenario"
+    )
     return _Reader(str(path), {name: dict(fields) for name, fields in operations.items()}).scenario(data)
 
 
@@ -329,7 +331,7 @@ class _Reader:
 
     def one_of(self, name: str, known: Iterable[str], what: str, code: str) -> str:
         if name not in known:
-            self.wrong(f"there is no {what} {name!r}", suggestion(name, sorted(known)), code)
+            self.wrong(f"there is no {what} {name!r}", suggest_name(name, sorted(known)), code)
         return name
 
     def value(self, table: Mapping[str, Any], key: str, kind: type[Any], default: Any = None) -> Any:
@@ -452,7 +454,7 @@ class _Reader:
                 self.wrong(error.what, error.hint, error.code)
             for name in names:
                 if name not in self.saved:
-                    hint = suggestion(name, sorted(self.saved))
+                    hint = suggest_name(name, sorted(self.saved))
                     self.wrong(f"no earlier step has saved {{{name}}}", hint, "unknown_name")
         elif isinstance(value, list):
             for item in value:

@@ -20,12 +20,12 @@ from dataclasses import dataclass, field
 from math import inf, sqrt
 from pathlib import Path
 
-from p2pledger.engine.server.resources import memory
+from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
-from p2pledger.primitives.text.saved_text import text_of
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.saved_text import decode_text
+from p2pledger.primitives.text.typed_text import normalise_characters
 
 __all__ = ["Arrivals"]
 
@@ -115,7 +115,7 @@ class Arrivals:
 
 def max_trades() -> int:
     """Return a number of trades above which a run cannot fit into this machine's memory."""
-    return memory().limit_bytes // _MIN_TRADE_BYTES
+    return read_memory().limit_bytes // _MIN_TRADE_BYTES
 
 
 def require_room(trades: float) -> None:
@@ -132,14 +132,14 @@ def require_room(trades: float) -> None:
 
 def _moments(path: Path) -> tuple[float, ...]:
     try:
-        text = text_of(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
+        text = decode_text(read_bounded(path, MAX_TABLE_BYTES), str(path), code="usage")
     except OSError as error:
         why = error.strerror or str(error)
         raise InvalidInput("the trace cannot be read", where=str(path), why=why, code="usage") from None
     moments: list[float] = []
     for number, line in enumerate(text.split("\n"), start=1):
         where = f"{path}, line {number}"
-        for word in narrow(line).split():
+        for word in normalise_characters(line).split():
             try:
                 moment = float(word)
             except ValueError:

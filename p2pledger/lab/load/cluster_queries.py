@@ -11,7 +11,7 @@ from p2pledger.cluster.opening import AssetPlan, carry_out, link_transactions
 from p2pledger.lab.load.generator import Outcome
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.trades import World
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
 
 __all__ = ["LOOKUPS_AT_ONCE", "holdings_of", "look_up", "open_world", "supply_of"]
 
@@ -80,7 +80,7 @@ async def final_row(client: Client, table: int, key: bytes) -> bytes | None:
 async def holdings_of(client: Client, members: Iterable[str], assets: Sequence[str]) -> dict[tuple[str, str], int]:
     """Return all holdings at a node, by asset and member name. Non-members are named by their accounts."""
     holdings: dict[tuple[str, str], int] = {}
-    names = {account_named(name): name for name in members}
+    names = {genesis_account_id(name): name for name in members}
     for asset in assets:
         after = b""
         while True:

@@ -399,7 +399,7 @@ class Generator:
         del self.flights[flight.number]
         self._by_id.pop(flight.order.id, None)
         if flight.window is not None:
-            flight.window.leave(1)
+            flight.window.release(1)
         self.on_forgotten(flight)
 
     def _note_state(self, numbers: Sequence[int], state: State) -> None:
@@ -441,7 +441,7 @@ class Generator:
             if code == _BLOCK_FULL and flight.gateway is not None:
                 self._by_id[flight.order.id] = flight
                 if flight.window is not None:
-                    flight.window.leave(1, refused=1)
+                    flight.window.release(1, refused=1)
                     flight.window = None
                 again.setdefault(flight.gateway, []).append(flight.number)
             else:
@@ -455,7 +455,7 @@ class Generator:
         flights = self.flights
         self._count_ended([flights.pop(flight.number).is_given_up for flight in ended.flights].count(False))
         for window in filter(None, map(_window_of, ended.flights)):
-            window.leave(1, accepted=1)
+            window.release(1, accepted=1)
         self.on_ended(ended)
 
     # --- gateways ---------------------------------------------------------------------------------------------------
@@ -481,11 +481,11 @@ class Generator:
         backlog = gateway.unadmitted
 
         def submit(numbers: Sequence[int]) -> None:
-            backlog.window.enter(len(numbers))
+            backlog.window.acquire(len(numbers))
             nursery.start_soon(self._submit, gateway, session, numbers)  # The next group does not wait for the answer.
 
         def send(numbers: Sequence[int]) -> None:
-            if backlog.numbers or len(numbers) > backlog.window.room(_MOST_AT_ONCE):
+            if backlog.numbers or len(numbers) > backlog.window.free_slots(_MOST_AT_ONCE):
                 backlog.add(numbers)
             elif numbers:
                 submit(numbers)
@@ -495,7 +495,7 @@ class Generator:
             for flight in map(self.flights.__getitem__, numbers):
                 if flight.window is not window:
                     flight.window = window
-                    window.enter(1)
+                    window.acquire(1)
             send(numbers)
 
         async with trio.open_nursery() as nursery:
@@ -513,7 +513,7 @@ class Generator:
         while True:
             await backlog.is_filled.wait()
             await backlog.window.wait()
-            room, numbers = backlog.window.room(_MOST_AT_ONCE), list[int]()
+            room, numbers = backlog.window.free_slots(_MOST_AT_ONCE), list[int]()
             oldest_s = trio.current_time() - self.started_s - _USEFUL_SHARE * self._patience_s
             while backlog.numbers and len(numbers) < room:
                 if (flight := self.flights.get(heappop(backlog.numbers))) is None:
@@ -521,7 +521,7 @@ class Generator:
                 if flight.due_s >= oldest_s or not backlog.sheds:
                     numbers.append(flight.number)
                 elif flight.window is not None:
-                    flight.window.leave(1)
+                    flight.window.release(1)
                     flight.window = None
             if numbers:
                 send(numbers)
@@ -536,7 +536,7 @@ class Generator:
             if any(codes) and (again := self._refused(numbers, codes)):
                 gateway.unadmitted.add(again, sheds=Reason.BUSY in codes)
         accepted, pause_ms = len(numbers) - len(again), max(retry_after_ms, _MIN_PAUSE_MS)
-        gateway.unadmitted.window.leave(len(given), accepted=accepted, refused=len(again), pause_ms=pause_ms)
+        gateway.unadmitted.window.release(len(given), accepted=accepted, refused=len(again), pause_ms=pause_ms)
 
     def _refused(self, numbers: Sequence[int], codes: Sequence[int]) -> list[int]:
         """Handle a partly refused submission: end the rejected orders, and return those to send again."""

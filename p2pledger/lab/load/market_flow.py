@@ -24,7 +24,7 @@ from p2pledger.primitives.market.links import Cross
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.repos import OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side, book_id
-from p2pledger.primitives.names import account_named, account_opened, asset_id, register_code
+from p2pledger.primitives.names import asset_id, genesis_account_id, opened_account_id, register_code
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.rates import read_rate
@@ -79,11 +79,11 @@ class Population:
         self.securities = {asset_id(each.asset(DEPOSITORY)): each for each in world.instruments}
         self.bonds = [asset for asset, each in self.securities.items() if len(each.registers) > 1]
         self.brokers = world.brokers
-        depository, salts = account_named(DEPOSITORY), count()
+        depository, salts = genesis_account_id(DEPOSITORY), count()
 
         def opened(broker: str) -> tuple[bytes, Open]:
             opening = Open(depository, next(salts).to_bytes(16, "big"), policies[broker])
-            return account_opened(depository, opening.salt, opening.policy.values()), opening
+            return opened_account_id(depository, opening.salt, opening.policy.values()), opening
 
         self.omnibus = {broker: opened(broker) for broker in world.brokers}
         """Each broker's omnibus account, and the operation that opens it."""
@@ -111,7 +111,9 @@ class MarketFlow:
         self._refusals = cycle((self._unfunded, self._frozen, self._off_tick))
         self._short_sellers, securities = cycle(people.sellers), list(people.securities)
         self._sold_short = dict(zip(securities, [*securities[1:], securities[0]], strict=True))
-        self._books = {asset: book_id(account_named(venue), each.isin) for asset, each in people.securities.items()}
+        self._books = {
+            asset: book_id(genesis_account_id(venue), each.isin) for asset, each in people.securities.items()
+        }
         sides = {
             book: {
                 Side.BUY: [each.account for each in people.investors if each.security != asset],
@@ -192,10 +194,10 @@ class MarketFlow:
         return [Transfer(seller, buyer, security, quantity), Transfer(buyer, seller, self._people.money, price)]
 
     def _netted(self) -> list[Message]:
-        seller, buyer = map(account_named, self._random.sample(self._people.brokers, 2))
+        seller, buyer = map(genesis_account_id, self._random.sample(self._people.brokers, 2))
         legs = self._legs(seller, buyer, self._random.choice(list(self._books)), *self._size())
         terms = ("", self._day, self._day, self._calendar, 0, 2, legs)
-        entry = Instruct(account_named(self._venue), self._salt(), Origin.VENUE, b"", *terms)
+        entry = Instruct(genesis_account_id(self._venue), self._salt(), Origin.VENUE, b"", *terms)
         return [Message("netted", (entry,), (self._venue,))]
 
     def _omnibus(self) -> list[Message]:
@@ -240,7 +242,7 @@ class MarketFlow:
     def _repo(self) -> list[Message]:
         """Generate an overnight repo, for nine tenths of its collateral's price."""
         pair, units = next(self._repo_pairs), self._size()[0]
-        seller, buyer = map(account_named, pair)
+        seller, buyer = map(genesis_account_id, pair)
         bond, cash = self._random.choice(self._people.bonds), units * COLLATERAL_PRICE * 90
         repo = OpenRepo(seller, buyer, self._salt(), RepoKind.PLEDGED_REPO, bond, units, self._people.money, cash)
         return [Message("repos", (replace(repo, rate=_REPO_RATE, start_day=self._day, end_day=self._day + 1),), pair)]

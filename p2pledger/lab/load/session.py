@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
-from p2pledger.client.api.client import Client, News, Progressions, Settlements
+from p2pledger.client.api.client import Client, ProgressStream, ProgressUpdate, Settlements
 from p2pledger.lab.load.generator import Outcome, Outcomes
 from p2pledger.primitives.chain.messages import Settled
 
@@ -15,7 +15,10 @@ class ClientSession:
     """A ``Session`` over a client. ``heard`` gets every status update, including provisional ones."""
 
     def __init__(
-        self, client: Client, stream: Settlements | Progressions, heard: Callable[[News], None] = lambda news: None
+        self,
+        client: Client,
+        stream: Settlements | ProgressStream,
+        heard: Callable[[ProgressUpdate], None] = lambda news: None,
     ) -> None:
         self._client = client
         self._stream = stream
@@ -27,7 +30,7 @@ class ClientSession:
 
     async def next_outcomes(self) -> Sequence[Outcome]:
         if isinstance(self._stream, Settlements):
-            as_told = await self._stream.next_as_told()
+            as_told = await self._stream.next_raw_message()
             if isinstance(as_told, Settled):
                 return Outcomes(as_told.height, as_told.ids, as_told.codes)
             final = as_told

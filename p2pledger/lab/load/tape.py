@@ -23,11 +23,11 @@ from pathlib import Path
 from p2pledger.engine.storage.files import read_bounded, read_stream
 from p2pledger.lab.load.trades import Instrument, Trade, TradeSource, World
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.text.parsers import MAX_TABLE_BYTES
 from p2pledger.primitives.text.saved_tables import Table
-from p2pledger.primitives.text.saved_text import text_of
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.saved_text import decode_text
+from p2pledger.primitives.text.typed_text import normalise_characters
 
 __all__ = ["Bar", "bars_of", "expand", "read_bars", "tape_source"]
 
@@ -73,7 +73,7 @@ def read_bars(folder: Path) -> Iterator[Bar]:
         )
     for path in files:
         table = Table(
-            text_of(_bytes_of(path), str(path), code="bad_tape"),
+            decode_text(_bytes_of(path), str(path), code="bad_tape"),
             str(path),
             (*_TEXTS, *_PRICES, *_COUNTS),
             decimals=_PRICES,
@@ -85,7 +85,7 @@ def read_bars(folder: Path) -> Iterator[Bar]:
             try:
                 yield _bar(line.cells)
             except ValueError as error:
-                raise table.fault(line.number, str(error)) from None
+                raise table.line_error(line.number, str(error)) from None
 
 
 def tape_files(folder: Path) -> list[Path]:
@@ -108,7 +108,7 @@ def _bytes_of(path: Path) -> bytes:
 def _bar(cells: Mapping[str, str]) -> Bar:
     """Parse a row. Raises ValueError if it is not a bar."""
     isin, name, currency, date, time = (cells[column] for column in _TEXTS)
-    isin, currency = narrow(isin).upper(), narrow(currency).upper()
+    isin, currency = normalise_characters(isin).upper(), normalise_characters(currency).upper()
     fractions = [cells[column].partition(".")[2] for column in _PRICES]
     decimals = max(_DECIMALS, *map(len, fractions))
     if decimals > _MOST_DECIMALS:
@@ -119,7 +119,7 @@ def _bar(cells: Mapping[str, str]) -> Bar:
     )
     volume, trades = (int(cells[column]) for column in _COUNTS)
     bar = Bar(isin, name or isin, currency, f"{date} {time}", lowest, highest, volume, trades, decimals)
-    if not isin_is_valid(isin):
+    if not is_valid_isin(isin):
         raise ValueError(f"{isin!r} is not an ISIN")
     if not re.fullmatch("[A-Z]{3}", currency):
         raise ValueError(f"{currency!r} is not a currency such as EUR")

@@ -21,17 +21,17 @@ from decimal import Decimal
 from typing import Final
 
 from p2pledger.client.access.remote import issuer_of, table_rows
-from p2pledger.client.api.deliveries import Intent
-from p2pledger.client.api.ledger import Ledger, Written
+from p2pledger.client.api.deliveries import TransactionIntent
+from p2pledger.client.api.ledger import FieldInput, Ledger
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.chain.transactions import Issue, Open, Operation
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_opened, asset_id
+from p2pledger.primitives.names import asset_id, opened_account_id
 from p2pledger.primitives.policies import MAX_POLICY_KEYS, Policy
-from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.reasons import Reason, reason_message
 
 __all__ = ["Request", "Setup"]
 
@@ -54,7 +54,7 @@ class Request:
     must. ``bad_signature`` corrupts one signature, and expects that refusal.
     """
 
-    operations: Sequence[Operation | tuple[str, Mapping[str, Written]]]
+    operations: Sequence[Operation | tuple[str, Mapping[str, FieldInput]]]
     expect: Reason | str = Reason.OK
     signed_by: Sequence[str] = ()
     bad_signature: bool = False
@@ -68,7 +68,7 @@ class Request:
         expect: Reason | str = Reason.OK,
         signed_by: Sequence[str] = (),
         bad_signature: bool = False,
-        **fields: Written,
+        **fields: FieldInput,
     ) -> Request:
         """Return the request for one operation, or a ``trade``, with the fields that ``Ledger.do`` takes."""
         return cls([(operation, fields)], expect, signed_by, bad_signature)
@@ -132,18 +132,18 @@ class Setup:
             for _ in range(min(_OPENED_AT_ONCE, count - len(opened))):
                 key, salt = Keypair.from_seed(os.urandom(32)), os.urandom(16)
                 policy = Policy(own.threshold, tuple(sorted([*own.keys, (key.public_key, own.threshold)])))
-                account = account_opened(opener, salt, policy.values())
+                account = opened_account_id(opener, salt, policy.values())
                 operations = [Open(opener, salt, policy), *(replace(each, target=account) for each in issues)]
-                intents.append(Intent(operations, opener, keypairs))
+                intents.append(TransactionIntent(operations, opener, keypairs))
                 opened.append(account.hex())
                 self.accounts[account.hex()] = key
-            await ledger.client.carry_out(intents, _TIMEOUT_S)
+            await ledger.client.execute_intents(intents, _TIMEOUT_S)
             for intent in intents:
                 assert intent.outcome is not None
                 _require_ok(intent.outcome, step)
         return opened
 
-    async def do(self, operation: str, /, **fields: Written) -> Outcome:
+    async def do(self, operation: str, /, **fields: FieldInput) -> Outcome:
         """Execute one operation now, as ``Ledger.do`` does."""
         step = f"executing {operation} ({', '.join(f'{name} {value}' for name, value in fields.items())})"
         self.say(step)
@@ -184,5 +184,5 @@ def _require_ok(outcome: Outcome, step: str) -> Outcome:
     if outcome.ok:
         return outcome
     reason = outcome.code if outcome.reason is None else outcome.reason.title
-    why = f"{reason}: {sentence_of(outcome.code).rstrip('.')}" + (f" ({outcome.rule})" if outcome.rule else "")
+    why = f"{reason}: {reason_message(outcome.code).rstrip('.')}" + (f" ({outcome.rule})" if outcome.rule else "")
     raise P2PLedgerError(f"the ledger refused the set-up while {step}", why=why, code="setup_refused")

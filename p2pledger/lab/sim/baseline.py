@@ -51,7 +51,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.links import AgreeLink, Cross
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text, register_code
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id, register_code
 from p2pledger.primitives.policies import Policy
 
 __all__ = [
@@ -345,23 +345,25 @@ class _Members:
         ).check()
 
     def order(self, operations: Sequence[Operation], signers: Sequence[str], valid_until: int, stage: int) -> Order:
-        payer, salt = account_named(signers[0]), self._chance.randbytes(16)
+        payer, salt = genesis_account_id(signers[0]), self._chance.randbytes(16)
         body = Transaction(self.genesis.network_id, valid_until, salt, payer, tuple(operations))
         data = body.sign(self.keys[name] for name in signers)
         return Order(data, body.id, valid_until, stage, "sale" if stage == 2 else "opening")
 
     def openings(self) -> Iterator[Order]:
         """Yield the set-up: the assets, then the opening holdings and the links between the registers, both ways."""
-        cash, bank = asset_id(CASH), account_named("ICBC")
+        cash, bank = asset_id(CASH), genesis_account_id("ICBC")
         yield self.order([Define(cash, int(AssetKind.MONEY), 2, bank, "Renminbi")], ["ICBC"], _VALID_HEIGHTS, 0)
         for name in REGISTERS:
             bonds = [asset_id(f"{isin}@{name}") for isin in BONDS]
-            issuer = account_named(_ISSUER)
+            issuer = genesis_account_id(_ISSUER)
             defined = [Define(bond, int(AssetKind.SECURITY), 0, issuer, "Government bond") for bond in bonds]
             yield self.order(defined, list(dict.fromkeys((name, _ISSUER))), _VALID_HEIGHTS, 0)
-            issued = [Issue(bond, account_named(broker), _UNITS) for bond in bonds for broker in BROKERS]
+            issued = [Issue(bond, genesis_account_id(broker), _UNITS) for bond in bonds for broker in BROKERS]
             yield self.order(issued, [_ISSUER], _VALID_HEIGHTS, 1)
-        yield self.order([Issue(cash, account_named(broker), _FEN) for broker in BROKERS], ["ICBC"], _VALID_HEIGHTS, 1)
+        yield self.order(
+            [Issue(cash, genesis_account_id(broker), _FEN) for broker in BROKERS], ["ICBC"], _VALID_HEIGHTS, 1
+        )
         links = [
             AgreeLink(register_code(source), register_code(target), isin.encode(), 2 * len(BROKERS) * _UNITS)
             for source, target in permutations(REGISTERS)
@@ -373,7 +375,7 @@ class _Members:
         """Return a sale as one transaction: the bond crosses and goes to the buyer, and the money
         goes to the seller.
         """
-        seller, buyer = account_named(sale.seller), account_named(sale.buyer)
+        seller, buyer = genesis_account_id(sale.seller), genesis_account_id(sale.buyer)
         source, target = asset_id(f"{sale.isin}@{sale.source}"), asset_id(f"{sale.isin}@{sale.target}")
         operations = (
             Cross(seller, source, target[12:], sale.quantity, sale.number.to_bytes(16, "big")),
@@ -461,7 +463,7 @@ class _LedgerRun:
         unfinished = len(self._trades) - len(self.times_s) - self.failed
         if unfinished or any(self._opening.values()):
             findings.append(f"{unfinished} sales without an outcome")
-        names = {account_named(name): name for name in self.members.keys}
+        names = {genesis_account_id(name): name for name in self.members.keys}
         held = {}
         for key, data in rows(version, Table.HOLDINGS):
             account, units = key[16:], Holding.decode(data).total

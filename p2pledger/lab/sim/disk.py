@@ -28,11 +28,11 @@ from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
-    TurnRecord,
+    ValidatorProofRecord,
     VoteRecord,
 )
 
@@ -198,9 +198,9 @@ class Disk:
                     self._apply_final(record)
                 case ReceiptsRecord():
                     self._receipts[record.height] = record
-                case ForgetRecord():
+                case DeletionRecord():
                     self._forget(record)
-                case VoteRecord() | TurnRecord():
+                case VoteRecord() | ValidatorProofRecord():
                     pass
                 case _:
                     self.breaches.append(f"{type(record).__name__} is no record")
@@ -227,7 +227,7 @@ class Disk:
                 self.breaches.append(f"a batch of the final block of height {record.height} is not stored")
             self._open_batches.pop(digest, None)
 
-    def _forget(self, record: ForgetRecord) -> None:
+    def _forget(self, record: DeletionRecord) -> None:
         for digest in record.batches:
             if digest in self._open_batches:
                 del self._open_batches[digest], self._batches[digest]

@@ -28,7 +28,7 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.run import Run
 from p2pledger.lab.sim.scenario import Scenario
 from p2pledger.primitives.chain.transactions import Define, Issue, delivery_versus_payment
-from p2pledger.primitives.names import account_named, asset_text
+from p2pledger.primitives.names import asset_text, genesis_account_id
 
 __all__ = ["EngineRun", "Holdings", "Trade", "recount", "run_engine", "trades"]
 
@@ -102,9 +102,9 @@ class _Workload(Market):
         self._trades = trades(seed, number)
 
     def openings(self) -> list[Order]:
-        depository, bank = account_named("depository"), account_named("bank")
-        bonds = [Issue(BOND, account_named(name), _BOND_UNITS) for name in self.brokers]
-        money = [Issue(CASH, account_named(name), _CENTS) for name in self.brokers]
+        depository, bank = genesis_account_id("depository"), genesis_account_id("bank")
+        bonds = [Issue(BOND, genesis_account_id(name), _BOND_UNITS) for name in self.brokers]
+        money = [Issue(CASH, genesis_account_id(name), _CENTS) for name in self.brokers]
         define_bond, define_cash = Define(BOND, 0, 0, depository, "Bond of 2020"), Define(CASH, 1, 2, bank, "Euro")
         return [
             self._order("depository", ["depository"], [define_bond], stage=0, kind="define"),
@@ -116,8 +116,8 @@ class _Workload(Market):
     def order(self) -> Order:
         trade = next(self._trades)
         operations = delivery_versus_payment(
-            seller=account_named(trade.seller),
-            buyer=account_named(trade.buyer),
+            seller=genesis_account_id(trade.seller),
+            buyer=genesis_account_id(trade.buyer),
             security=BOND,
             quantity=trade.quantity,
             money=CASH,
@@ -152,7 +152,7 @@ def run_engine(engine: str, seed: int, number: int) -> EngineRun:
     run = Run(scenario, market=_Workload(seed, engine, number))
     evidence = run.live()
     violations = tuple(judge(evidence))
-    names = {account_named(name): name for name in run.market.keys}
+    names = {genesis_account_id(name): name for name in run.market.keys}
     peers = [machine.peer for machine in run.honest if isinstance(machine.peer, Peer)]
     roots = {securities_root(peer.final_version).hex() for peer in peers}
     held: dict[tuple[str, str], int] = {}

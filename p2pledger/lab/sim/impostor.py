@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 from p2pledger.engine.network.effects import VALIDATOR
-from p2pledger.engine.network.handshake import Handshake, LocalEnd
+from p2pledger.engine.network.handshake import Handshake, LocalIdentity
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
 
@@ -35,7 +35,7 @@ def let_in(genesis_hash: bytes, keys: Mapping[str, Keypair], impostor: str) -> l
 
 def _end(genesis_hash: bytes, keys: Mapping[str, Keypair], own: str, other: str) -> Handshake:
     return Handshake(
-        LocalEnd(genesis_hash, keys[own], VALIDATOR, own),
+        LocalIdentity(genesis_hash, keys[own], VALIDATOR, own),
         certificate=f"certificate of {own}".encode(),
         peer_certificate=f"certificate of {other}".encode(),
         admit=lambda identity: None,

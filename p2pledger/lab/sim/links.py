@@ -111,8 +111,8 @@ class Weather:
         if source not in self.places or target not in self.places:
             return Lane()
         place = self.places[source]
-        uplink = self._uplinks.setdefault(source, Uplink(self.topology.uplink(place)))
-        return Lane(Link(self.topology.shape(place, self.places[target]), uplink, self.chance))
+        uplink = self._uplinks.setdefault(source, Uplink(self.topology.uplink_rate(place)))
+        return Lane(Link(self.topology.link_shape(place, self.places[target]), uplink, self.chance))
 
     def arrival_us(self, lane: Lane, source: str, target: str, now_us: int, size_bytes: int) -> int:
         """Queue a frame in a lane, and return its arrival time."""
@@ -148,7 +148,7 @@ class Weather:
     def latency(self, one: str, other: str) -> int:
         """Return the mean one-way delay between two endpoints, in microseconds."""
         if one in self.places and other in self.places:
-            shape = self.topology.shape(self.places[one], self.places[other])
+            shape = self.topology.link_shape(self.places[one], self.places[other])
             return (shape.latency_us + shape.jitter_us // 2) * self.stretch
         return self._delay(one, other).mean_us * self.stretch
 

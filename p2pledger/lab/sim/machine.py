@@ -30,6 +30,7 @@ from typing import Any, Protocol
 import msgpack
 
 from p2pledger import core
+from p2pledger._compat.aliases import find_poll
 from p2pledger.engine.network.effects import (
     VALIDATOR,
     ClockSet,
@@ -41,7 +42,6 @@ from p2pledger.engine.network.effects import (
     Halt,
     Identity,
     Log,
-    Mark,
     Persist,
     Received,
     Send,
@@ -51,8 +51,9 @@ from p2pledger.engine.network.effects import (
     Stage,
     Started,
     TimerFired,
+    TraceMark,
 )
-from p2pledger.engine.network.tracing import Moment
+from p2pledger.engine.network.tracing import TraceEvent
 from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.evidence import ClockReading, Evidence, FinalClaim, RootClaim, VoteSent
@@ -61,7 +62,7 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.trace import Trace
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.records import (
-    LAZY_MS,
+    LAZY_WRITE_DELAY_MS,
     BatchRecord,
     BlockRecord,
     CertificateRecord,
@@ -187,7 +188,7 @@ class Machine:
     peer: PeerLike | None = None
     incarnation: int = 0
     connections: dict[int, Connection] = field(default_factory=dict)
-    moments: list[Moment] = field(default_factory=list)
+    moments: list[TraceEvent] = field(default_factory=list)
     """The peer's trace marks, if it traces. They are not in the run's trace, so tracing changes nothing."""
     has_halted: bool = False
     dies_writing: bool = False
@@ -198,7 +199,7 @@ class Machine:
     _turns: random.Random = field(init=False)
     _inbox: deque[Event] = field(default_factory=deque)
     _is_gathering: bool = False
-    _gate: deque[tuple[int, Send | Disconnect | Mark]] = field(default_factory=deque)
+    _gate: deque[tuple[int, Send | Disconnect | TraceMark]] = field(default_factory=deque)
     _group: int = 1
     _needed: int = 0
     _synced: int = 0
@@ -344,12 +345,12 @@ class Machine:
             return
         in_turn = self.turn_us > 0
         # A Byzantine node has no such method. It looks around within its last step.
-        look_around = getattr(peer, "look_around", None) if in_turn else None
+        poll = find_poll(peer) if in_turn else None
         while inbox:
             event = inbox.popleft()
-            self._step(event, more=look_around is not None or bool(inbox), in_turn=in_turn)
-            if look_around is not None and not inbox and self.peer is peer:
-                self._apply(peer, partial(look_around, self.now_ms), in_turn=True)
+            self._step(event, more=poll is not None or bool(inbox), in_turn=in_turn)
+            if poll is not None and not inbox and self.peer is peer:
+                self._apply(peer, partial(poll, self.now_ms), in_turn=True)
         if self.peer is not peer:
             return
         if self.dies_writing and in_turn and self._needed >= self._group and self._turns.randrange(2):
@@ -469,7 +470,7 @@ class Machine:
                     self._needed = self._group
             case Compute():
                 self._compute(effect)
-            case Mark():
+            case TraceMark():
                 # An own vote counts from when it leaves.
                 if effect.stage is Stage.VOTED and self._needed > self._synced and not self.sends_early:
                     self._gate.append((self._needed, effect))
@@ -494,8 +495,8 @@ class Machine:
             case _:
                 raise AssertionError(f"{type(effect).__name__} is not an effect of a peer")
 
-    def _let_out(self, effect: Send | Disconnect | Mark) -> None:
-        if isinstance(effect, Mark):
+    def _let_out(self, effect: Send | Disconnect | TraceMark) -> None:
+        if isinstance(effect, TraceMark):
             self._note_mark(effect)
             return
         connection = self.connections.get(effect.session)
@@ -530,7 +531,7 @@ class Machine:
                 if still and self.is_up and self.disk.has_waiting and not self.disk.is_syncing:
                     self._begin_sync()
 
-            self.world.after(self._chance.randrange(1_000 * LAZY_MS), lazily)
+            self.world.after(self._chance.randrange(1_000 * LAZY_WRITE_DELAY_MS), lazily)
 
     def _begin_sync(self) -> None:
         self.disk.begin_sync()
@@ -635,11 +636,11 @@ class Machine:
 
     # Evidence
 
-    def _note_mark(self, mark: Mark) -> None:
+    def _note_mark(self, mark: TraceMark) -> None:
         """Record a trace mark. Frames arrive whole, so their first and last bytes have the same time."""
         stages = ("first_byte", "complete") if mark.stage is Stage.ARRIVED else (mark.stage,)
         for stage in stages:
-            moment = Moment(self.world.now_us, stage, mark.is_block, mark.id, mark.size_bytes, mark.block)
+            moment = TraceEvent(self.world.now_us, stage, mark.is_block, mark.id, mark.size_bytes, mark.block)
             self.moments.append(moment)
 
     def _note_data(self, effect: Persist) -> None:

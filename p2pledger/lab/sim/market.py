@@ -38,7 +38,7 @@ from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.names import account_named, account_of_key, asset_id
+from p2pledger.primitives.names import account_of_key, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 
 __all__ = ["BROKERS", "DIFFICULTY", "Market", "Order"]
@@ -121,7 +121,7 @@ class Market:
             ),
             registers=(Register("CSDC", "depository", "Bonds"), Register("BANK", "bank", "Money")),
             parameters=self._parameters(validators, interval_ms, depth),
-            money=tuple(Money(account_named(name), _MONEY) for name in names) if self._has_money else (),
+            money=tuple(Money(genesis_account_id(name), _MONEY) for name in names) if self._has_money else (),
             stakes=tuple(
                 Stake(account_of_key(key), _STAKE, key)
                 for key in keys
@@ -140,7 +140,7 @@ class Market:
                 ),
                 rules=NEWEST_RULES,
             ).check()
-        self._accounts = {name: account_named(name) for name in names}
+        self._accounts = {name: genesis_account_id(name) for name in names}
         self._made: list[Order] = []
         self._staked: list[tuple[str, bytes]] = []
 

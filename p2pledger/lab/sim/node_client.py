@@ -17,7 +17,7 @@ from p2pledger.engine.network.effects import CLIENT, Identity
 from p2pledger.engine.network.transport import CannotConnect
 from p2pledger.engine.rpc.connection import ConnectionLost
 from p2pledger.engine.rpc.queries import NodeQueries
-from p2pledger.engine.server.startup_repair import stored_answer
+from p2pledger.engine.server.startup_repair import answer_from_store
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.sim import runtime
 from p2pledger.lab.sim.world import World
@@ -30,8 +30,8 @@ from p2pledger.primitives.keys import Keypair
 class _Client(NodeQueries):
     def __init__(self, world: World, name: str) -> None:
         self._world, self.name = world, name
-        self._viewing = cast(Any, runtime.Lock())
-        self._requests = count(1)
+        self._view_lock = cast(Any, runtime.Lock())
+        self._request_ids = count(1)
         self._answers: dict[int, Answer | MarkedAnswer] = {}
         self._news = runtime.Event()
         self._node: Identity | None = None
@@ -49,7 +49,7 @@ class _Client(NodeQueries):
         self._node = identity
         self._news.set()
         if self.is_closed:
-            self.hang_up()
+            self.disconnect()
 
     def frame_arrived(self, session: int, payload: bytes) -> None:
         self._world.trace.record(self._world.now_us, self.name, "received", session, payload)
@@ -61,7 +61,7 @@ class _Client(NodeQueries):
         self._is_lost = True
         self._news.set()
 
-    def hang_up(self) -> None:
+    def disconnect(self) -> None:
         self.is_closed = True
         if (connection := self._world.connection_of(self)) is not None:
             self._world.close(connection)
@@ -78,7 +78,7 @@ class _Client(NodeQueries):
             raise CannotConnect(f"{host} does not answer")
 
     async def _read(self, kind: str, arguments: tuple[Value, ...]) -> Answer | MarkedAnswer:
-        request = next(self._requests)
+        request = next(self._request_ids)
         if (connection := self._world.connection_of(self)) is not None:
             self._world.send(connection, self, Query(request, kind, arguments).encode(), bulk=False)
         while request not in self._answers:
@@ -133,7 +133,7 @@ class Connector:
 
     def _stored_answer(self, host: str, key: bytes, query: Query) -> Answer | None:
         found = self._starting.get(host)
-        return stored_answer(found[0], query) if found is not None and found[1](key) else None
+        return answer_from_store(found[0], query) if found is not None and found[1](key) else None
 
     @asynccontextmanager
     async def connect(
@@ -147,4 +147,4 @@ class Connector:
             await client.open(Identity(keypair.public_key, CLIENT, name), host)
             yield client
         finally:
-            client.hang_up()
+            client.disconnect()

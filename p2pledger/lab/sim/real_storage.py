@@ -42,7 +42,7 @@ _SETTINGS: Final = (
     (record_log, "MAX_GROUP_BYTES", (2_048, 131_072, 131_072)),
     (database, "CHECKPOINT_PAGES", (8, 64)),
     (pruning, "_SLICE_BLOCKS", (2, 64)),
-    (scrubbing, "FIRST_PASS_S", (0.2, 1.0, 30.0)),
+    (scrubbing, "FIRST_PASS_DELAY_S", (0.2, 1.0, 30.0)),
 )
 """The storage constants to vary, as (module, name, possible values). Each run draws one value for each.
 
@@ -103,7 +103,7 @@ class RealStorage:
             stack.enter_context(intercepted([machine.volume for machine in machines]))
             connector = Connector(self._world)
             stack.enter_context(runtime.installed(self._world, runtime.StandIn(NodeQueries, connector)))
-            stack.enter_context(runtime.replaced(startup_repair, "serve_stored", connector.serve_stored))
+            stack.enter_context(runtime.replaced(startup_repair, "serve_from_store", connector.serve_stored))
             seeded = SimpleNamespace(**vars(os) | {"urandom": self._chance.randbytes})  # The id of a record log.
             stack.enter_context(runtime.replaced(record_log, "os", seeded))
             for module, name, values in _SETTINGS:
@@ -112,7 +112,7 @@ class RealStorage:
             early_passes = stack.enter_context(ExitStack())
             early_passes.enter_context(runtime.replaced(scrubbing, "_BETWEEN_PASSES_S", self._healed_us / 1e6))
             self._world.at(self._healed_us + _START_US, early_passes.close)
-            stack.enter_context(runtime.replaced(scrubbing, "_LOOK_S", _LOOK_S))
+            stack.enter_context(runtime.replaced(scrubbing, "_POLL_INTERVAL_S", _LOOK_S))
             for machine in machines:
                 stack.callback(machine.volume.close)
                 stack.callback(machine.stop)

@@ -462,7 +462,7 @@ class Run:
 
     def _is_in_doubt(self) -> bool:
         """Return whether an honest node has seen a heavier rival chain, and has yet to decide whether it must halt."""
-        return any(isinstance(machine.peer, Peer) and machine.peer.node.is_in_doubt for machine in self.honest)
+        return any(isinstance(machine.peer, Peer) and machine.peer.node.has_heavier_rival for machine in self.honest)
 
     def _rests(self, machine: Machine) -> bool:
         """Return whether a machine needs no further block: its newest final block is empty, and no task is scheduled.

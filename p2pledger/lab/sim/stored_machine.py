@@ -22,7 +22,7 @@ from typing import Any, Final, cast
 
 import msgpack
 
-from p2pledger.engine.application import or_default
+from p2pledger.engine.application import application_or_default
 from p2pledger.engine.directory.config import NEVER_VOTED_FILE, ServerConfig
 from p2pledger.engine.network.effects import Effect, Halt, Log, Persist
 from p2pledger.engine.network.peer import Peer
@@ -41,7 +41,7 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.storage_faults import EXPECTED
 from p2pledger.lab.sim.stored_rows import read_store
 from p2pledger.lab.sim.volume import Volume
-from p2pledger.primitives.chain.records import FinalRecord, ForgetRecord, ReceiptsRecord, Record, VoteRecord
+from p2pledger.primitives.chain.records import DeletionRecord, FinalRecord, ReceiptsRecord, Record, VoteRecord
 from p2pledger.primitives.errors import NodeStopped, P2PLedgerError
 
 _FOUNDING_US: Final = 1_000
@@ -90,7 +90,7 @@ class Acknowledged(Disk):
         Deletions that were being synced are still applied, because they may have reached the files before the crash.
         """
         for record in self._syncing:
-            if isinstance(record, ForgetRecord):
+            if isinstance(record, DeletionRecord):
                 self._forget(record)
         self._waiting, self._syncing = [], []
 
@@ -201,7 +201,7 @@ class StoredMachine(Machine):
         config = self.config if self.world.now_us > _FOUNDING_US else replace(self.config, from_snapshot=False)
         clock = Clock(lambda: self.now_ms / 1_000)
         try:
-            async with open_node(config, journal, clock, or_default(None)) as node:
+            async with open_node(config, journal, clock, application_or_default(None)) as node:
                 with suppress(runtime.Cancelled):  # After a crash, what follows leaves no trace.
                     async with runtime.open_nursery() as nursery:
                         self._nursery = cast(Any, nursery)
@@ -222,20 +222,20 @@ class StoredMachine(Machine):
                 finals[store.final_height] = node.peer.status().final_block
             found = replace(found, finals=finals)
             self.disk.excuse_chain(max(found.finals, default=0))
-        restart = self.disk.restart(self.name, found, may_vote=store.knows_votes)
+        restart = self.disk.restart(self.name, found, may_vote=store.has_complete_vote_log)
         if self.is_honest:
             self.world.evidence.restarts.append(restart)
-            self.disk.adopt_votes(found.votes if store.knows_votes and "vote" not in self.damaged else ())
+            self.disk.adopt_votes(found.votes if store.has_complete_vote_log and "vote" not in self.damaged else ())
         self._noted_height = max(self._noted_height, found.joined_height - 1)
         self._note_finals()
         for path, is_taken in (
             ("record log replayed", has_crashed),
             ("start from snapshot", any(height <= store.final_height for height in found.snapshots)),
-            ("observer without votes", not store.knows_votes),
+            ("observer without votes", not store.has_complete_vote_log),
         ):
             if is_taken:
                 self._reach(f"recovery: {path}")
-        if store.knows_votes and not store.may_vote:
+        if store.has_complete_vote_log and not store.may_vote:
             self._restart_when_caught_up()
         node.snapshots.schedule = Schedule(cpu_s=lambda: 0.0)
         self.node, self.peer = node, cast(Peer, node.peer)
@@ -376,7 +376,7 @@ class StoredMachine(Machine):
                 self._fail(NodeStopped(sentence, code=code))
                 return
             case Persist(records):
-                node.archive.hold(records)
+                node.archive.add_pending(records)
                 if self.is_honest and not self.disk.may_vote and any(type(one) is VoteRecord for one in records):
                     self.world.evidence.breaches.append(("votes", self.name, "it votes although it has lost votes"))
             case Log(level, event, fields):
@@ -422,12 +422,12 @@ class StoredMachine(Machine):
     def _commit(self, records: Sequence[Record]) -> None:
         assert self.node is not None
         self.node.store.append(records)
-        self.node.archive.release(records)
+        self.node.archive.mark_durable(records)
         if not self._is_transfer_due:
             self._is_transfer_due = True
             self._later(self._storage_chance.randrange(_TRANSFER_US), self._transfer)
 
     def _transfer(self, node: OpenNode) -> None:
         self._is_transfer_due = False
-        node.store.transfer()
+        node.store.transfer_log()
         self._notice_power_cut()

@@ -51,7 +51,7 @@ from p2pledger.lab.sim.random_streams import stream
 from p2pledger.lab.sim.schedule import Schedule
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.messages import Settled, Submit, Submitted, decode_message
-from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, Record, must_be_durable
+from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord, Record, must_be_durable
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.reasons import Reason
@@ -299,7 +299,7 @@ class TimedValidator:
                     read_bytes += len(event.payload)
                 self._obey(self.peer.step(event, now_ms, more=True))
                 used_ns = meter_ns() - began_ns
-            self._obey(self.peer.look_around(now_ms))
+            self._obey(self.peer.poll(now_ms))
             used_ns = meter_ns() - began_ns
         return (used_ns + read_bytes * network.costs.socket_byte_ns) / 1_000 + len(sessions) * network.costs.socket_us
 
@@ -317,7 +317,7 @@ class TimedValidator:
                     (self._after_vote if self._has_vote else self._before_vote).setdefault(session, []).append(payload)
                 case Persist(records):
                     if not self._records:
-                        self._commit_by_us = network.now_us + 1_000 * LAZY_MS
+                        self._commit_by_us = network.now_us + 1_000 * LAZY_WRITE_DELAY_MS
                         network.at(self._commit_by_us, self._wake)
                     self._records += records
                     self._has_vote |= must_be_durable(records)
@@ -465,6 +465,6 @@ class TimedNetwork(Schedule):
             links = NodeLinks(topology, one.name, chance)
             for session, other in enumerate(self.validators, _CLIENT_SESSION + 1):
                 if other is not one and not topology.is_cut(one.name, other.name):
-                    route = _Route(partial(other.receive, number), links.link(other.name), other)
+                    route = _Route(partial(other.receive, number), links.make_link(other.name), other)
                     one.open(session, other.identity, route, is_dialled=number < session)
         self.clients = [TimedClient(self, each, Identity(client[0], CLIENT, client[1])) for each in self.validators]

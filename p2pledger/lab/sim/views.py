@@ -19,13 +19,13 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.consensus.engine import (
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
     Broadcast,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
-    Check,
-    Checked,
+    CheckBlock,
     Effect,
     Finalised,
     Input,
@@ -36,8 +36,8 @@ from p2pledger.engine.consensus.engine import (
     VoteArrived,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered, Simplex
-from p2pledger.engine.consensus.tally import certificate_fault
+from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
+from p2pledger.engine.consensus.tally import find_certificate_fault
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
@@ -98,7 +98,7 @@ class _Seat:
             network_id=_NETWORK,
             validators=validators,
             keypair=keypair,
-            recovered=Recovered.at_genesis(genesis),
+            recovered=RecoveredState.at_genesis(genesis),
             view_timeout_ms=_TIMEOUT_MS,
             view_timeout_cap_ms=_TIMEOUT_MS,
         )
@@ -173,12 +173,12 @@ class _Mesh:
                     for other in self.seats:
                         if other is not seat:
                             self._at(self.now_ms + self._delay_ms, other, message, data)
-                case Check(block):
-                    self._at(self.now_ms, seat, Checked(block.header.view, block.id, True))
-                case Build(view, parent):
+                case CheckBlock(block):
+                    self._at(self.now_ms, seat, BlockChecked(block.header.view, block.id, True))
+                case BuildBlock(view, parent):
                     block = self._build(seat, view, parent)
                     self.proposed_ms[block.height] = self.now_ms
-                    self._at(self.now_ms, seat, Built(view, block))
+                    self._at(self.now_ms, seat, BlockBuilt(view, block))
                 case SetTimer(at_ms):
                     seat.timer_ms = at_ms
                     if at_ms is not None:
@@ -250,7 +250,7 @@ def _certificate_us(certificate: Certificate, validators: Validators) -> tuple[f
     batch, single = [], []
     for _ in range(9):
         begun_ns = process_time_ns()
-        fault = certificate_fault(certificate, _NETWORK, validators, validators.quorum)
+        fault = find_certificate_fault(certificate, _NETWORK, validators, validators.quorum)
         between_ns = process_time_ns()
         valid = all(vote.is_valid(_NETWORK, validators) for vote in votes)
         single.append((process_time_ns() - between_ns) / 1_000)

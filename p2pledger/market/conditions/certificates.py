@@ -17,7 +17,7 @@ from hashlib import sha256
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_no_overflow
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.conditions.instruments import circulating, registers_of
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -27,10 +27,10 @@ from p2pledger.primitives.market.cap_table import ExerciseOptions, IssueImported
 from p2pledger.primitives.market.cap_table_events import (
     MAX_CERTIFICATES,
     MAX_PAST_CERTIFICATES,
+    CertificateCause,
     Certificates,
     Event,
     NewCertificate,
-    Occasion,
     encode_event,
 )
 from p2pledger.primitives.names import asset_text
@@ -126,11 +126,11 @@ class CertificateRow(PartRow):
     company: bytes
     terms: NewCertificate
     day: int
-    occasion: Occasion
+    occasion: CertificateCause
     predecessors: tuple[str, ...]
     ended_ms: int = 0
     ended_day: int = 0
-    ended_by: Occasion = Occasion.ISSUE
+    ended_by: CertificateCause = CertificateCause.ISSUE
     successors: tuple[str, ...] = ()
 
 
@@ -187,7 +187,7 @@ class Journal:
         """Write a holder's row, and update the share class's totals of shares and options."""
         before, sums = self.holder(asset, account), self.share_class(asset)
         shares, options = sums.shares + row.shares - before.shares, sums.options + row.options - before.options
-        require_room(max(shares, options), 0)
+        require_no_overflow(max(shares, options), 0)
         unissued = sums.unissued + row.unissued - before.unissued
         put_class(self.books, replace(sums, shares=shares, options=options, unissued=unissued))
         key = HolderRow.key(asset, account)
@@ -291,19 +291,21 @@ def _require_balanced(event: Certificates, ended: dict[str, NewCertificate]) -> 
         source = ended.get(each.balance_of)
         is_sound &= source is not None and (source.asset, source.holder) == (each.asset, each.holder)
         is_sound &= source is not None and each.quantity < source.quantity
-    if event.occasion in (Occasion.ISSUE, Occasion.EXERCISE):
+    if event.occasion in (CertificateCause.ISSUE, CertificateCause.EXERCISE):
         is_sound &= bool(results) and not ended
-    elif event.occasion in (Occasion.TRANSFER, Occasion.REISSUE):
+    elif event.occasion in (CertificateCause.TRANSFER, CertificateCause.REISSUE):
         is_sound &= len({each.asset for each in (*ended.values(), *event.issued)}) == 1
         is_sound &= sum(each.quantity for each in event.issued) == sum(each.quantity for each in ended.values())
     else:
-        is_sound &= bool(ended) and (event.occasion in (Occasion.SPLIT, Occasion.CONVERSION) or not results)
+        is_sound &= bool(ended) and (
+            event.occasion in (CertificateCause.SPLIT, CertificateCause.CONVERSION) or not results
+        )
     if not is_sound:
         raise Refused(Reason.BAD_HISTORY, f"the {event.occasion.name.lower()} does not add up")
 
 
 def certify(
-    journal: Journal, occasion: Occasion, ended: Iterable[str], issued: Sequence[NewCertificate], note: str = ""
+    journal: Journal, occasion: CertificateCause, ended: Iterable[str], issued: Sequence[NewCertificate], note: str = ""
 ) -> None:
     """Apply and journal a change of certificates that the ledger makes itself, and label the new certificates."""
     labelled = tuple(
@@ -320,7 +322,7 @@ def make_room(journal: Journal, asset: bytes, account: bytes, more: int = 1) -> 
     while len(held := journal.holder(asset, account).certificates) + more > MAX_CERTIFICATES:
         newer = dict(held[-MAX_CERTIFICATES // 2 :])
         merged = NewCertificate("", asset, account, sum(newer.values()))
-        certify(journal, Occasion.REISSUE, newer, [merged], "consolidation")
+        certify(journal, CertificateCause.REISSUE, newer, [merged], "consolidation")
 
 
 def pass_title(
@@ -339,7 +341,13 @@ def pass_title(
                 issued.append(NewCertificate("", asset, source, held - quantity, label))
             if (quantity := quantity - held) <= 0:
                 break
-    occasion = Occasion.ISSUE if source is None else Occasion.CANCELLATION if target is None else Occasion.TRANSFER
+    occasion = (
+        CertificateCause.ISSUE
+        if source is None
+        else CertificateCause.CANCELLATION
+        if target is None
+        else CertificateCause.TRANSFER
+    )
     certify(journal, occasion, ended, issued, note)
 
 
@@ -393,7 +401,7 @@ def require_authorised(
     used = {name: circulating(books, name) + (more if name == asset else 0) for name in registers}
     for name, row in classes.items():
         used[name] += row.unissued + row.options
-        require_room(used[name], 0)
+        require_no_overflow(used[name], 0)
     total = sum(used[name] * unit for name, unit in registers.items())
     for name, row in classes.items():
         if (name == asset or not own_limit_only) and 0 < row.terms.authorised * registers[name] < total:

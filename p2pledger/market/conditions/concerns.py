@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books, decoded_row
+from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
 from p2pledger.market.conditions.debts import Collection, Payable, collection_id
 from p2pledger.market.conditions.orders import EVERY_ASSET, OrderOver
@@ -39,7 +39,7 @@ def asset_flags(books: Books, asset: bytes) -> int:
     Unlike ``Books.asset``, this does not count as a read of the asset, so a closed register does not block the caller.
     """
     stored = books.read(Table.ASSETS, asset)
-    return 0 if stored is None else decoded_row(Asset, stored).flags
+    return 0 if stored is None else decode_row(Asset, stored).flags
 
 
 def is_concerned(books: Books, flags: int, asset: bytes, *accounts: bytes) -> bool:

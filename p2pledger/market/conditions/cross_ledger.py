@@ -19,7 +19,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AssetCap
 from p2pledger.primitives.market.cross_ledger import CrossLeg, PartDigest, TradeVote
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import SchemaRecord
 from p2pledger.primitives.text.dates import DAY_MS
 
 
@@ -125,7 +125,7 @@ class ForeignHeaders(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Earmarked(Formed):
+class Earmarked(SchemaRecord):
     """Units of one asset that have been set aside since ``since_ms`` for a leg of a trade across ledgers.
 
     ``is_promised``: the units count toward the receiver's holder limits. ``trusted``: the amount of the receiver's

@@ -33,13 +33,13 @@ from p2pledger.market.conditions.custody import allocated
 from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOver, OrderRow, rows_over
 from p2pledger.market.conditions.parties import live_accounts_of, party_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
-from p2pledger.market.conditions.programs import programs_last
+from p2pledger.market.conditions.programs import partition_program_accounts
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in, encumbrances_of, locked_by
 from p2pledger.market.holdings.prior_rights import SUMMED_BUCKETS, are_summed, bucket_sum
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.orders import RegulatoryPower
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Held", "holds_on"]
@@ -189,7 +189,7 @@ def parts_to_hold(
 
 def _in_turn(books: Books, buckets: Sequence[Bucket], accounts: Sequence[bytes]) -> Iterator[tuple[Bucket, bytes]]:
     """Yield the buckets of accounts in the sequence in which an order reaches them."""
-    for group in programs_last(books, accounts) if len(accounts) > 1 else (accounts,):
+    for group in partition_program_accounts(books, accounts) if len(accounts) > 1 else (accounts,):
         yield from product(buckets, group)
 
 
@@ -255,7 +255,7 @@ def _serve(
             wanted = min(wanted, max(0, hold.base - sum(held_of[each] for each in hold.accounts)))
         # A seizing order holds only proceeds, which arrive as free units.
         buckets = (Bucket.FREE,) if hold.order.takes else hold.order.buckets
-        power = Power.PARTIAL_FREEZE if hold.order.takes else hold.order.power
+        power = RegulatoryPower.PARTIAL_FREEZE if hold.order.takes else hold.order.power
         buckets = tuple(bucket for bucket in buckets if TABLE[bucket, power] is not Outcome.REFUSED)
         if asked is not None and wanted == EVERYTHING:
             # This order holds all that is left in its buckets. Later orders have no base, so they need not know the

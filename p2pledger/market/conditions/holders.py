@@ -227,7 +227,7 @@ def until_counted(books: Books, asset: bytes) -> Refused:
 
     If the transaction itself started the count, it is refused for good: each retry would start the count again.
     """
-    if (Counting.table, Counting.key(asset)) in books.written():
+    if (Counting.table, Counting.key(asset)) in books.written_keys():
         return Refused(Reason.HOLDER_LIMIT, rule=rule_name(asset, "needs a separate transaction"))
     books.is_deferred = True
     return Refused(Reason.BLOCK_FULL, rule=rule_name(asset, "holders are being counted"))
@@ -382,7 +382,7 @@ def miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
 
     It reads all holdings, so it is for tests and audits. Unfinished counts and merges are checked by their results.
     """
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         for key, row in list(books.rows(Counting)):
             count_next(books, key[1:17], row, None)
@@ -390,7 +390,7 @@ def miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:
             merge_next(books, key[1:33], None)
         return _miscounts(books)
     finally:
-        books.back_to(mark)
+        books.roll_back_to(mark)
 
 
 def _miscounts(books: Books) -> list[tuple[bytes, bytes, str, int, int]]:

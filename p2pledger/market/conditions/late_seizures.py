@@ -30,7 +30,7 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, ReorganisationKind
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import SchemaRecord
 
 MAX_NOTES: Final = 4_096
 """The maximum number of ``Seized`` notes of one closed register. Further seizures are not accepted."""
@@ -38,7 +38,7 @@ CLOSED_RULE: Final = "the register is closed: freeze now, and seize when it reop
 
 
 @dataclass(frozen=True, slots=True)
-class Seized(Formed):
+class Seized(SchemaRecord):
     """A note of the units that a regulatory order moved to its target, from an account or from a customer's share in
     it.
     """

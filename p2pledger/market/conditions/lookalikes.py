@@ -11,8 +11,8 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Party, Table, TableRow
 from p2pledger.primitives.chain.versions import FIRST_RULES, Gate
-from p2pledger.primitives.market.lookalikes import name_keys, spelling
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.market.lookalikes import name_keys, skeleton_with_marks
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Lookalike", "NameKind", "free_name", "owner_of", "require_distinct", "require_unlike_founders", "take_name"]
@@ -50,7 +50,7 @@ def _key(books: Books, kind: NameKind, text: str, *, by_spelling: bool) -> bytes
     if not spelled or not by_spelling:
         return key
     first = books.row(Lookalike, key)
-    is_other = first is not None and spelling(first.text) != spelling(text)
+    is_other = first is not None and skeleton_with_marks(first.text) != skeleton_with_marks(text)
     return spelled[0] if is_other or books.row(Lookalike, spelled[0]) is not None else key
 
 
@@ -77,7 +77,7 @@ def require_unlike_founders(books: Books, place: BlockContext, name: str, owner:
     if not spelled or not place.has(Gate.VOWEL_SIGNS) or owner_of(books, NameKind.PARTY, name) == owner:
         return
     for founder in _by_key(place.spec.founders).get(spelled[0], ()):
-        party = books.row(Party, account := account_named(founder))
+        party = books.row(Party, account := genesis_account_id(founder))
         if account != owner and party is not None and party.name == founder:
             raise Refused(Reason.LOOKS_ALIKE, rule=f"looks like {founder}")
 

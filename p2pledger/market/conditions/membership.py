@@ -114,8 +114,8 @@ def require_may_sign(books: Books, account: bytes, operation: Operation, transac
 
 
 def _winds_down(books: Books, account: bytes, operation: Operation, transaction: Sequence[Operation]) -> bool:
-    if operation.given_by():
+    if operation.one_way_deliverer():
         # With a leg from another deliverer it would be a trade.
-        givers = {one.given_by() for one in transaction if not isinstance(one, ExecuteDraft)}
+        givers = {one.one_way_deliverer() for one in transaction if not isinstance(one, ExecuteDraft)}
         return all(giver and same_party(books, account, giver) for giver in givers)
-    return operation.winds_down_for(account)
+    return operation.is_allowed_for_expelled(account)

@@ -13,13 +13,13 @@ from typing import ClassVar, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import SchemaRecord
 
 EVERY_SUBJECT: Final = b""
 
 
 @dataclass(frozen=True, slots=True)
-class Need(Formed):
+class Need(SchemaRecord):
     """The first day from which open business still needs a subject's records.
 
     The subject is an asset, a publisher, or the hash of a published value's name.

@@ -77,7 +77,7 @@ def _defer_if_seizing(books: Books, account: bytes, asset: bytes) -> bool:
     key = Seizing.key(seizing_id(account, asset))
     if books.row(Seizing, key) is None:
         return False
-    books.is_deferred |= (Seizing.table, key) not in books.written()
+    books.is_deferred |= (Seizing.table, key) not in books.written_keys()
     return True
 
 

@@ -69,7 +69,7 @@ class GrantRow(PartRow):
 
     def path(self) -> list[Step]:
         terms = self.terms
-        return list(vesting.path_of(terms.conditions, terms.quantity, terms.start_day, dict(self.events)))
+        return list(vesting.vesting_steps(terms.conditions, terms.quantity, terms.start_day, dict(self.events)))
 
     def instalments(self) -> list[Instalment]:
         """Return the vesting schedule, adjusted for splits but not for accelerations and cancellations."""

@@ -29,7 +29,7 @@ from operator import not_
 from typing import TYPE_CHECKING, ClassVar, Final, Self
 
 from p2pledger._compat.imports import moved_names
-from p2pledger.engine.ledger.books import Books, decoded_row
+from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag, PartRow, Party, Table, TableRow, register_of
 from p2pledger.market.conditions.instruments import class_of, holds_until
@@ -43,7 +43,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import PermissionEffect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.reasons import Reason
 
 __all__ = [
@@ -88,7 +88,7 @@ class Permission(TableRow):
     table: ClassVar[Table] = Table.PERMISSIONS
 
     by: bytes
-    effect: Effect
+    effect: PermissionEffect
     role: RoleNumber
     party: bytes
     operations: tuple[int, ...]
@@ -116,8 +116,8 @@ class Permission(TableRow):
             return "does not hold yet"
         if not holds_until(self.until_ms, time_ms):
             return "does not hold any more"
-        if self.most_amount and (amount > self.most_amount) is (self.effect is Effect.ALLOW):
-            return f"{'allows up to' if self.effect is Effect.ALLOW else 'denies above'} {self.most_amount:,}"
+        if self.most_amount and (amount > self.most_amount) is (self.effect is PermissionEffect.ALLOW):
+            return f"{'allows up to' if self.effect is PermissionEffect.ALLOW else 'denies above'} {self.most_amount:,}"
         return ""
 
 
@@ -153,7 +153,7 @@ class Weighed:
     """
 
     name: str
-    effect: Effect
+    effect: PermissionEffect
     why_not: str
 
 
@@ -255,11 +255,11 @@ def explain(
         weighed = tuple(Weighed(name, row.effect, why) for (name, row), why in zip(scope, why_nots, strict=True))
     allowing = ""
     for name, permission in compress(scope, map(not_, why_nots)):
-        if permission.effect is Effect.DENY:
+        if permission.effect is PermissionEffect.DENY:
             return Decision(False, name, "a permission denies it", article.name, party, roles, weighed)
         allowing = allowing or name
     if not allowing:
-        allows = Effect.ALLOW
+        allows = PermissionEffect.ALLOW
         for (name, permission), why_not in zip(scope, why_nots, strict=True):
             if permission.effect is allows:
                 return Decision(False, name, f"what is allowed here {why_not}", article.name, party, roles, weighed)
@@ -277,7 +277,7 @@ def _in_scope(
     rows: tuple[tuple[bytes, bytes], ...], operation: int, instrument_class: str, register: bytes
 ) -> tuple[tuple[str, Permission], ...]:
     """Return (name, permission) for the permissions that cover an operation. The result is cached."""
-    named = ((key.rstrip(b"\0").decode(), decoded_row(_Stored, row).permission) for key, row in rows)
+    named = ((key.rstrip(b"\0").decode(), decode_row(_Stored, row).permission) for key, row in rows)
     return tuple(each for each in named if each[1].covers(operation, instrument_class, register))
 
 

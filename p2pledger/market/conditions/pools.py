@@ -22,8 +22,8 @@ from p2pledger.primitives.market.confidential import (
     EnterPool,
     PayPoolIncome,
     WithdrawNote,
-    collected_id,
     pool_account,
+    pool_income_id,
     pooled_asset,
 )
 from p2pledger.primitives.market.obligations import PayObligation
@@ -77,7 +77,7 @@ class Income(PartRow):
 
     The key is the pool's asset and the income's source, normally a corporate action. For the arrears of a redemption
     the source is the issuer's obligation, which keeps them apart from the money of redeemed notes. For income that the
-    keeper is distributing, it is ``collected_id``.
+    keeper is distributing, it is ``pool_income_id``.
     """
 
     table: ClassVar[Table] = Table.NOTES
@@ -187,7 +187,7 @@ def add_collected(books: Books, place: BlockContext, asset: bytes, money: bytes,
 
     The money stays in the pool's account.
     """
-    add_income(books, place, asset, collected_id(money), money, amount, 0)
+    add_income(books, place, asset, pool_income_id(money), money, amount, 0)
 
 
 class PoolGuard:

@@ -57,7 +57,7 @@ def require_no_program(books: Books, account: bytes) -> None:
         raise Refused(Reason.PROGRAM_ACCOUNT)
 
 
-def programs_last(books: Books, accounts: Iterable[bytes]) -> tuple[list[bytes], list[bytes]]:
+def partition_program_accounts(books: Books, accounts: Iterable[bytes]) -> tuple[list[bytes], list[bytes]]:
     """Split a party's accounts into ordinary ones and programs.
 
     Programs hold units for others, so orders reach them last.

@@ -42,7 +42,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 
@@ -71,7 +71,7 @@ class Closure(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Conversion(Formed):
+class Conversion(SchemaRecord):
     """A reorganisation that is running. ``asset`` is empty once its register has reopened.
 
     ``scope`` separates its working rows from those of other conversions. The scope is the asset, or empty if the

@@ -27,7 +27,7 @@ from math import ceil
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.instruments import circulating
@@ -184,7 +184,7 @@ def require_reorganisable(books: Books, terms: AnnounceReorganisation, announced
             row, max((Fraction(each.new, each.old) for each in terms.outturns if each.asset == money), default=0)
         )
         raise restricted(terms.asset, "propose a drag-along")
-    require_room(0, ceil(row.terms.floor_price / change.kept))
+    require_no_overflow(0, ceil(row.terms.floor_price / change.kept))
     if change.kept < 1 and not row.terms.floor_price:
         raise restricted(terms.asset, "no floor price for fractions")
     if change.kept.denominator > 1:

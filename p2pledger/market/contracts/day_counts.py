@@ -155,11 +155,11 @@ def _of_period(anchor: int, cycle: Cycle, to_end_of_month: bool) -> Clock:
     def begins(period: int) -> int:
         return day_of(later(anchor, cycle, period, to_end_of_month=to_end_of_month))
 
-    def tick(day: int) -> int:
+    def ticks_since_anchor(day: int) -> int:
         period = (month_of(day) - first) // months
         if day < begins(period):
             period -= 1
         start = begins(period)
         return period * of_period + (day - start) * (of_period // (begins(period + 1) - start))
 
-    return _clock(tick, of_period * 12 // months)
+    return _clock(ticks_since_anchor, of_period * 12 // months)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from p2pledger.primitives.text.typed_text import plain_number
+from p2pledger.primitives.text.typed_text import normalise_number
 
 __all__ = ["ONE", "number_of", "number_text", "times"]
 
@@ -30,7 +30,7 @@ def number_of(given: str) -> int:
     mantissa, _, exponent = given.strip().lower().partition("e")  # other software writes 0.0000001 as 1e-07
     if exponent and not re.fullmatch(r"[+-]?\d{1,2}", exponent, re.ASCII):
         raise ValueError(f"{given.strip()!r} is not a number")
-    whole, _, fraction = plain_number(mantissa).partition(".")
+    whole, _, fraction = normalise_number(mantissa).partition(".")
     places = _PLACES + int(exponent or 0)
     digits = whole + fraction[: max(0, places)].ljust(max(0, places), "0")
     if len(digits.lstrip("-")) > _PLACES + _MOST_DIGITS:

@@ -16,7 +16,7 @@ from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_text
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_day
 
 __all__ = [
@@ -78,7 +78,7 @@ def day_of(moment: int) -> int:
 
 def moment_of(given: str) -> int:
     """Parse ``2013-01-01T00:00:00`` or a date alone. Raise ValueError for anything else, such as a time zone."""
-    text = narrow(given)
+    text = normalise_characters(given)
     found = _MOMENT.fullmatch(text)
     if found is None:
         raise ValueError(f"{text!r} is not a date or time such as 2013-01-31 or 2013-01-31T23:59:59")
@@ -115,7 +115,7 @@ class Cycle:
 
 def cycle_of(given: str) -> Cycle:
     """Parse a period or cycle such as ``P1YL1``, ``P2W`` or ``3M``. Raise ValueError for anything else."""
-    found = _CYCLE.fullmatch(narrow(given))
+    found = _CYCLE.fullmatch(normalise_characters(given))
     if found is None:
         raise ValueError(f"{given!r} is neither a period such as P6M nor a cycle such as P6ML1")
     count, unit, long_stub = int(found[1]), found[2].upper(), found[3] == "0"

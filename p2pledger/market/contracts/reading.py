@@ -17,7 +17,7 @@ from p2pledger.market.contracts.moments import moment_of, moment_text
 from p2pledger.market.contracts.observed import Observed, Unplanned
 from p2pledger.market.contracts.terms import KINDS, LABELS, Terms
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.saved_text import json_of
+from p2pledger.primitives.text.saved_text import parse_json_file
 
 __all__ = ["Filed", "contracts_in", "read_contract"]
 
@@ -37,7 +37,7 @@ class Filed:
 
 def contracts_in(data: bytes, where: str) -> dict[str, Any]:
     """Return the raw entry of each contract by name, for ``read_contract``."""
-    found = json_of(data, where, "file with contracts", decimal=str, code="bad_contract")
+    found = parse_json_file(data, where, "file with contracts", decimal=str, code="bad_contract")
     if not isinstance(found, dict) or not found:
         what = "the file holds no contract"
         hint = 'A file begins as {"loan-1": {"terms": {"contractType": "PAM", ...'

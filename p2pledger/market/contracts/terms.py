@@ -25,7 +25,7 @@ from p2pledger.primitives.codec import decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import CONTRACT_TAG, tagged_hash
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_text import normalise_characters
 
 __all__ = ["KINDS", "LIMIT_BYTES", "MOST_RATE", "Kind", "Reference", "Terms"]
 
@@ -65,7 +65,7 @@ def _some_text(given: str) -> str:
 
 def _rate_of(given: str) -> int:
     """Parse a rate such as ``0.035`` or ``3.5 %``."""
-    text = narrow(given)
+    text = normalise_characters(given)
     rate = number_of(text[:-1]) // 100 if text.endswith("%") else number_of(text)
     if abs(rate) > MOST_RATE:
         raise ValueError(f"{text} is more than 10,000 % a year")

@@ -42,6 +42,6 @@ def require_registers_open(books: Books, place: BlockContext, operation: Operati
 def _is_open_while_waiting(books: Books, place: BlockContext, operation: Operation, asset: bytes) -> bool:
     if isinstance(operation, ExerciseOptions):
         return grace_period_of(books, place, asset) is not None
-    movements = (each for each in books.told if isinstance(each, Movement) and each.asset == asset)
+    movements = (each for each in books.report_entries if isinstance(each, Movement) and each.asset == asset)
     changes_hands = any(each.source != each.target and each.cause is not Cause.ORDER for each in movements)
-    return (operation.is_open_in_stop() or isinstance(operation, FundAction)) and not changes_hands
+    return (operation.is_allowed_in_market_stop() or isinstance(operation, FundAction)) and not changes_hands

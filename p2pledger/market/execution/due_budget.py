@@ -14,8 +14,8 @@ from p2pledger.market.features.instruments.holder_rules import HOLDING_PAGE
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import LEGS_INCLUDED
-from p2pledger.primitives.market.instructions import MOST_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST
+from p2pledger.primitives.market.instructions import MAX_LEGS, AddLegs, Affirm, Cancel, LockInstruction, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -37,7 +37,7 @@ class DueBudget:
         """Charge an operation, and return the transaction's cost so far: ``taken`` plus this operation's."""
         if isinstance(operation, AddLegs | Affirm | Cancel | LockInstruction | Settle):
             row = books.row(InstructionRow, operation.instruction)
-            if row is None or row.leg_count <= LEGS_INCLUDED:
+            if row is None or row.leg_count <= LEGS_IN_BASE_COST:
                 return taken
             self._require_some(taken)
             cost = row.leg_count
@@ -48,7 +48,7 @@ class DueBudget:
         else:
             return taken
         self.left -= cost
-        if taken + cost > MOST_LEGS:
+        if taken + cost > MAX_LEGS:
             raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
         return taken + cost
 

@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.lookalikes import name_keys, spelling
+from p2pledger.primitives.market.lookalikes import name_keys, skeleton_with_marks
 
 __all__ = ["genesis_state"]
 
@@ -20,7 +20,11 @@ def genesis_state(genesis: Genesis) -> core.Version:
         # No later party may take a name that looks like a member's. The members have accepted each other's names.
         *spelled, key = name_keys(NameKind.PARTY, member.name)
         if spelled and Gate.VOWEL_SIGNS.applies(genesis.rules) and (first := branch.get(Table.LOOKALIKES, key)):
-            key = key if spelling(Lookalike.decode(first).text) == spelling(member.name) else spelled[0]
+            key = (
+                key
+                if skeleton_with_marks(Lookalike.decode(first).text) == skeleton_with_marks(member.name)
+                else spelled[0]
+            )
         if branch.get(Table.LOOKALIKES, key) is None:
             branch.put(Table.LOOKALIKES, key, Lookalike(NameKind.PARTY, member.name, member.account).encode())
     return branch.commit()

@@ -18,8 +18,8 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.restarts import Restart
 from p2pledger.primitives.chain.validators import Validators, quorum_of
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.market.lookalikes import name_is_clean
-from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.market.lookalikes import is_valid_name
+from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.policies import Policy
 
 
@@ -30,12 +30,12 @@ def members_of(state: Readable, genesis: Genesis, seated: Validators) -> dict[st
     current name is not used, because that could be another member's former name.
     """
     books = Books(state)
-    names = {account_named(each.name): each.name for each in seated.members}
+    names = {genesis_account_id(each.name): each.name for each in seated.members}
     accounts = {member.account: member.name for member in genesis.members}
     for key, _ in books.rows(MemberRow):
         account = key[1:33]
         if (party := party_named(books, account)) is not None:
-            names[account_named(party.name)] = party.name
+            names[genesis_account_id(party.name)] = party.name
         accounts[account] = names.get(account, f"account {account.hex()}")
     rows = {name: books.account(account) for account, name in accounts.items() if not is_expelled(books, account)}
     return {name: row.policy for name, row in sorted(rows.items()) if row is not None}
@@ -48,7 +48,7 @@ def require_approved(restart: Restart, genesis: Genesis, members: Mapping[str, P
     seat, so more than a third of the members with a seat must have signed too. If no member has a seat, the founders
     stand in.
     """
-    signed = set(restart.approving(members))
+    signed = set(restart.approving_members(members))
     anchors, who = members.keys() & {seat.name for seat in seated.members}, "members with a seat"
     if not anchors:
         anchors, who = members.keys() & {member.name for member in genesis.members}, "founders"
@@ -65,9 +65,9 @@ def require_seatable(state: Readable, validators: Validators) -> None:
     books, names = Books(state), [seat.name for seat in validators.members]
     for seat in validators.members:
         faults = (
-            (not name_is_clean(seat.name) or names.count(seat.name) > 1, "needs a unique, printable name"),
-            (books.is_reported(seat.key), "has a key that was convicted of signing twice"),
-            (is_expelled(books, account_named(seat.name)), "is expelled"),
+            (not is_valid_name(seat.name) or names.count(seat.name) > 1, "needs a unique, printable name"),
+            (books.has_evidence_against(seat.key), "has a key that was convicted of signing twice"),
+            (is_expelled(books, genesis_account_id(seat.name)), "is expelled"),
         )
         for applies, sentence in faults:
             if applies:

@@ -53,8 +53,8 @@ from p2pledger.engine.ledger.gas import GAS_PER_WORK, GasBudget
 from p2pledger.engine.ledger.outcome import NO_RULES, Fault, Outcome
 from p2pledger.engine.ledger.parameters_in_force import block_gas, capacity_terms, spec_in_force
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rule import BlockContext, Effort, Refused, require_account
-from p2pledger.engine.ledger.rules_in_force import require_known
+from p2pledger.engine.ledger.rule import BlockContext, Refused, WorkMeter, require_account
+from p2pledger.engine.ledger.rules_in_force import require_known_version
 from p2pledger.engine.ledger.tables import Account, Issued, ReplayRow, Table, engine_key, replay_key
 from p2pledger.market.agenda import run_due
 from p2pledger.market.catalogue import CATALOGUE, RULES
@@ -93,7 +93,7 @@ from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Report, SignedTransaction, Transaction, Unstake
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.chain.work import MAX_EFFORT, costs_in, is_simple, simple_marks
+from p2pledger.primitives.chain.work import MAX_EFFORT, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
@@ -147,7 +147,7 @@ def execute_block_in_python(
 def _execute(
     parent: core.Version, batches: Sequence[core.Columns], header: Header, spec: Chainspec, *, in_bulk: bool
 ) -> Outcome:
-    require_known(header.protocol_version, header.height)
+    require_known_version(header.protocol_version, header.height)
     spec, terms = spec_in_force(spec, parent, header.protocol_version), capacity_terms(parent)
     gas, most_work = GasBudget(block_gas(spec, terms), len({each.maker for each in batches})), terms.block_work
     place = BlockContext(header.height, header.time_ms, spec, header.protocol_version, gas=gas, parent=parent)
@@ -175,13 +175,13 @@ def _execute(
         chain_id = int.from_bytes(spec.network_id, "big")
         done = 0
         fees = 0
-        works = [sum(columns.work(costs_in(place.rules_version))) if most_work else 0 for columns in batches]
+        works = [sum(columns.work(cost_tables(place.rules_version))) if most_work else 0 for columns in batches]
         block_work = sum([work for work in works if work <= most_work])
         budget = DueBudget(parameters.due_per_block - due.cost) if most_work else None
         surcharges = None
         if block_work and place.has(Gate.SURCHARGES):
             surcharges = Surcharges(branch, place, batches, max_work := block_limits(parent).work, block_work)
-            gas.fit_into(max_work - block_work)
+            gas.limit_to_work(max_work - block_work)
         fitting = [columns for columns, work in zip(batches, works, strict=True) if work <= most_work]
         decoded = verify_ahead(Books(branch), place, () if due.defers_transactions else fitting)
         for columns, work in zip(batches, works, strict=True):
@@ -198,7 +198,7 @@ def _execute(
                     mode = 0 if surcharges is None else surcharges.mode(columns.maker)
                     at = branch.execute_plain(
                         *(columns, at, place.height, window, least_fee, codes, place.time_ms, place.rules_version),
-                        *(mode, place.matches.left, gas.for_core(chain_id)),
+                        *(mode, place.matches.left, gas.to_core_tuple(chain_id)),
                     )
                     count, used, emitted, records = branch.calls_run
                     if count:
@@ -211,7 +211,7 @@ def _execute(
                         dealings.append((done, branch.dealings_written, branch.dealings_moved))
                 elif in_bulk and surcharges and not surcharges.has_room(columns.maker):
                     # In a stop every simple transaction is deferred now. Decoding a block of them would take too long.
-                    simple = simple or columns.work(simple_marks(place.rules_version))
+                    simple = simple or columns.work(simple_flag_tables(place.rules_version))
                     while at < columns.count and simple[at]:
                         codes[4 * at : 4 * at + 4] = _BLOCK_FULL
                         at += 1
@@ -235,7 +235,7 @@ def _execute(
                             faults.contain(error, signed, place)
                     if books is not None:
                         books.post(branch)
-                    told[done + at] = () if books is None else tuple(books.told)
+                    told[done + at] = () if books is None else tuple(books.report_entries)
                     if rule:
                         rules[done + at] = rule
                     fees += paid
@@ -288,7 +288,7 @@ def _pay_proposer(branch: core.Branch, header: Header, parameters: Parameters, f
     account, books = account_of_key(header.proposer), Books(branch)
     if books.account(account) is None:
         books.put_account(account, Account(Policy.of(header.proposer)))
-    books.put_native(account, books.native(account) + fees + reward)
+    books.put_native_balance(account, books.native_balance(account) + fees + reward)
     books.post(branch)
 
 
@@ -320,7 +320,7 @@ def simulate(
     reads_total = reads_total and any(isinstance(each, Unstake) for each in signed.transaction.operations)
     own = place  # Scheduled tasks have no limit on effort.
     if budget is not None and place.has(Gate.SIMPLE_DEALINGS):
-        own = replace(place, effort=Effort())
+        own = replace(place, effort=WorkMeter())
         own.effort.begin(MAX_EFFORT, is_simple=is_simple(signed.transaction.operations, rules_version))
     if not is_due and not reads_total:
         receipt, _, _, rule = _execute_one(version, signed, own, budget, faults)
@@ -365,7 +365,7 @@ def _execute_one(
         return Receipt(signed.id, int(reason), operation), None, 0, rule
 
     # No block includes an operation before its rules are in force, so only a simulation gets here.
-    if any(operation.needed_rules() > place.rules_version for operation in transaction.operations):
+    if any(operation.min_rules_version() > place.rules_version for operation in transaction.operations):
         return refused(Reason.NOT_IN_FORCE)
 
     # Rule 1: validity.
@@ -399,7 +399,7 @@ def _execute_one(
         return refused(reason, at, rule)
 
     # Rule 5: the fee that the payer has.
-    money = books.native(transaction.fee_payer) if fee else 0
+    money = books.native_balance(transaction.fee_payer) if fee else 0
     if money < fee:
         return refused(Reason.CANNOT_PAY_FEE)
     if gas := gas_limit_of(transaction.operations):
@@ -410,7 +410,7 @@ def _execute_one(
 
     # Rule 6: all or nothing, except the fee. Whatever the result, it is remembered until it expires.
     if fee:
-        books.put_native(transaction.fee_payer, money - fee)
+        books.put_native_balance(transaction.fee_payer, money - fee)
     budget_left = 0 if budget is None else budget.left
     try:
         reason, at, rule = _execute_operations(books, signed, place, budget)
@@ -422,12 +422,12 @@ def _execute_one(
         reason, at, rule = faults.contain(error, signed, place)
     if reason is Reason.BLOCK_FULL or books.is_deferred:
         return refused(Reason.BLOCK_FULL, at)
-    runs = runs_in(books.told, has_failed=reason is not Reason.OK) if gas else ()
+    runs = runs_in(books.report_entries, has_failed=reason is not Reason.OK) if gas else ()
     if reason is not Reason.OK:
         books = Books(state)
-        books.told += runs
+        books.report_entries += runs
         if fee:
-            books.put_native(transaction.fee_payer, money - fee)
+            books.put_native_balance(transaction.fee_payer, money - fee)
     row = ReplayRow(place.height, int(reason), at, rule, tuple([stored(each, place) for each in runs]) if runs else ())
     books.write(Table.REPLAY, remembered, row.encode())
     return Receipt(signed.id, int(reason), at), books, fee, rule
@@ -448,7 +448,7 @@ def _is_free_vote(state: Readable, transaction: Transaction, place: BlockContext
     if not place.has(Gate.FREE_VOTES) or others or not isinstance(first, Propose | CastVote | WithdrawProposal):
         return False
     books = Books(state)
-    is_poor = first.by == transaction.fee_payer and books.native(first.by) < fee
+    is_poor = first.by == transaction.fee_payer and books.native_balance(first.by) < fee
     return is_poor and any(voter.account == first.by for voter in voters_of(books, place))
 
 
@@ -488,9 +488,9 @@ def _execute_operations(
             if budget is not None:
                 taken = budget.take(books, operation, taken, place.rules_version)
             try:
-                told_before = len(books.told)
+                told_before = len(books.report_entries)
                 RULES[type(operation)].execute(books, operation, place)
-                reserve_returned(books, place, books.told[told_before:])
+                reserve_returned(books, place, books.report_entries[told_before:])
             except Exception as error:
                 if isinstance(error, Refused) or is_rule_fault(error):
                     require_registers_open(books, place, operation)  # A mix of old and new units may be the cause.

@@ -19,7 +19,7 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Final
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, Written
+from p2pledger.engine.ledger.books import Books, RowWritten
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
 from p2pledger.market.features.exchange.executions import executions_of
@@ -127,7 +127,7 @@ def _all_of(report: Sequence[tuple[int | None, object]], parts: Mapping[int, byt
         number = 0 if index is None else index + 1
         if isinstance(item, Movement):
             touched.add((item.source_spot.reference or item.target_spot.reference, number))
-        elif isinstance(item, Written):
+        elif isinstance(item, RowWritten):
             touched.add((item.key, number))
             if item.table == _INSTRUCTIONS:
                 writers[item.key] = number
@@ -164,7 +164,7 @@ def _add_report(
             rest.journal.add(event, [OF_ACCOUNT + account for account in accounts], number, position)
             if isinstance(item, core.PlainMovement) and item.code == PlaceOffer.code:
                 written = int(Table.OFFERS), item.controller
-        elif isinstance(item, Written):
+        elif isinstance(item, RowWritten):
             written = item.table, item.key
         elif isinstance(item, Run):
             runs.append((number, item))

@@ -12,7 +12,7 @@ from struct import Struct, iter_unpack
 from typing import Final, NamedTuple
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, Written
+from p2pledger.engine.ledger.books import Books, RowWritten
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.exchange.rows import finished_order, open_order
@@ -84,7 +84,7 @@ def events_in_core(
     ]
     if Table.OFFERS in parts:
         report += [
-            (0, first + index, Written(Table.OFFERS, key))
+            (0, first + index, RowWritten(Table.OFFERS, key))
             for first, written, _ in outcome.dealings
             for index, table, key in _WRITTEN.iter_unpack(written)
             if table == Table.OFFERS
@@ -115,7 +115,7 @@ def _told_in_python(outcome: Outcome) -> Iterator[tuple[int | None, Iterable[obj
 
 
 class _Told:
-    """The items that Python rules have reported (``Books.told``), in the core's formats.
+    """The items that Python rules have reported (``Books.report_entries``), in the core's formats.
 
     The core gets all movements of trading orders, because executions depend on each other. For any other items it gets
     only a placeholder.
@@ -162,7 +162,7 @@ class _Told:
     def _note(self, first: int, item: object) -> None:
         if isinstance(item, Movement):
             table, key = _NO_TABLE, item.source_spot.reference or item.target_spot.reference
-        elif isinstance(item, Written):
+        elif isinstance(item, RowWritten):
             table, key = item.table, item.key
         else:
             if isinstance(item, Note) and len(item.identifier) == 32:

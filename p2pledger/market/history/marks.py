@@ -41,7 +41,7 @@ from p2pledger.market.features.retention.rows import RetiredRoot
 from p2pledger.market.holdings.packed import Page
 from p2pledger.market.overview.identifiers import KINDS
 from p2pledger.primitives.chain.transactions import SignedTransaction
-from p2pledger.primitives.codec import decode_own, encode_own
+from p2pledger.primitives.codec import decode_trusted, encode_trusted
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import ExecutionEntry
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS
@@ -177,13 +177,13 @@ def order_marks(executions: Iterable[ExecutionEntry]) -> Iterator[Mark]:
 def encode_retirement(version: core.Version, places: Sequence[Place]) -> bytes:
     """Encode the evidence of a block's retired rows: the proof of the block's commitment to them, and their keys."""
     proof = proofs.prove(version, Table.SHARED, RetiredRoot.key())
-    return encode_own((proof, zlib.compress(encode_own(tuple(places)), 1)))
+    return encode_trusted((proof, zlib.compress(encode_trusted(tuple(places)), 1)))
 
 
 def decode_retirement(data: bytes) -> tuple[bytes, Sequence[Place]]:
     """Return the proof and the keys that ``encode_retirement`` was given."""
-    proof, places = decode_own(data, what="retirement")
-    return proof, decode_own(zlib.decompress(places), what="retirement")
+    proof, places = decode_trusted(data, what="retirement")
+    return proof, decode_trusted(zlib.decompress(places), what="retirement")
 
 
 def is_searched(table: int) -> bool:

@@ -25,7 +25,7 @@ from struct import Struct, unpack
 from typing import Any, Final, TypeVar
 
 from p2pledger import core
-from p2pledger.primitives.codec import Value, decode_own, encode_own
+from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, History, RowVersion
 
@@ -88,7 +88,7 @@ class Journal:
 
     def add(self, event: Value, keys: Iterable[bytes], number: int = 0, sequence: int = 0) -> None:
         """Add an event under these keys. A key's events sort by ``number``, ``sequence``, and order of addition."""
-        data = encode_own(event)
+        data = encode_trusted(event)
         self._postings += [core.POSTING.pack(key, len(key), number, sequence, self._size) for key in keys]
         self._events += len(data).to_bytes(4, "big"), data
         self._size += 4 + len(data)
@@ -114,7 +114,9 @@ def event_at(journal: bytes, at: int) -> bytes:
 
 
 def decode_events(events: Sequence[bytes]) -> Sequence[Any]:
-    decoded: Any = decode_own(b"".join([b"\xdd", len(events).to_bytes(4, "big"), *events]), what="entries of the index")
+    decoded: Any = decode_trusted(
+        b"".join([b"\xdd", len(events).to_bytes(4, "big"), *events]), what="entries of the index"
+    )
     return decoded  # type: ignore[no-any-return]
 
 

@@ -2,8 +2,8 @@
 
 Events, history and statements read it. It is not part of the state: no root commits to it, and nobody votes on it. It
 is derived on demand from a block's outcome and its batches, so a block that nobody asks about costs nothing. Python
-rules report their movements in ``Books.told``. The core's bulk movements follow from the bytes of the transactions and
-their receipts.
+rules report their movements in ``Books.report_entries``. The core's bulk movements follow from the bytes of the
+transactions and their receipts.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from struct import Struct
 from typing import Final
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Written
+from p2pledger.engine.ledger.books import RowWritten
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.programs.bulk import records_in, told_by
@@ -108,7 +108,7 @@ def _dealings(outcome: Outcome) -> Iterator[tuple[int, object]]:
     """Yield the instructions and offers that the core wrote, and their movements, in transaction order."""
     for first, written, moved in outcome.dealings:
         told: list[tuple[int, object]] = [*moved_in_bulk(moved)]
-        told += [(index, Written(Table(table), key)) for index, table, key in _WRITTEN.iter_unpack(written)]
+        told += [(index, RowWritten(Table(table), key)) for index, table, key in _WRITTEN.iter_unpack(written)]
         for index, item in sorted(told, key=itemgetter(0)):
             yield first + index, item
 

@@ -15,7 +15,7 @@ from p2pledger.market.feature import NotApplicable, StatusEvents
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.history import marks
 from p2pledger.market.history.marks import Change
-from p2pledger.primitives.codec import Value, decode_own
+from p2pledger.primitives.codec import Value, decode_trusted
 
 _DEALING: Final = 1
 _INSTRUCTIONS, _LEGS, _AFFIRMATIONS = map(int, marks.OF_INSTRUCTIONS)
@@ -78,7 +78,7 @@ def _dealing(events: StatusEvents, change: Change, before: Books, after: Books) 
 
 
 def _fields(row: bytes) -> Any:
-    return decode_own(row, what="row")
+    return decode_trusted(row, what="row")
 
 
 def _instruction(change: Change, before: core.Version, state: core.Version) -> tuple[str, list[str], set[bytes]] | None:

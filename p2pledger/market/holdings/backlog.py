@@ -21,14 +21,14 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import SchemaRecord
 
 MIN_PAUSE_MS: Final = 60_000
 _MAX_PAUSES: Final = 16
 
 
 @dataclass(frozen=True, slots=True)
-class Pause(Formed):
+class Pause(SchemaRecord):
     """A period without blocks."""
 
     start_ms: int

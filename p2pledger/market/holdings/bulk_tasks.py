@@ -5,7 +5,8 @@ takes those that follow until one needs the rule, the rule takes that one, and s
 where the runs end, so a node without the compiled core gets the same by the rule alone.
 
 The core reads and writes the branch. The task's books are therefore posted before each run, and a savepoint before the
-first one lets ``agenda.py`` undo a task that fails. No ``Books.mark`` or ``Books.rows`` may be in use across a run.
+first one lets ``agenda.py`` undo a task that fails. No ``Books.savepoint`` or ``Books.rows`` may be in use across a
+run.
 """
 
 from __future__ import annotations
@@ -51,7 +52,7 @@ class TaskBooks(Books):
         """Write the pending changes to the state branch, and return the branch. The first call takes a savepoint."""
         if self._savepoint is None:
             self._savepoint = self._branch.savepoint()
-        self._assets_read = self._seen.get(Asset, {}) | self._assets_read
+        self._assets_read = self._row_cache.get(Asset, {}) | self._assets_read
         self.post(self._branch)
         return self._branch
 

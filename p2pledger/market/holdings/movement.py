@@ -67,7 +67,7 @@ class Purpose(NamedTuple):
 class Note(NamedTuple):
     """Extra information about a record, for explaining movements, that the state does not store.
 
-    A rule appends it to ``Books.told`` before it moves the units.
+    A rule appends it to ``Books.report_entries`` before it moves the units.
     """
 
     identifier: bytes

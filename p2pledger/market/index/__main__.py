@@ -27,16 +27,16 @@ import trio
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import OBSERVER
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
 from p2pledger.market.index.pruning import prune_step, waiting_for
 from p2pledger.market.index.service import Service
 from p2pledger.market.index.store import INDEX_FILE, Index, set_index_aside
-from p2pledger.primitives.errors import P2PLedgerError, leaves
+from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 
 __all__ = ["main"]
 
@@ -107,7 +107,7 @@ def _is_index_damage(error: BaseException) -> bool:
     return isinstance(error, DamagedStore) and error.where.endswith(INDEX_FILE)
 
 
-def _failed(directory: Path, finals: Finals, noted: set[str], error: DamagedStore | StorageFailed) -> None:
+def _failed(directory: Path, finals: FinalBlockReader, noted: set[str], error: DamagedStore | StorageFailed) -> None:
     """Handle a query that failed on damaged or unreadable storage.
 
     If the index is damaged and the node has all blocks to rebuild it, re-raise the error. Otherwise log it once, and
@@ -116,7 +116,7 @@ def _failed(directory: Path, finals: Finals, noted: set[str], error: DamagedStor
     if _is_index_damage(error):
         from p2pledger.engine.server.scrubbing import Progress  # Seldom needed, and slow to import.
 
-        if not finals.anchor() and not Progress.load(directory).findings:
+        if not finals.anchor_height() and not Progress.load(directory).findings:
             raise error
     if error.what not in noted and len(noted) < _MAX_NOTED:
         noted.add(error.what)
@@ -139,11 +139,11 @@ async def _run(directory: Path) -> None:
         nursery.start_soon(pace.follow_node)
         config, genesis, keypair = load_config(directory), load_genesis(directory), load_keypair(directory)
         keypair.unlock()
-        finals = Finals(directory, genesis.network_id, keypair.public_key)
+        finals = FinalBlockReader(directory, genesis.network_id, keypair.public_key)
         index = Index(directory / INDEX_FOLDER, genesis.network_id)
         follower = await trio.to_thread.run_sync(Follower, config, genesis, finals, index)
         sessions = Sessions(
-            LocalEnd(genesis.hash, keypair, OBSERVER, config.name),
+            LocalIdentity(genesis.hash, keypair, OBSERVER, config.name),
             NodeCertificate.fresh(),
             admit=lambda identity: service.admit(identity),
             deliver=lambda events: service.deliver(events),
@@ -169,14 +169,14 @@ async def _run(directory: Path) -> None:
         check_hold_s, migration = trio.current_time(), Migration(directory, genesis, finals, index)
         if is_migrating := index.explained_height is not None:
             _tell(note=f"Movements up to height {index.marked_from - 1} get their business causes in the background")
-        replaced = [] if finals.anchor() else sorted((directory / INDEX_FOLDER).glob("damaged-*"))
+        replaced = [] if finals.anchor_height() else sorted((directory / INDEX_FOLDER).glob("damaged-*"))
         while True:
-            if replaced and not finals.anchor():
+            if replaced and not finals.anchor_height():
                 _drop_replaced(replaced, follower)
             if config.index_keep_days and trio.current_time() >= check_hold_s:
                 check_hold_s = trio.current_time() + _HOLD_NOTE_S
                 if hold := waiting_for(index, directory, config.index_keep_days):
-                    _tell(note=f"The index is not pruned: {hold.waiting()}")
+                    _tell(note=f"The index is not pruned: {hold.to_error()}")
             for note in index.notes:
                 _tell(note=note)
             index.notes.clear()
@@ -201,7 +201,7 @@ def main() -> int:
     try:
         trio.run(_run, directory)
     except* P2PLedgerError as group:
-        error = leaves(group)[0]
+        error = leaf_exceptions(group)[0]
         _tell(error=str(error), code=getattr(error, "code", ""))
         if _is_index_damage(error):
             _tell(note=f"The index is rebuilt. The old one is kept in {set_index_aside(directory / INDEX_FOLDER).name}")

@@ -9,7 +9,7 @@ from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.snapshot import import_chunks
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
@@ -25,12 +25,12 @@ class Execution:
     ``block`` is the last one executed, and ``newest`` its height and the state after it.
     """
 
-    def __init__(self, directory: Path, genesis: Genesis, finals: Finals) -> None:
+    def __init__(self, directory: Path, genesis: Genesis, finals: FinalBlockReader) -> None:
         """Start from the genesis, or from the anchor snapshot of a pruned store."""
         self._directory, self._genesis, self._finals = directory, genesis, finals
         self._spec, self._limits = Chainspec.of(genesis), limits_of(genesis.parameters)
         self.of_node = Snapshots(directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
-        if anchor := finals.anchor():
+        if anchor := finals.anchor_height():
             snapshot = self.of_node.check(self.of_node.path_of(anchor))
             self._stand(Block.decode(finals.block(anchor)), import_chunks(snapshot.rows(), root=snapshot.state_root))
         else:

@@ -19,7 +19,7 @@ from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
 from p2pledger.engine.ledger.snapshot import export_chunks
 from p2pledger.engine.ledger.tables import KEY_WIDTHS
 from p2pledger.engine.storage.errors import SnapshotFailed
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.history.by_account import first_history, history_of
 from p2pledger.market.history.packed import packed_of
@@ -28,7 +28,7 @@ from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.primitives.garbage import without_collector
+from p2pledger.primitives.garbage import pause_collector
 from p2pledger.primitives.responses.history import History
 
 __all__ = ["Follower"]
@@ -56,7 +56,7 @@ class Follower:
     ``newest`` is the last executed height and the state after it.
     """
 
-    def __init__(self, config: ServerConfig, genesis: Genesis, finals: Finals, index: Index) -> None:
+    def __init__(self, config: ServerConfig, genesis: Genesis, finals: FinalBlockReader, index: Index) -> None:
         self._directory = config.directory
         self._own = Snapshots(config.directory / INDEX_FOLDER, network_id=genesis.network_id, keep=1)
         self._most_again = _FAR_BEHIND * config.snapshot_every
@@ -91,15 +91,15 @@ class Follower:
     @property
     def behind(self) -> int:
         """The number of final blocks that are not in the index yet; negative if the node was rolled back."""
-        return self._finals.newest() - self._index.height
+        return self._finals.newest_height() - self._index.height
 
-    @without_collector()
+    @pause_collector()
     def advance(self) -> set[bytes]:
         """Index some of the next blocks. Return the accounts and the streams of executions that have new entries."""
         if not self._is_of_this_chain():
             self._begin()
         histories: list[History] = []
-        newest, transactions = self._finals.newest(), 0
+        newest, transactions = self._finals.newest_height(), 0
         room = max(_MIN_ITEMS, sum(map(self.version.count, KEY_WIDTHS)) // _STATE_ROWS_PER_ITEM)
         while self._block.height < newest and len(histories) < _MOST_BLOCKS and transactions < _MOST_TRANSACTIONS:
             before = self.version
@@ -144,7 +144,7 @@ class Follower:
 
     def _is_of_this_chain(self) -> bool:
         height = self._index.height
-        anchor = self._finals.anchor()
+        anchor = self._finals.anchor_height()
         if height < anchor or (self._index.base and not anchor and not self._index.is_pruned):
             return False  # The node has pruned what the index lacks, or has fetched all blocks anew.
         return height == 0 or self._finals.block_id(height) == self._index.block

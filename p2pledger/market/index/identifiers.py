@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history import marks
 from p2pledger.market.index.executions import ended_orders
 from p2pledger.market.index.reader import IndexReader
@@ -16,7 +16,7 @@ from p2pledger.primitives.responses.identifiers import MAX_MATCHES, IdentifierLi
 
 
 def past_identifiers(
-    index: IndexReader, finals: Finals, read_at: Callable[[int], Reading], name: str, digits: str, height: int
+    index: IndexReader, finals: FinalBlockReader, read_at: Callable[[int], Reading], name: str, digits: str, height: int
 ) -> Iterator[IdentifierLine]:
     """Yield the identifiers of kind ``name`` that begin with ``digits``, from the history up to a height.
 
@@ -25,7 +25,7 @@ def past_identifiers(
     start = whole_bytes(digits)
     if name == "block":
         bounds = (bytes.fromhex(digits.ljust(64, fill)) for fill in "0f")
-        for at, block in finals.between(*bounds, limit=MAX_MATCHES):
+        for at, block in finals.blocks_in_id_range(*bounds, limit=MAX_MATCHES):
             yield IdentifierLine(block, name, f"height {at}", at)
     elif name == "transaction":
         for found, at in index.transactions_beginning(start) if may_find_transactions(read_at(height), digits) else ():

@@ -61,7 +61,7 @@ class Layer(Protocol):
 
     def streamed_at(self, prefix: bytes, height: int) -> list[Any]: ...
 
-    def streamed_counts(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
+    def stream_sizes(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
         """Yield (stream, number of entries, height of its last entry) for the streams with a prefix in a height range.
 
         A stream may appear several times, each time with a part of its count.

@@ -22,7 +22,7 @@ from typing import Any, Final
 
 from p2pledger.market.index.layer import BEHIND_ALL, CHUNK_ENTRIES, Chunk, Listed, Version, with_cause
 from p2pledger.market.index.queries import Queries
-from p2pledger.primitives.codec import Value, decode_own, encode_own
+from p2pledger.primitives.codec import Value, decode_trusted, encode_trusted
 
 ADDED_TABLES: Final = (
     "segments (segment INTEGER PRIMARY KEY, tbl INTEGER NOT NULL, after INTEGER NOT NULL, versions INTEGER NOT NULL)",
@@ -186,7 +186,7 @@ class LegacyLayer:
         sql = "SELECT data FROM executions WHERE height = ? AND substr(stream, 1, ?) = ?"
         return [entry for (data,) in self._rows(sql, height, len(prefix), prefix) for entry in self._unpacked(data)]
 
-    def streamed_counts(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
+    def stream_sizes(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
         blocks = (
             "SELECT stream, height, max(last) AS size FROM executions "
             "WHERE stream >= ? AND stream < ? AND height BETWEEN ? AND ? GROUP BY stream, height"
@@ -207,14 +207,14 @@ class LegacyLayer:
 
     def _unpacked(self, data: bytes) -> Any:
         try:
-            return decode_own(zlib.decompress(data) if data[0] == _ZLIB else data, what="entries of the index")
+            return decode_trusted(zlib.decompress(data) if data[0] == _ZLIB else data, what="entries of the index")
         except zlib.error as error:
             raise self._queries.damaged(error) from error
 
     # --- writing, within the caller's transaction ---------------------------------------------------------------------
 
     def add_causes(self, height: int, account: bytes, causes: Sequence[Value]) -> None:
-        data = encode_own(causes)
+        data = encode_trusted(causes)
         stored = zlib.compress(data, 1) if len(data) >= _CAUSES_COMPRESSED_FROM else data
         self._rows("UPDATE entries SET causes = ? WHERE account = ? AND height = ?", stored, account, height)
 

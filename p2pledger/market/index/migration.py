@@ -9,7 +9,7 @@ from __future__ import annotations
 import time
 from pathlib import Path
 
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history.causes import causes_of
 from p2pledger.market.history.report import told
 from p2pledger.market.index.execution import Execution
@@ -19,14 +19,14 @@ from p2pledger.primitives.codec import Value
 
 
 class Migration:
-    def __init__(self, directory: Path, genesis: Genesis, finals: Finals, index: Index) -> None:
+    def __init__(self, directory: Path, genesis: Genesis, finals: FinalBlockReader, index: Index) -> None:
         self._directory, self._genesis, self._finals, self._index = directory, genesis, finals, index
         self._execution: Execution | None = None
 
     def step(self, within_s: float) -> bool:
         """Re-execute blocks for about ``within_s`` seconds, at least one block. Return whether any are left."""
         index, until_s = self._index, time.monotonic() + within_s
-        last, anchor = index.marked_from - 1, self._finals.anchor()
+        last, anchor = index.marked_from - 1, self._finals.anchor_height()
         if (explained := index.explained_height) is not None:
             blocks: dict[int, dict[bytes, list[Value]]] = {}
             reached = max(explained, anchor)

@@ -150,7 +150,7 @@ class PackedLayer:
         offsets = offsets_in(b"".join([postings or b"" for _, _, postings in found]))
         return [event[0] for event in _Journal(self, height).events(offsets)]
 
-    def streamed_counts(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
+    def stream_sizes(self, prefix: bytes, first: int, last: int) -> Iterator[tuple[bytes, int, int]]:
         for heights in self._runs.ranges(POSTINGS, first, last):
             for page in self._records(POSTINGS, OF_STREAM + prefix, OF_STREAM + prefix + BEHIND_ALL, *heights):
                 yield from ((key[1:], len(postings) // 4, height) for key, height, postings in page)

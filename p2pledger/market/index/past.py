@@ -16,12 +16,12 @@ from p2pledger import core
 from p2pledger.engine.directory.config import INDEX_FOLDER, SNAPSHOTS_FOLDER, load_genesis, load_keypair
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.rule import BlockContext
-from p2pledger.engine.ledger.rules_in_force import rules_after
+from p2pledger.engine.ledger.rules_in_force import rules_version_after
 from p2pledger.engine.ledger.snapshot import import_chunks
 from p2pledger.engine.storage.errors import StorageFailed
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.conditions.parties import accounts_of
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -41,9 +41,9 @@ from p2pledger.market.reading.days import calendar_of, close_of
 from p2pledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.codec import Fields, Value, decode_own
+from p2pledger.primitives.codec import Fields, Value, decode_trusted
 from p2pledger.primitives.responses.executions import BookBars, BookTrades
-from p2pledger.primitives.responses.history import INDEXED_RECORDS, UNKNOWN_TRADING_ORDER, Moment
+from p2pledger.primitives.responses.history import INDEX_FALLBACK_CODES, UNKNOWN_TRADING_ORDER, Moment
 from p2pledger.primitives.responses.identifiers import MAX_MATCHES, Identifiers
 from p2pledger.primitives.responses.storage import Pruned
 from p2pledger.primitives.responses.views import InstructionLine, InstructionList, Settled, pack
@@ -79,7 +79,7 @@ class Past:
         self,
         genesis: Genesis,
         node_key: bytes,
-        finals: Finals,
+        finals: FinalBlockReader,
         index: IndexReader,
         newest: Callable[[], Readable] | None = None,
     ) -> None:
@@ -94,7 +94,7 @@ class Past:
         genesis, key = load_genesis(directory), load_keypair(directory).public_key
         index = IndexReader(directory / INDEX_FOLDER, genesis.network_id)
         try:
-            return cls(genesis, key, Finals(directory, genesis.network_id, key), index)
+            return cls(genesis, key, FinalBlockReader(directory, genesis.network_id, key), index)
         except BaseException:
             index.close()
             raise
@@ -113,7 +113,7 @@ class Past:
 
     def catch_up(self, within_s: float) -> int:
         """Wait up to ``within_s`` for the index to reach the node's current final height, and return that height."""
-        final, until_s = self.finals.newest_durable(), time.monotonic() + within_s
+        final, until_s = self.finals.newest_durable_height(), time.monotonic() + within_s
         while self.index.height < final and time.monotonic() < until_s:
             time.sleep(0.02)
         return final
@@ -125,19 +125,19 @@ class Past:
     @property
     def first_height(self) -> int:
         """The height of the oldest block whose transactions can be read. The state before it is available too."""
-        return max(self.finals.first(), self.index.base + 1)
+        return max(self.finals.first_height(), self.index.base + 1)
 
     def require_state(self, height: int) -> None:
         """Raise Pruned unless the index has the state after this height, and all later history."""
         # Blocks of a migrated index have their headers in the block store only.
-        first = max(self.index.base + 1, min(self.finals.first(), self.index.marked_from + 1))
+        first = max(self.index.base + 1, min(self.finals.first_height(), self.index.marked_from + 1))
         if height + 1 < first:
             raise Pruned(f"the history up to height {first - 1}", first)
 
     def header(self, height: int) -> Header:
         """Return a final block's header, even if the node has pruned it. Raises Pruned if the index lacks it too."""
         if stored := self.index.header(height):
-            return Header.of(decode_own(stored[0], what="header"))
+            return Header.of(decode_trusted(stored[0], what="header"))
         return (Block.decode(self.finals.block(height)) if height else self.genesis.block).header
 
     def replay_base(self, height: int) -> tuple[int, bytes, core.Version]:
@@ -145,7 +145,7 @@ class Past:
 
         Raises Pruned if there is none.
         """
-        anchor = self.finals.anchor()
+        anchor = self.finals.anchor_height()
         if not anchor:
             return 0, self.genesis.block.id, genesis_state(self.genesis)
         if height < anchor:
@@ -154,9 +154,9 @@ class Past:
         snapshot = snapshots.check(snapshots.path_of(anchor))
         return anchor, snapshot.block_id, import_chunks(snapshot.rows(), root=snapshot.state_root)
 
-    def turns(self) -> list[Turn]:
+    def turns(self) -> list[ValidatorSetProof]:
         """Return the validator-set proofs that the node has recorded, from epoch 2 on."""
-        return [Turn.decode(data) for data in self.finals.turns()]
+        return [ValidatorSetProof.decode(data) for data in self.finals.validator_proofs()]
 
     def height_at(self, time_ms: int) -> int:
         """Return the height of the last block at or before this time. Raises NotKept if all blocks are later."""
@@ -182,7 +182,7 @@ class Past:
         if height == newest < final:
             if kind == "height":
                 is_above = number > newest
-            elif self.finals.newest() > newest:
+            elif self.finals.newest_height() > newest:
                 is_above = asked_ms >= self.header(newest + 1).time_ms
             else:  # The next block is still in the record log.
                 is_above = asked_ms >= (index.time_at(newest) or 0)
@@ -207,7 +207,7 @@ class Past:
             time_ms = self.index.time_at(height) or 0
         else:
             header = self.header(height)
-            rules, time_ms = rules_after(header, self.index.at(height), self._spec), header.time_ms
+            rules, time_ms = rules_version_after(header, self.index.at(height), self._spec), header.time_ms
         return BlockContext(height, time_ms, self._spec, rules)
 
     def view(
@@ -287,7 +287,7 @@ class Past:
 
         If no such record was retired, raise the view's ``refusal``.
         """
-        if refusal.code not in INDEXED_RECORDS:
+        if refusal.code not in INDEX_FALLBACK_CODES:
             raise refusal
         if (last := last_height_of_view(self.index, height, respond)) is not None:
             return last

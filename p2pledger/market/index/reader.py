@@ -16,6 +16,7 @@ from operator import itemgetter
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.server.resources import cache_kib
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
 from p2pledger.market.history.packed import MOST_IN_BLOCK, PLACE_BYTES, RECENT
@@ -24,7 +25,7 @@ from p2pledger.market.index.legacy_layer import ADDED_TABLES, LegacyLayer
 from p2pledger.market.index.packed_layer import PackedLayer
 from p2pledger.market.index.queries import Queries, told
 from p2pledger.market.index.runs import NEWEST
-from p2pledger.primitives.codec import Value, decode_own
+from p2pledger.primitives.codec import Value, decode_trusted
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.history import VIEW_INDEX_KINDS, VIEW_INDEX_TABLE, BlockEntries, OutcomeLine
 from p2pledger.primitives.responses.storage import Pruned
@@ -209,7 +210,7 @@ class IndexReader:
         found = self._rows("SELECT ids, codes, rules FROM blocks WHERE height = ?", height)
         self._require_state(height - 1)
         ids, codes, rules = found[0] if found else (b"", b"", b"")
-        return ids, codes, dict(decode_own(rules, what="rules of the index")) if rules else {}
+        return ids, codes, dict(decode_trusted(rules, what="rules of the index")) if rules else {}
 
     def entries(
         self, account: bytes, height: int, skip: int, limit: int, *, explained: bool = False
@@ -272,11 +273,11 @@ class IndexReader:
                 if some := numbered if at < height else [each for each in numbered if each[0] < place]:
                     yield at, time_ms, some
 
-    def streamed_counts(self, prefix: bytes, first: int, last: int) -> list[tuple[bytes, int, int]]:
+    def stream_sizes(self, prefix: bytes, first: int, last: int) -> list[tuple[bytes, int, int]]:
         """Return (stream, number of entries, height of the last) of the streams with a prefix, between two heights."""
         found: dict[bytes, tuple[bytes, int, int]] = {}
         for layer, *heights in self._between(max(first, self.base), last):
-            for stream, size, height in layer.streamed_counts(prefix, *heights):
+            for stream, size, height in layer.stream_sizes(prefix, *heights):
                 found[stream] = stream, size + (found[stream][1] if stream in found else 0), height
         return sorted(found.values())
 
@@ -357,7 +358,7 @@ class IndexReader:
         if not found or found[0][1] != identifier:
             return None  # Its block is pruned, or only its first bytes are the same.
         [(time_ms, _, codes, rules)] = found
-        rule = dict(decode_own(rules, what="rules of the index")).get(index, "")
+        rule = dict(decode_trusted(rules, what="rules of the index")).get(index, "")
         code, operation = int.from_bytes(codes[:2], "big"), int.from_bytes(codes[2:], "big")
         return OutcomeLine(height, time_ms, code, operation, rule)
 
@@ -523,3 +524,6 @@ class PastState:
         if not self._index.has_recent(self.height):
             raise Pruned(f"the look-up table of height {self.height}", self.height + 1)
         return found
+
+
+add_released_names(__name__)

@@ -23,7 +23,12 @@ from p2pledger.market.reading.readers import NotEntitled, Reader
 from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.kernels import MerkleTree
-from p2pledger.primitives.responses.history import MAX_PART_ROWS, RetiredPart, encode_record_proof, turns_needed
+from p2pledger.primitives.responses.history import (
+    MAX_PART_ROWS,
+    RetiredPart,
+    encode_record_proof,
+    validator_proofs_needed,
+)
 
 _MAX_HEADERS: Final = 1_000
 """The maximum number of blocks after a record's retirement that are searched for a finality certificate."""
@@ -36,7 +41,7 @@ def record_proof(past: Past, scope: Reader, identifier: bytes) -> bytes:
     parts = [part_of(past, scope, identifier, 0)]
     while parts[-1].next:
         parts.append(part_of(past, scope, identifier, len(parts)))
-    if len(turns := past.finals.turns()) < turns_needed(parts):
+    if len(turns := past.finals.validator_proofs()) < validator_proofs_needed(parts):
         raise NoView("no_turns", f"this node cannot prove the validators of epoch {len(turns) + 2} yet")
     return encode_record_proof(identifier, past.genesis.encode(), turns, parts)
 
@@ -150,7 +155,7 @@ def _may_read(read: Reading, place: marks.Place) -> bool:
 def _finality(past: Past, height: int) -> tuple[tuple[bytes, ...], bytes]:
     """Return the headers from a height up to the first block with a finality certificate, and that certificate."""
     headers = []
-    for above in range(height, min(max(past.index.height, past.finals.newest()), height + _MAX_HEADERS) + 1):
+    for above in range(height, min(max(past.index.height, past.finals.newest_height()), height + _MAX_HEADERS) + 1):
         header, stored = past.header(above), past.index.header(above)
         headers.append(header.encode())
         if certificate := (stored and stored[1]) or past.finals.certificate(VoteKind.FINALISE, header.id):

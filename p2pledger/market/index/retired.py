@@ -21,7 +21,7 @@ from p2pledger.market.history import marks
 from p2pledger.market.index.executions import ended_orders
 from p2pledger.market.index.reader import IndexReader
 from p2pledger.market.reading.access import NoView
-from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, UNKNOWN_TRADING_ORDER
+from p2pledger.primitives.responses.history import UNKNOWN_RECORD_CODES, UNKNOWN_TRADING_ORDER
 
 _MAX_MISSING: Final = 8
 """The number of a view's most recent failed row look-ups that are searched for among the retired rows."""
@@ -58,7 +58,7 @@ def last_height_of_view(index: IndexReader, height: int, respond: Callable[[Read
         if refusal.code == UNKNOWN_TRADING_ORDER:
             orders = (key[1:33] for table, key in state.missing if (table, key[0]) == (OpenOrder.table, OpenOrder.kind))
             return next((at for order in orders for _, at, _ in ended_orders(index, order, height)), None)
-        if refusal.code in UNKNOWN_RECORDS:
+        if refusal.code in UNKNOWN_RECORD_CODES:
             return next((heights[0] - 1 for at in state.missing if (heights := retirement_of(index, at, height))), None)
     return None
 

@@ -28,7 +28,7 @@ from p2pledger.market.index.runs import (
     stream_number,
     with_checksum,
 )
-from p2pledger.primitives.codec import encode_own
+from p2pledger.primitives.codec import encode_trusted
 
 TABLES: Final = """
 CREATE TABLE log (last INTEGER PRIMARY KEY, first INTEGER NOT NULL, data BLOB NOT NULL);
@@ -97,7 +97,7 @@ class RunWriter:
         if is_full := self._size >= _LOG_BYTES or len(self._heights) >= _LOG_WRITES:
             self.flush()
         else:
-            self._write.execute("INSERT INTO log VALUES (?, ?, ?)", (last, first, with_checksum(encode_own(parts))))
+            self._write.execute("INSERT INTO log VALUES (?, ?, ?)", (last, first, with_checksum(encode_trusted(parts))))
         return is_full
 
     def _note(self, first: int, last: int, parts: Iterable[tuple[int, bytes]]) -> None:

@@ -29,7 +29,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 
 from p2pledger import core
 from p2pledger.market.index.queries import Queries
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import decode_trusted
 
 END: Final = b"\xff" * 256
 """A byte string that sorts after every key."""
@@ -257,7 +257,7 @@ class Runs:
 
     def parts_in(self, logged: bytes) -> Sequence[tuple[int, bytes]]:
         """Decode one row of the write log into (key space, packed records) pairs."""
-        parts: Any = decode_own(checked(self.queries, logged), what="log of the index")
+        parts: Any = decode_trusted(checked(self.queries, logged), what="log of the index")
         return parts  # type: ignore[no-any-return]
 
     def pages(self, row: int, count: int = 1) -> list[Page]:

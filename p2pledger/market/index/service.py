@@ -24,9 +24,9 @@ from p2pledger.engine.ledger.books import Readable, validators_in_force
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.engine.network.admission import Admission
 from p2pledger.engine.network.effects import CLIENT, Event, Identity, Received, SessionClosed, SessionOpened
-from p2pledger.engine.network.queries import or_failed
+from p2pledger.engine.network.queries import answer_or_fail
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.history.execution_streams import account_stream
 from p2pledger.market.index.executions import stream_page
 from p2pledger.market.index.follower import Follower
@@ -41,8 +41,8 @@ from p2pledger.primitives.chain.messages import Answer, Query, decode_message
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.responses.history import (
-    MOST_EVENTS,
-    MOST_OUTCOMES,
+    MAX_EVENTS,
+    MAX_OUTCOMES,
     BlockEntries,
     EventsAnswer,
     IndexStatus,
@@ -101,7 +101,7 @@ class Service:
         self,
         genesis: Genesis,
         own_key: bytes,
-        finals: Finals,
+        finals: FinalBlockReader,
         index: Index,
         follower: Follower,
         nursery: trio.Nursery,
@@ -131,13 +131,13 @@ class Service:
         """For each account or stream that readers wait for, an event that is set when it has new entries."""
 
     def _is_validator(self, key: bytes) -> bool:
-        return validators_in_force(self._follower.version, U64_MAX).signer_of(key) is not None
+        return validators_in_force(self._follower.version, U64_MAX).signer_index(key) is not None
 
     def admit(self, identity: Identity) -> tuple[str, str] | None:
         """Return None if this identity is admitted, else the code and the message of the refusal."""
         if identity.role != CLIENT:
             return "no_node", "this is the index of a node, which talks to clients only"
-        return self._admission.judge(identity)
+        return self._admission.check_identity(identity)
 
     @property
     def has_waiting_readers(self) -> bool:
@@ -203,7 +203,7 @@ class Service:
 
     async def _status(self, reader: Identity, fields: Fields) -> IndexStatus:
         index = self._index
-        return IndexStatus(index.height, index.block, self._finals.newest_durable(), index.size_bytes)
+        return IndexStatus(index.height, index.block, self._finals.newest_durable_height(), index.size_bytes)
 
     async def _reached(self, reader: Identity, fields: Fields) -> IndexStatus:
         height, wait_ms = fields.integer("height", most=2**62), fields.integer("wait_ms", most=_MOST_WAIT_MS)
@@ -211,7 +211,7 @@ class Service:
         return await self._status(reader, fields)
 
     async def _outcomes(self, reader: Identity, fields: Fields) -> OutcomesAnswer:
-        ids = fields.binaries("transactions", most=MOST_OUTCOMES)
+        ids = fields.binaries("transactions", most=MAX_OUTCOMES)
         if any(len(identifier) != 32 for identifier in ids):
             raise PeerFault("a transaction's identifier must have 32 bytes", code="malformed")
         height, lines = self._index.height, list[OutcomeLine | None]()
@@ -225,7 +225,7 @@ class Service:
 
     async def _moment(self, reader: Identity, fields: Fields) -> Moment:
         kind, number = fields.text("kind", most=8), fields.integer("number", most=2**62)
-        register, final = fields.binary("register", most=4), self._finals.newest_durable()
+        register, final = fields.binary("register", most=4), self._finals.newest_durable_height()
         if kind not in ("height", "time", "day"):
             raise PeerFault(f"a point in history must be a height, a time or a day, not {kind!r}", code="malformed")
         await self._reach(number if kind == "height" else final)
@@ -236,7 +236,7 @@ class Service:
 
     async def _reach(self, height: int) -> None:
         """Wait a few seconds at most for the index to reach a height that is final, or soon will be."""
-        await self._wait_for(height, _PATIENCE_S if height <= self._finals.newest() else _SHORT_PATIENCE_S)
+        await self._wait_for(height, _PATIENCE_S if height <= self._finals.newest_height() else _SHORT_PATIENCE_S)
 
     async def _wait_for(self, height: int, patience_s: float) -> None:
         with trio.move_on_after(patience_s):
@@ -251,7 +251,7 @@ class Service:
             raise _NoAnswer("unknown_query", f"query {kind!r} cannot read an earlier state; these queries can: {known}")
 
         def answer() -> Answer:
-            return or_failed(query, lambda: self._answer_at(height, query, reader))
+            return answer_or_fail(query, lambda: self._answer_at(height, query, reader))
 
         found = await trio.to_thread.run_sync(answer, limiter=self._workers)
         if found.code:
@@ -329,10 +329,10 @@ class Service:
         position = Position(
             fields.integer("height", most=2**62), fields.binary("block", most=32), fields.integer("skip")
         )
-        limit = fields.integer("limit", least=1, most=MOST_EVENTS)
+        limit = fields.integer("limit", least=1, most=MAX_EVENTS)
         wait_ms = fields.integer("wait_ms", most=_MOST_WAIT_MS)
         patience = trio.current_time() + _PATIENCE_S
-        while position.height > self._finals.newest():
+        while position.height > self._finals.newest_height():
             if trio.current_time() > patience:
                 raise _NoAnswer("foreign_cursor", f"height {position.height} is not final here")
             await self._wait_for(self._index.height + 1, _SHORT_PATIENCE_S)

@@ -55,7 +55,7 @@ from p2pledger.market.index.reader import (
     unfit,
 )
 from p2pledger.market.index.runs import merged
-from p2pledger.primitives.codec import Value, encode_own
+from p2pledger.primitives.codec import Value, encode_trusted
 from p2pledger.primitives.responses.history import VIEW_INDEX_TABLE, History
 
 __all__ = ["INDEX_FILE", "INDEX_FORMAT", "Index", "PastState", "remove_index"]
@@ -252,7 +252,7 @@ class Index(IndexReader):
         write = self._writer
         listed, gathered = self._unlisted or write.execute(_UNLISTED).fetchone()
         for history, own in zip(histories, packed, strict=True):
-            height, rules = history.height, encode_own(tuple(history.rules.items()))
+            height, rules = history.height, encode_trusted(tuple(history.rules.items()))
             block = (height, history.id, history.time_ms, history.ids, history.codes, rules)
             write.execute("INSERT INTO blocks VALUES (?, ?, ?, ?, ?, ?)", block)
             if history.header:

@@ -28,7 +28,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger.engine.ledger import proofs
-from p2pledger.engine.ledger.finality import MAX_FINALITY_BYTES, Finality, Trusted, check_finality
+from p2pledger.engine.ledger.finality import MAX_FINALITY_BYTES, Finality, TrustedGenesis, check_finality
 from p2pledger.engine.ledger.tables import Account, AccountFlag, Asset, AssetFlag, Holding, Table, holding_key
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.parties import Owner
@@ -142,7 +142,7 @@ def proved_row(root: bytes, data: bytes, wanted: tuple[int, bytes]) -> bytes | N
     return row
 
 
-def check_holding(data: bytes, genesis_hash: Trusted = None) -> ProvedHolding:
+def check_holding(data: bytes, genesis_hash: TrustedGenesis = None) -> ProvedHolding:
     """Verify a holding proof, and return the holding. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raise PeerFault with a code of ``check_finality``, or ``bad_proof`` if a row is not under the final header's root,

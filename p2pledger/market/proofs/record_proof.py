@@ -15,7 +15,14 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
-from p2pledger.engine.ledger.finality import MAX_FINALITY_BYTES, Finality, FinalityProof, Trusted, Turn, check_finality
+from p2pledger.engine.ledger.finality import (
+    MAX_FINALITY_BYTES,
+    Finality,
+    FinalityProof,
+    TrustedGenesis,
+    ValidatorSetProof,
+    check_finality,
+)
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, PART_KEY_WIDTH, Table
 from p2pledger.market.features.retention.rows import RetiredRoot
 from p2pledger.market.history.marks import is_record, name_of
@@ -53,7 +60,7 @@ def is_record_proof(data: bytes) -> bool:
     return data.startswith(_START)
 
 
-def check_record(data: bytes, genesis_hash: Trusted = None) -> ProvedRecord:
+def check_record(data: bytes, genesis_hash: TrustedGenesis = None) -> ProvedRecord:
     """Verify a record proof, and return the record. With ``genesis_hash`` None, the file's own genesis is trusted.
 
     Raises PeerFault with a code of ``check_finality``, or ``bad_proof`` or ``wrong_subject``.
@@ -62,7 +69,7 @@ def check_record(data: bytes, genesis_hash: Trusted = None) -> ProvedRecord:
     if fields.text("kind", most=16) != _KIND:
         raise PeerFault("the file is not a proof of a record", code="malformed")
     name, genesis = fields.binary("identifier", most=PART_KEY_WIDTH).rstrip(b"\0"), fields.binary("genesis")
-    turns = tuple(Turn.decode(turn) for turn in fields.binaries("turns", most=_MAX_TURNS))
+    turns = tuple(ValidatorSetProof.decode(turn) for turn in fields.binaries("turns", most=_MAX_TURNS))
     rows: list[RetiredRow] = []
     checked: dict[tuple[tuple[bytes, ...], bytes], Finality] = {}
     for item in fields.array("parts", most=_MAX_PARTS):

@@ -10,7 +10,7 @@ from typing import Any, Final, TypeVar
 
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.books import Books, Readable, Row, decoded_row
+from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.parties import accounts_of, holder_of, party_named, party_of
@@ -134,7 +134,7 @@ class Reading:
             parts = merge(*map(parts_of, {subject[:SUBJECT_BYTES] for subject in subjects}))
         for part, _ in groupby(parts):
             for key, data in queries.rows(self.version, kind.table, index.row_prefix + part, after or None):
-                yield key, decoded_row(kind, data)
+                yield key, decode_row(kind, data)
 
     def queued(self, index: Index[RowT], subjects: Collection[bytes], kind: DueKind) -> Iterator[tuple[bytes, RowT]]:
         """Yield (key, row) for the rows that an index lists under these subjects.

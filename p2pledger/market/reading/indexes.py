@@ -24,7 +24,7 @@ from itertools import takewhile
 from typing import Any, ClassVar, Final, Generic, TypeAlias, TypeVar
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, Readable, Row, decoded_row
+from p2pledger.engine.ledger.books import Books, Readable, Row, decode_row
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, PartRow, Table
 from p2pledger.primitives.chain.versions import Gate
@@ -157,7 +157,7 @@ def progress_key(gate: Gate) -> bytes:
 @lru_cache(maxsize=4)
 def _decoded_progress(stored: bytes) -> IndexProgress:
     """Decode an ``IndexProgress`` row, with a cache: every block reads these rows, and they rarely change."""
-    return decoded_row(IndexProgress, stored)
+    return decode_row(IndexProgress, stored)
 
 
 def progress_of(books: Books, gate: Gate = Gate.VIEW_INDEXES) -> IndexProgress | None:
@@ -184,7 +184,7 @@ def count_of(books: Books, index: Index[Any], subject: bytes) -> int:
 
 
 def _split(index: Index[Any], page: bytes) -> list[bytes]:
-    size, entries = SUBJECT_BYTES + index.width, decoded_row(IndexPage, page).entries
+    size, entries = SUBJECT_BYTES + index.width, decode_row(IndexPage, page).entries
     return [entries[at : at + size] for at in range(0, len(entries), size)]
 
 

@@ -53,7 +53,7 @@ from p2pledger.market.conditions.membership import is_reader
 from p2pledger.market.conditions.parties import holder_of, party_named
 from p2pledger.market.reading.redaction import Redacted
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 
 __all__ = [
     "ENTITLED",
@@ -255,7 +255,7 @@ class Reader:
     def _all_because(self, state: Readable) -> str:
         if not is_closed(self._books):
             return "this network is open"
-        if validators_in_force(state, U64_MAX).signer_of(self.key) is not None or is_reader(self._books, self.key):
+        if validators_in_force(state, U64_MAX).signer_index(self.key) is not None or is_reader(self._books, self.key):
             return NODES
         if any(is_supervisor(self._books, party) and self._signs_for(party) for party in self._named()):
             return SUPERVISORS
@@ -268,7 +268,7 @@ class Reader:
         """
         if _ACCOUNT.fullmatch(self.name):
             yield bytes.fromhex(self.name)
-        yield account_named(self.name)
+        yield genesis_account_id(self.name)
         later = owner_of(self._books, NameKind.PARTY, self.name)
         if later is not None:
             yield later

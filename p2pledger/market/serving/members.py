@@ -14,11 +14,11 @@ from itertools import chain, islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.network.admission import STRANGER
+from p2pledger.engine.network.admission import NON_MEMBER_REFUSAL
 from p2pledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.market.conditions.membership import MemberRow, RecoveredRow, is_expelled, is_reader
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 
 _MOST_SEARCHED: Final = 1_024
 """The maximum number of genesis members whose keys are searched if a session's name does not identify a member."""
@@ -41,7 +41,7 @@ class Members:
     def refusal(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
         """Return None if this caller is admitted, else the code and the sentence of a refusal."""
         books = Books(state)
-        refusal: tuple[str, str] = STRANGER
+        refusal: tuple[str, str] = NON_MEMBER_REFUSAL
         if is_reader(books, key):
             return None
         for member in self._members_with(books, key, name):
@@ -55,7 +55,7 @@ class Members:
     def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
         """Yield the accounts of the members that this key may connect for, the likeliest first."""
         if key in self._producers:
-            yield account_named(self._producers[key])
+            yield genesis_account_id(self._producers[key])
         first = self._first_keys.get(key, [])
         yield from (member for member in first if books.row(RecoveredRow, RecoveredRow.key(member)) is None)
         named = [self._founders[name]] if name in self._founders else []

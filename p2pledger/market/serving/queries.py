@@ -6,13 +6,13 @@ from collections.abc import Callable, Iterable
 from functools import partial
 from typing import Final, NamedTuple, Protocol
 
-from p2pledger.engine.application import Effort, FinalState, NoAnswer
+from p2pledger.engine.application import FinalState, NoAnswer, QueryEffort
 from p2pledger.engine.ledger import queries as ledger
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Asset, Holding, Lock, Table, asset_of
-from p2pledger.engine.network.queries import CHECK, NODE_KINDS, answered
+from p2pledger.engine.network.queries import CHECK_QUERY, NODE_QUERY_KINDS, answer_or_refuse
 from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.accounts.conservation import check_conservation
 from p2pledger.market.features.programs import trials
@@ -77,14 +77,14 @@ class _Fixed(NamedTuple):
     final_version: Readable
 
 
-def effort(query: Query, state: FinalState) -> Effort:
+def effort(query: Query, state: FinalState) -> QueryEffort:
     """Return a query's effort class, which decides whether the node answers at once or in a worker.
 
     Pre-trade checks are light: even a full batch costs less than handing it to a worker.
     """
     if _runs_programs(query, state):
-        return Effort.TRIAL
-    return Effort.HEAVY if query.kind in HEAVY else Effort.LIGHT
+        return QueryEffort.TRIAL
+    return QueryEffort.HEAVY if query.kind in HEAVY else QueryEffort.LIGHT
 
 
 def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[], answers.Reply], int]:
@@ -92,7 +92,7 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
     if query.kind in _OF_STATES:
         return partial(_about, state, query, reader), 1
     height, version = state.final_height, state.final_version
-    if query.kind == CHECK:
+    if query.kind == CHECK_QUERY:
         fields = Fields(query.arguments, what="query check", count=4)
         return partial(check_trades, version, height, state.final_block.header.time_ms + 1, fields, reader), 1
     if query.kind == "simulate":
@@ -111,8 +111,8 @@ def prepare(query: Query, state: FinalState, reader: Reader) -> tuple[Callable[[
 def answer_about(state: State, root: bytes, query: Query, reader: Reader) -> Answer:
     """Answer one of the queries in ``OF_ANY_STATE`` from a given state, whose Merkle root is ``root``."""
     if query.kind == "supply":
-        return answered(query, lambda: _supply(state.final_height, state.final_version, root))
-    return answered(query, lambda: _about(state, query, reader))
+        return answer_or_refuse(query, lambda: _supply(state.final_height, state.final_version, root))
+    return answer_or_refuse(query, lambda: _about(state, query, reader))
 
 
 def _about(state: State, query: Query, reader: Reader) -> answers.Reply:
@@ -196,10 +196,11 @@ def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[
 
     Only small queries may be batched, so that the batch costs no more than a single view can.
     """
-    if len(query.arguments) > answers.MAX_SEVERAL or len(encode(query.arguments)) > _MAX_SEVERAL_BYTES:
+    if len(query.arguments) > answers.MAX_BATCHED_QUERIES or len(encode(query.arguments)) > _MAX_SEVERAL_BYTES:
         raise NoAnswer(
             "bad_arguments",
-            f"the query 'several' takes at most {answers.MAX_SEVERAL} queries, and {_MAX_SEVERAL_BYTES} bytes in total",
+            f"the query 'several' takes at most {answers.MAX_BATCHED_QUERIES} queries, "
+            f"and {_MAX_SEVERAL_BYTES} bytes in total",
         )
     height, cost_us = state.final_height, 0
     fixed = _Fixed(height, state.final_version)
@@ -223,7 +224,7 @@ def _several(state: FinalState, query: Query, reader: Reader) -> tuple[Callable[
         found: list[bytes] = []
         size_bytes = 0
         for part in parts:
-            answer = answered(query, part)
+            answer = answer_or_refuse(query, part)
             data = encode((answer.code, answer.result))
             if (size_bytes := size_bytes + len(data)) > _MAX_SEVERAL_BYTES:
                 break
@@ -321,9 +322,9 @@ _OF_STATES: Final[dict[str, tuple[int, Callable[[State, Fields, Reader], answers
 
 OF_ANY_STATE: Final = (*_OF_STATES, "supply")
 """The kinds of query that can be answered for a past state as well as for the newest one."""
-OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK, "view", "several")
+OWN_KINDS: Final = (*OF_ANY_STATE, "simulate", CHECK_QUERY, "view", "several")
 """The queries that the market answers for a node."""
-KINDS: Final = (*NODE_KINDS, *OWN_KINDS)
+KINDS: Final = (*NODE_QUERY_KINDS, *OWN_KINDS)
 """All queries of a market's node."""
 HEAVY: Final = ("supply", "view", "several", "transactions", "snapshot", "log")
 """The queries whose answers may read the whole state, or a whole block."""

@@ -10,8 +10,8 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.directory.config import INDEX_FOLDER, ServerConfig
-from p2pledger.engine.ledger.finality import Trusted, require_trusted
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.ledger.finality import TrustedGenesis, require_trusted
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.past import Past
@@ -23,7 +23,7 @@ from p2pledger.oversight.data.source import Selection, Source
 from p2pledger.oversight.data.tables import TABLES, DataTable
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.parameters import MOST_BLOCK_BATCHES
+from p2pledger.primitives.chain.parameters import MAX_BLOCK_BATCHES
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, CertificateRecord, FinalRecord, Record
 from p2pledger.primitives.chain.votes import Certificate
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
@@ -56,7 +56,7 @@ def _records(parts: Iterable[Part]) -> Iterator[tuple[str, bytes]]:
 
 
 @contextmanager
-def stored(parts: Iterable[Part], scratch: Path, genesis_hash: Trusted) -> Iterator[tuple[Genesis, Store]]:
+def stored(parts: Iterable[Part], scratch: Path, genesis_hash: TrustedGenesis) -> Iterator[tuple[Genesis, Store]]:
     """Load the blocks of an exported ``ledger`` table into a store in ``scratch``, and yield (genesis, store).
 
     Raises PeerFault unless they form a chain from a trusted genesis. Signatures and results are not checked here.
@@ -79,7 +79,7 @@ def _fill(store: Store, genesis: Genesis, records: Iterable[tuple[str, bytes]]) 
     last, batches, group = genesis.block, list[bytes](), list[Record]()
     for kind, data in records:
         broken = PeerFault(f"the 'ledger' table is broken after height {last.height}", code="broken_chain")
-        if kind == "batch" and len(batches) < MOST_BLOCK_BATCHES:
+        if kind == "batch" and len(batches) < MAX_BLOCK_BATCHES:
             batches.append(data)
         elif kind == "block":
             block = Block.decode(data)
@@ -110,7 +110,7 @@ def _fill(store: Store, genesis: Genesis, records: Iterable[tuple[str, bytes]]) 
 def indexed(genesis: Genesis, scratch: Path) -> Iterator[Past]:
     """Build an index of the blocks that ``stored`` wrote, after they have been validated."""
     with (
-        closing(Finals(scratch, genesis.network_id, _NO_KEY)) as finals,
+        closing(FinalBlockReader(scratch, genesis.network_id, _NO_KEY)) as finals,
         closing(Index(scratch / INDEX_FOLDER, genesis.network_id)) as index,
     ):
         follower = Follower(ServerConfig(scratch, "export"), genesis, finals, index)

@@ -33,7 +33,7 @@ from p2pledger.oversight.data.export import FOLLOW_FOLDER, MANIFEST_FILE, Manife
 from p2pledger.oversight.data.tables import TABLES
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_text import decode_text
 
 _FORMAT: Final = 1
 _DESCRIPTION: Final = f"{FOLLOW_FOLDER}/data_set.json"
@@ -96,7 +96,7 @@ class DataSet:
             return None
         data, where = self.destination.read(_DESCRIPTION, _MAX_DESCRIPTION_BYTES), self.destination.name
         try:
-            values = parse_json(text_of(data, where, code="bad_export"))
+            values = parse_json(decode_text(data, where, code="bad_export"))
             if values["format"] != _FORMAT:
                 raise ValueError(f"it has format {values['format']}, and this release supports {_FORMAT}")
             found = Description(**values)

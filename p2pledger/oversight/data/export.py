@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.votes import VoteKind
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_id, asset_text
 from p2pledger.primitives.text.parsers import parse_json
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_text import decode_text
 
 __all__ = ["BLOCKS_A_FILE", "Manifest", "Part", "export", "parts_in", "whole_file"]
 
@@ -80,7 +80,7 @@ class Manifest:
         """Read a folder's manifest. Raises InvalidInput ``bad_export`` if it is missing or damaged."""
         path = folder / MANIFEST_FILE
         try:
-            found = cls(**parse_json(text_of(read_bounded(path), str(path))))
+            found = cls(**parse_json(decode_text(read_bounded(path), str(path))))
             if [type(value) for value in asdict(found).values()] != [str, int, str, str, str, int, str]:
                 raise ValueError("a field has the wrong type")
             if len(bytes.fromhex(found.party)) not in (0, 32) or not 0 <= found.height < 2**63:

@@ -18,7 +18,13 @@ from typing import IO, Final
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.finality import MAX_FINALITY_BYTES, FinalityProof, Trusted, check_finality, turn_of
+from p2pledger.engine.ledger.finality import (
+    MAX_FINALITY_BYTES,
+    FinalityProof,
+    TrustedGenesis,
+    build_validator_proof,
+    check_finality,
+)
 from p2pledger.engine.ledger.tables import Holding, Party, Table
 from p2pledger.market.conditions.instruments import circulating
 from p2pledger.market.conditions.parties import holder_of
@@ -76,7 +82,7 @@ def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
     genesis, finals, last = source.past.genesis, source.past.finals, source.selection.last
     wanted = genesis_state(genesis)
     turns, headers = source.past.turns(), list[bytes]()
-    for block in replay(source.past, finals.newest(), last):
+    for block in replay(source.past, finals.newest_height(), last):
         header, finalisation = block.header, finals.certificate(VoteKind.FINALISE, block.header.id)
         if header.height == last + 1:
             wanted = block.before
@@ -89,7 +95,7 @@ def _certified_state(source: Source) -> tuple[core.Version, FinalityProof]:
                 check_finality(proof.encode())
                 return wanted, proof
         if finalisation and header.epoch == len(turns) + 1:
-            turns.append(turn_of(block.before, [header], Certificate.decode(finalisation)))
+            turns.append(build_validator_proof(block.before, [header], Certificate.decode(finalisation)))
     hint = "Ask again after the next block"
     raise InvalidInput(f"no finality certificate above height {last} is stored here", hint=hint, code="no_certificate")
 
@@ -111,7 +117,7 @@ class _Proved:
         raise PeerFault("a range of rows has no proof", code="bad_proof")
 
 
-def check_proofs(part: Part, genesis_hash: Trusted) -> tuple[bytes, str]:
+def check_proofs(part: Part, genesis_hash: TrustedGenesis) -> tuple[bytes, str]:
     """Verify an exported register against its proof file, or raise PeerFault for an unproved row.
 
     Return the genesis hash, and a description of what was proved.

@@ -13,8 +13,8 @@ from typing import Any, Final
 from p2pledger.engine.storage.files import read_input
 from p2pledger.oversight.data.sql import Result
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.names import suggest_name
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 
 __all__ = ["BUILT_IN", "Rule", "load_rules"]
@@ -46,7 +46,7 @@ class Rule:
         for column in self.key:
             if column not in names:
                 what = f"the key of rule {self.name} names {column!r}, which its query does not return"
-                raise InvalidInput(what, where=str(self.file), hint=suggestion(column, names), code="bad_rule")
+                raise InvalidInput(what, where=str(self.file), hint=suggest_name(column, names), code="bad_rule")
         for values in result.rows():
             row = dict(zip(names, values, strict=True))
             known_by = json.dumps([self.name, {name: row[name] for name in self.key or names}], sort_keys=True)
@@ -60,8 +60,8 @@ def load_rules(files: Iterable[Path] = (), names: Iterable[str] = ()) -> list[Ru
     """
     rules: dict[str, Rule] = {}
     for path in (BUILT_IN, *files):
-        text = text_of(read_input(path), str(path), code="bad_rule")
-        tables = toml_of(text, str(path), "a file of rules", code="bad_rule")
+        text = decode_text(read_input(path), str(path), code="bad_rule")
+        tables = parse_toml_file(text, str(path), "a file of rules", code="bad_rule")
         if not tables:
             raise InvalidInput("the file has no rule", where=str(path), hint=_FORM, code="bad_rule")
         for name, fields in tables.items():
@@ -72,7 +72,7 @@ def load_rules(files: Iterable[Path] = (), names: Iterable[str] = ()) -> list[Ru
     wanted = dict.fromkeys(names)
     for name in wanted:
         if name not in rules:
-            raise InvalidInput(f"there is no rule {name!r}", hint=suggestion(name, list(rules)), code="unknown_rule")
+            raise InvalidInput(f"there is no rule {name!r}", hint=suggest_name(name, list(rules)), code="unknown_rule")
     return [rules[name] for name in wanted or rules]
 
 

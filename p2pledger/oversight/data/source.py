@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.tables import Asset, Table
 from p2pledger.market.conditions.parties import Owner, accounts_of
 from p2pledger.market.index.past import Past
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import decode_trusted
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.storage import Pruned
@@ -136,7 +136,7 @@ class Owners:
         if self._scope and party != account and not self._scope.may_read(account, asset):
             return None
         data = _at(self._parties.get(party, ()), height)
-        return None if data is None else decode_own(data, what="a party")[1]  # Its first field; no object is made.
+        return None if data is None else decode_trusted(data, what="a party")[1]  # Its first field; no object is made.
 
 
 def _at(versions: Sequence[tuple[int, bytes | None]], height: int) -> bytes | None:

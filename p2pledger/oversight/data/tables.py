@@ -41,10 +41,10 @@ from p2pledger.oversight.data.structure import accounts, links, markets
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import OPERATIONS, SignedTransaction
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.primitives.codec import U64_MAX, decode_own
+from p2pledger.primitives.codec import U64_MAX, decode_trusted
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.primitives.text.amounts import decimal_text
@@ -94,7 +94,7 @@ class DataTable:
 def table_named(name: str) -> DataTable:
     """Return a table by name. Raises InvalidInput ``unknown_table``, suggesting the nearest name."""
     if name not in TABLES:
-        raise InvalidInput(f"there is no table {name!r}", hint=suggestion(name, list(TABLES)), code="unknown_table")
+        raise InvalidInput(f"there is no table {name!r}", hint=suggest_name(name, list(TABLES)), code="unknown_table")
     return TABLES[name]
 
 
@@ -220,7 +220,7 @@ def _held(source: Source, owners: Owners, height: int, key: bytes, holding: byte
     """Return a holding's columns. This runs for each row of a register, so it avoids creating a ``Holding``."""
     asset, account = key[:16], key[16:]
     name, decimals = source.asset(asset)
-    _, free, locked = decode_own(holding or _NOTHING, what="a holding")
+    _, free, locked = decode_trusted(holding or _NOTHING, what="a holding")
     text = decimal_text(free, decimals)
     rest, total = (
         (decimal_text(locked, decimals), decimal_text(free + locked, decimals)) if locked else (_zero(decimals), text)

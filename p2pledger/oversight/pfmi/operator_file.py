@@ -9,7 +9,7 @@ from typing import Final
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.oversight.pfmi.principles import PRINCIPLES
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 
 QUESTIONS: Final[Mapping[str, str]] = {
@@ -37,6 +37,6 @@ def read_answers(path: Path) -> dict[str, str]:
     """
     if not path.is_file():
         raise InvalidInput(f"there is no file {path}", hint="'report pfmi --template' prints one", code="no_file")
-    found = toml_of(text_of(read_bounded(path), str(path)), str(path), "the operator's file")
+    found = parse_toml_file(decode_text(read_bounded(path), str(path)), str(path), "the operator's file")
     TomlTable(found, str(path)).check_types(dict.fromkeys(QUESTIONS, str))
     return {key: value.strip() for key, value in found.items() if value.strip()}

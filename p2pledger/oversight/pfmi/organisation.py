@@ -11,7 +11,7 @@ from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.market.holdings.stop import current_stop
 from p2pledger.oversight.pfmi.facts import Evidence, Facts, Statement, counted, fact, listed, risk
-from p2pledger.primitives.chain.validators import faulty_of, quorum_of
+from p2pledger.primitives.chain.validators import max_faulty_weight, quorum_of
 from p2pledger.primitives.market.orders import MAX_STOP_MS
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.confidential import Pools
@@ -207,7 +207,7 @@ def _fault_tolerance(facts: Facts) -> Iterator[Statement]:
         return
     yield fact(
         f"{len(weights)} validators have a total weight of {total:,}. Finality needs {quorum_of(total):,}, and the "
-        f"guarantees hold while at most {faulty_of(total):,} is faulty.",
+        f"guarantees hold while at most {max_faulty_weight(total):,} is faulty.",
         evidence,
     )
     if needed := [name for name, weight in weights.items() if total - weight < quorum_of(total)]:

@@ -9,7 +9,7 @@ from typing import Final
 from p2pledger.oversight.pfmi.disclosure import Answer, Disclosure
 from p2pledger.oversight.pfmi.facts import Statement
 from p2pledger.oversight.pfmi.operator_file import QUESTIONS
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 _STYLE: Final = """
 @page { size: A4; margin: 18mm 18mm 20mm;
@@ -58,7 +58,7 @@ def page_of(disclosure: Disclosure) -> str:
 
 
 def _text(text: str) -> str:
-    return escape(visible(text))
+    return escape(escape_invisible(text))
 
 
 def _lines(text: str) -> str:

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger.oversight.reports.valued_exposure import ValuedExposure, ValuedReport
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 MAX_NODES: Final = 12
 MAX_ARROWS: Final = 24
@@ -106,7 +106,7 @@ def _xy(point: complex) -> str:
 
 def _text(text: str, columns: int) -> str:
     """Escape a text, and cut it to a width. A Chinese character takes two columns."""
-    text = visible(text).replace("\ufffe", "?").replace("\uffff", "?")
+    text = escape_invisible(text).replace("\ufffe", "?").replace("\uffff", "?")
     for at, character in enumerate(text):
         columns -= 2 if unicodedata.east_asian_width(character) in "WF" else 1
         if columns < 0:

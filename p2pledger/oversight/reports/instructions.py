@@ -141,7 +141,7 @@ class Instructions:
         whole = self._wholes(created).get(piece.key)
         return None if whole is None else self.at(whole, created)
 
-    def is_part(self, piece: Found) -> bool:
+    def is_partial_settlement(self, piece: Found) -> bool:
         """Return whether an instruction was split off for a partial settlement."""
         whole = self.whole_of(piece) if _NUMBERED.search(piece.row.reference) else None
         return whole is not None and piece.key in made_from(whole.books, whole.key, whole.row)[: _cuts(whole).parts]

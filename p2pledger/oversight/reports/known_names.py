@@ -10,7 +10,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Asset, Party, ValidatorsRow
 from p2pledger.market.conditions.lookalikes import NameKind, owner_of
 from p2pledger.market.conditions.membership import ReaderRow
-from p2pledger.primitives.names import account_named, node_names
+from p2pledger.primitives.names import genesis_account_id, node_names
 from p2pledger.primitives.notation.values import Names
 
 __all__ = ["KnownNames", "names_of"]
@@ -23,7 +23,7 @@ class _Accounts(Mapping[str, bytes]):
         self._books = books
 
     def __getitem__(self, name: str) -> bytes:
-        for account in (account_named(name), owner_of(self._books, NameKind.PARTY, name)):
+        for account in (genesis_account_id(name), owner_of(self._books, NameKind.PARTY, name)):
             party = None if account is None else self._books.row(Party, account)
             if account is not None and party is not None and party.name == name:
                 return account

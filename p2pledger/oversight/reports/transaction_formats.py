@@ -12,9 +12,9 @@ from datetime import date, datetime
 from decimal import ROUND_HALF_UP, Context, Decimal
 from typing import Final
 
-from p2pledger.primitives.market.instruments import cfi_is_valid, mic_is_valid
-from p2pledger.primitives.market.parties import lei_is_valid
-from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.market.instruments import is_valid_cfi, is_valid_mic
+from p2pledger.primitives.market.parties import is_valid_lei
+from p2pledger.primitives.names import is_valid_isin
 
 DATES: Final = (11, 15, 20, 24, 54, 55)
 INDICATORS: Final = (5, 25, 64, 65)
@@ -91,13 +91,13 @@ _DAY: Final = r"\d{4}-\d\d-\d\d"
 _TABLE: Final[dict[tuple[int, ...], _Format]] = {
     (1,): _one_of("NEWT CANC"),
     (2, 3): _text(52),
-    (4, 6, 26, 27): (lei_is_valid, _LEI),
+    (4, 6, 26, 27): (is_valid_lei, _LEI),
     INDICATORS: _one_of("true false"),
-    (7, 16): (lambda x: lei_is_valid(x) or mic_is_valid(x) or is_person(x), f"{_LEI}, a MIC, a national ID or INTC"),
+    (7, 16): (lambda x: is_valid_lei(x) or is_valid_mic(x) or is_person(x), f"{_LEI}, a MIC, a national ID or INTC"),
     (8, 17, 37, 58, 60): _one_of(_COUNTRIES, "a country code of ISO 3166-1, such as GB"),
     (9, 10, 13, 14, 18, 19, 22, 23): _text(140),
     DATES: _moment(_DAY, date.fromisoformat, "a date such as 2026-03-02"),
-    (12, 21): (lambda x: lei_is_valid(x) or is_person(x), f"{_LEI}, or a national ID"),
+    (12, 21): (lambda x: is_valid_lei(x) or is_person(x), f"{_LEI}, or a national ID"),
     (28,): _moment(
         rf"{_DAY}T([01]\d|2[0-3]):\d\d:\d\d(\.\d{{1,6}})?Z",
         datetime.fromisoformat,
@@ -108,12 +108,12 @@ _TABLE: Final[dict[tuple[int, ...], _Format]] = {
     (32,): _one_of("INCR DECR"),
     (33,): _one_of(" ".join(NO_PRICE), "a number, PNDG or NOAP"),
     (30, 35, 38, 46): _one_of("", "a number"),
-    (36,): (mic_is_valid, "a MIC, XOFF or XXXX"),
+    (36,): (is_valid_mic, "a MIC, XOFF or XXXX"),
     (40,): _text(35),
-    (41,): (isin_is_valid, "an ISIN"),
+    (41,): (is_valid_isin, "an ISIN"),
     (42,): _text(350),
-    (43,): (cfi_is_valid, "a CFI code"),
-    (47,): _several((isin_is_valid, "an ISIN")),
+    (43,): (is_valid_cfi, "a CFI code"),
+    (47,): _several((is_valid_isin, "an ISIN")),
     (48,): _text(25),
     (49,): (re.compile("[0-9]{1,3}(DAYS|WEEK|MNTH|YEAR)").fullmatch, "a number with DAYS, WEEK, MNTH or YEAR: 3MNTH"),
     (50,): _one_of("PUTO CALL OTHR"),

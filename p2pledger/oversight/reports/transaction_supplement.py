@@ -31,7 +31,7 @@ from p2pledger.oversight.reports.transaction_formats import (
 from p2pledger.oversight.reports.transaction_report import FIELDS, ReportedTrade, is_debt, is_listed, transaction_report
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.text.csv_writer import original_text
+from p2pledger.primitives.text.csv_writer import unescape_cell
 from p2pledger.primitives.text.dates import time_text
 from p2pledger.primitives.text.saved_tables import Table
 from p2pledger.primitives.text.typed_times import read_time
@@ -97,19 +97,21 @@ class Supplement:
         places, decimals = {}, [name for name, number in numbers.items() if number in DECIMALS]
         amounts = [name for name in decimals if numbers[name] not in _PRICES]
         for line in replace(table, columns=("trade", *numbers), decimals=decimals, doubtful=amounts):
-            key = original_text(line.cells["trade"])
+            key = unescape_cell(line.cells["trade"])
             if key in rows:
-                raise table.fault(line.number, f"{key[:60] or 'the row for all trades'} appears twice")
+                raise table.line_error(line.number, f"{key[:60] or 'the row for all trades'} appears twice")
             if re.fullmatch(r"\d[.,]\d+E\+\d+", key):
-                raise table.fault(line.number, f"trade {key[:60]} was rounded by a spreadsheet", "Format it as text")
+                raise table.line_error(
+                    line.number, f"trade {key[:60]} was rounded by a spreadsheet", "Format it as text"
+                )
             rows[key], places[key] = {}, f"{where}, line {line.number}"
             for name, number in numbers.items():
-                if cell := original_text(line.cells[name]):
+                if cell := unescape_cell(line.cells[name]):
                     try:
                         rows[key][number] = _standard(number, cell)
                     except ValueError as error:
                         why = f"column {name} is {cell[:60]!r}, and must be {error}"
-                        raise table.fault(line.number, why) from None
+                        raise table.line_error(line.number, why) from None
         return cls(rows, places=places)
 
     @property

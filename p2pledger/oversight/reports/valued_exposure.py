@@ -15,7 +15,7 @@ from p2pledger.market.reading.access import Reading
 from p2pledger.oversight.reports.exposure import Exposure
 from p2pledger.oversight.reports.prices import MAX_AGE_DAYS, Price, Prices
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.groups import DIRECT_PARENT, FLAGGED, ULTIMATE_PARENT, ultimate_parent
+from p2pledger.primitives.market.groups import DIRECT_PARENT, LEI_FLAGGED, ULTIMATE_PARENT, ultimate_parent
 from p2pledger.primitives.text.amounts import amount_of
 
 GROUPINGS: Final = ("party", "direct", "ultimate")
@@ -115,7 +115,7 @@ def _members(read: Reading, names: set[str], grouping: str) -> tuple[GroupMember
     for account, row, key in (each for each in parties if each[1].name in names):
         direct = parents[DIRECT_PARENT]
         top = direct.get(key, key) if grouping == "direct" else ultimate_parent(key, direct, parents[ULTIMATE_PARENT])
-        if (flag := claimed(account, FLAGGED)) or top != key:
+        if (flag := claimed(account, LEI_FLAGGED)) or top != key:
             members.append(GroupMember(row.name, titles[top], flag))
     return tuple(sorted(members, key=lambda each: (each.group, each.party)))
 

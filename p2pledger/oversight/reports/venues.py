@@ -80,7 +80,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
         if row.origin is not Origin.VENUE or not instructions.may_read(each):
             continue
         # A part is no first outcome of its trade, and a block has those of its allocations.
-        if instructions.is_part(each) or instructions.is_allocated(each):
+        if instructions.is_partial_settlement(each) or instructions.is_allocated(each):
             continue
         timeline, venue = Timeline(past, each.key, row, each.height), named(row.by)
         told = timeline.first_failing() if timeline.last_failing else timeline.ended
@@ -95,7 +95,7 @@ def venue_times(past: Past, read: Reading, after: int = 0) -> tuple[VenueTimes, 
             due_ms = due_ms_of(row.calendar, row.settle_day, row.entry)
             since_entry[venue].append(told_ms - row.entry.time_ms)
             since_due[venue].append(max(0, told_ms - due_ms))
-    for stream, trades, height in past.index.streamed_counts(TAPE_STREAMS, after + 1, read.place.height):
+    for stream, trades, height in past.index.stream_sizes(TAPE_STREAMS, after + 1, read.place.height):
         counts[named(label_of(past.index.at(height), stream[1:33])[0])]["book_trades"] += trades
     lines = []
     for venue, count in sorted(counts.items()):

@@ -20,12 +20,12 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.elections.pos import stake_of
 from p2pledger.engine.ledger.tables import Holding, Native, Table
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.server.store_copies import at_rest
+from p2pledger.engine.server.store_copies import readable_store_directory
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement
 from p2pledger.oversight.verification.walk import Step, closing_of, walk
-from p2pledger.primitives.chain.evidence import Culprit, check_evidence, confirmed_heights, sealed_header
+from p2pledger.primitives.chain.evidence import Equivocator, check_evidence, confirmed_heights, sealed_header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.votes import Certificate, Vote
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -127,8 +127,10 @@ def compare_stores(genesis: Genesis, one: Path, other: Path) -> Divergence:
     with ExitStack() as stack:
         stores = []
         for path in paths:
-            folder = stack.enter_context(at_rest(path, "p2pledger network fork"))
-            store = Store.read(folder, network_id=genesis.network_id, node_key=None, name="p2pledger network fork")
+            folder = stack.enter_context(readable_store_directory(path, "p2pledger network fork"))
+            store = Store.open_read_only(
+                folder, network_id=genesis.network_id, node_key=None, name="p2pledger network fork"
+            )
             stores.append(stack.enter_context(store))
         walks = [_steps(genesis, store, path) for store, path in zip(stores, paths, strict=True)]
         lower_height = min(store.load().height for store in stores)
@@ -233,7 +235,7 @@ def _double_signers(genesis: Genesis, one: _Side, other: _Side) -> tuple[DoubleS
     for occasion, statements in one.statements.items():
         for first, second in product(statements, other.statements.get(occasion, ())):
             culprit = check_evidence(first, second, genesis.network_id, validators_of)
-            if isinstance(culprit, Culprit) and culprit.key not in found:
+            if isinstance(culprit, Equivocator) and culprit.key not in found:
                 key, kind = culprit.key, culprit.kind.name.lower()
                 name = next((seat.name for seat in validators_of(culprit.epoch).members if seat.key == key), "")
                 found[key] = DoubleSigner(key, name, kind, culprit.epoch, culprit.view, first, second)

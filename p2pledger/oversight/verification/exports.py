@@ -8,7 +8,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any
 
-from p2pledger.engine.ledger.finality import Trusted, trusted_hash
+from p2pledger.engine.ledger.finality import TrustedGenesis, trusted_hash
 from p2pledger.market.index.past import Past
 from p2pledger.oversight.data.checking import check_part, indexed, ledger_parts, stored
 from p2pledger.oversight.data.export import Part, parts_in
@@ -32,7 +32,7 @@ class ExportAudit:
     """Whether validators' finality certificates prove the blocks. Only the simplex engine has such certificates."""
 
 
-def audit_export(out: Path, known: Trusted) -> ExportAudit:
+def audit_export(out: Path, known: TrustedGenesis) -> ExportAudit:
     """Verify every export file in the folder ``out``. ``known`` is the trusted genesis or its hash, if any."""
     parts = {
         part.path: (each, part) for each in TABLES.values() for form in FORMATS for part in parts_in(out, each, form)
@@ -76,7 +76,7 @@ def audit_export(out: Path, known: Trusted) -> ExportAudit:
     return ExportAudit(verdicts, genesis_hash, block, height, is_signed)
 
 
-def _replay(stack: ExitStack, ledger: list[Part], known: Trusted) -> tuple[Past, int]:
+def _replay(stack: ExitStack, ledger: list[Part], known: TrustedGenesis) -> tuple[Past, int]:
     """Validate and index the exported blocks. Return the index, and the height up to which the blocks are proved."""
     scratch = Path(stack.enter_context(TemporaryDirectory(prefix="p2pledger-verify-")))
     with stored(ledger, scratch, known) as (genesis, store):

@@ -10,10 +10,10 @@ from contextlib import closing, suppress
 from pathlib import Path
 from typing import Final
 
-from p2pledger.engine.ledger.finality import FinalityProof, Turn, check_finality, turn_of
-from p2pledger.engine.server.anchor import headers_to_certificate, stored_turns
-from p2pledger.engine.server.store_copies import at_rest
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, build_validator_proof, check_finality
+from p2pledger.engine.server.anchor import headers_to_certificate, stored_validator_proofs
+from p2pledger.engine.server.store_copies import readable_store_directory
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
 from p2pledger.oversight.verification.walk import closing_of, walk
 from p2pledger.primitives.chain.blocks import Block, Header
@@ -33,21 +33,21 @@ def finality_in(genesis: Genesis, folder: Path, node_key: bytes, height: int) ->
             check_finality(proof.encode(), genesis.hash)
             return proof
     with (
-        at_rest(folder, _HOLDER) as path,
-        Store.read(path, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store,
+        readable_store_directory(folder, _HOLDER) as path,
+        Store.open_read_only(path, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store,
     ):
         return export_finality(genesis, store, height)
 
 
 def _recorded(genesis: Genesis, folder: Path, node_key: bytes, height: int) -> FinalityProof | None:
     """Build a block's finality proof from stored certificates, without re-execution; None if they do not suffice."""
-    with closing(Finals(folder, genesis.network_id, node_key)) as finals:
+    with closing(FinalBlockReader(folder, genesis.network_id, node_key)) as finals:
         headers: list[bytes] = []
-        for above in range(height, min(finals.newest(), height + _MAX_HEADERS) + 1):
+        for above in range(height, min(finals.newest_height(), height + _MAX_HEADERS) + 1):
             header = Block.decode(finals.block(above)).header
             headers.append(header.encode())
             if (certificate := finals.certificate(VoteKind.FINALISE, header.id)) is not None:
-                turns = tuple(map(Turn.decode, finals.turns()[: max(0, header.epoch - 1)]))
+                turns = tuple(map(ValidatorSetProof.decode, finals.validator_proofs()[: max(0, header.epoch - 1)]))
                 return FinalityProof(genesis.encode(), turns, tuple(headers), certificate)
     return None
 
@@ -68,8 +68,10 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
         raise Pruned(f"block {height}", store.first_height)
     if height <= store.anchor_height:
         above, signed = headers_to_certificate(store, height)
-        return FinalityProof(genesis.encode(), tuple(stored_turns(store, 2, signed.epoch)), above, signed.data)
-    turns = list(stored_turns(store, 2, store.proved_epoch()))
+        return FinalityProof(
+            genesis.encode(), tuple(stored_validator_proofs(store, 2, signed.epoch)), above, signed.data
+        )
+    turns = list(stored_validator_proofs(store, 2, store.proved_epoch()))
     headers: list[Header] = []
 
     def proof(certificate: Certificate) -> FinalityProof:
@@ -89,7 +91,7 @@ def export_finality(genesis: Genesis, store: Store, height: int) -> FinalityProo
                 return proof(last.certificate)
         if header.epoch == len(turns) + 1 and last.certificate is not None:
             # The first finalisation of an epoch shows who validates in the next one.
-            turns.append(turn_of(last.before.version, [header], last.certificate))
+            turns.append(build_validator_proof(last.before.version, [header], last.certificate))
     closed = None if last is None else closing_of(genesis, store, last)
     if closed is None:
         raise InvalidInput(f"no finality certificate above height {height} is stored here", code="no_certificate")

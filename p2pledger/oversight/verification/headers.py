@@ -3,12 +3,12 @@
 from __future__ import annotations
 
 from p2pledger.engine.consensus.engine import BlockRef
-from p2pledger.engine.consensus.rule import Clock
+from p2pledger.engine.consensus.rule import SlotClock
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
-from p2pledger.engine.ledger.rules_in_force import may_follow
-from p2pledger.engine.node.eligibility import standing_of
-from p2pledger.engine.node.engines import rule_of
+from p2pledger.engine.ledger.rules_in_force import has_valid_rules_version
+from p2pledger.engine.node.eligibility import read_eligibility
+from p2pledger.engine.node.engines import producer_rule
 from p2pledger.engine.node.epochs import Epochs
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.genesis import Genesis
@@ -32,7 +32,9 @@ def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outc
     if genesis.excludes(header):
         raise PeerFault("a restart has abandoned it", code="abandoned_block")
     restart = genesis.restart_at(block.height)
-    validators = restart.validators if restart else epochs.validators(outcome.version, epochs.after(parent.height))
+    validators = (
+        restart.validators if restart else epochs.validators(outcome.version, epochs.epoch_after(parent.height))
+    )
     rules = (
         (header.network_id == genesis.network_id, "wrong_network", "it belongs to another network"),
         (
@@ -67,7 +69,7 @@ def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outc
     for holds, code, sentence in rules:
         if not holds:
             raise BadHeader(sentence, code=code)
-    if not may_follow(header, parent.header, outcome.version, spec):
+    if not has_valid_rules_version(header, parent.header, outcome.version, spec):
         raise BadHeader(f"rules version {header.protocol_version} is not in force", code="foreign_rules")
     if not is_voted:
         _check_producer(genesis, parent, outcome, block)
@@ -76,13 +78,15 @@ def check_header(genesis: Genesis, spec: Chainspec, parent: Block, outcome: Outc
 
 def _check_producer(genesis: Genesis, parent: Block, outcome: Outcome, block: Block) -> None:
     """Check a block's seal, its slot and its producer's eligibility, under any engine other than simplex."""
-    header, rule = block.header, rule_of(genesis)
+    header, rule = block.header, producer_rule(genesis)
     if not verify(header.proposer, block.seal or bytes(64), SEAL_TAG + block.id):
         raise PeerFault("it is not sealed by its producer", code="bad_seal")
-    slot = Clock(genesis.time_ms, genesis.parameters.slot_ms).slot(header.time_ms) if rule.slotted else header.height
+    slot = (
+        SlotClock(genesis.time_ms, genesis.parameters.slot_ms).slot(header.time_ms) if rule.slotted else header.height
+    )
     if header.view != slot:
         raise PeerFault(f"its view is {header.view}, and must be {slot}", code="slot_mismatch")
-    standing = standing_of(genesis, outcome.version, parent.header.view)
+    standing = read_eligibility(genesis, outcome.version, parent.header.view)
     judged = rule.form(header) or rule.judge(header, BlockRef.of(parent.header), standing)
     if isinstance(judged, str):
         raise PeerFault(f"its producer was not eligible ({judged})", code=judged)

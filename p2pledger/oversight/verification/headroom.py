@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from p2pledger.engine.directory.config import CONFIG_FILE, SNAPSHOTS_FOLDER, load_config
 from p2pledger.engine.server.disk_usage import bytes_on_disk
-from p2pledger.engine.server.resources import memory
+from p2pledger.engine.server.resources import read_memory
 from p2pledger.engine.server.usage_log import Usage, read_usage
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -40,7 +40,7 @@ def headroom_checks(directory: Path | None) -> list[dict[str, Any]]:
     The nodes of one directory share a machine, so their use and their growth add up.
     """
     nodes = [] if directory is None else node_folders(directory)
-    free_bytes, limit_bytes = memory()
+    free_bytes, limit_bytes = read_memory()
     state_bytes = disk_bytes = snapshot_bytes = 0
     memory_per_day: list[float] = []
     disk_per_day: list[float] = []

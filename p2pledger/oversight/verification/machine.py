@@ -17,8 +17,8 @@ from typing import Any
 from p2pledger import core
 from p2pledger.engine import system
 from p2pledger.engine.network.transport.sessions import MAX_SESSIONS
-from p2pledger.engine.server.open_files import NEEDED_FILES, allowed_files
-from p2pledger.engine.server.resources import processors
+from p2pledger.engine.server.open_files import NEEDED_FILES, open_file_limits
+from p2pledger.engine.server.resources import processor_count
 from p2pledger.primitives.errors import InvalidInput
 
 
@@ -43,7 +43,7 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
     add("compiler", True, compiler or "none", "" if compiler or core.compiled else "needed to build the compiled core")
     tls = ssl.HAS_TLSv1_3
     add("tls 1.3", tls, ssl.OPENSSL_VERSION, "" if tls else "this Python's OpenSSL is too old")
-    _, most_files = allowed_files()
+    _, most_files = open_file_limits()
     add(
         "open files",
         most_files >= NEEDED_FILES,
@@ -53,7 +53,7 @@ def check_machine(directory: Path) -> list[dict[str, Any]]:
         else f"a node with {MAX_SESSIONS:,} sessions would run out of them; raise the hard limit (ulimit -Hn, or "
         "LimitNOFILE of its service)",
     )
-    add("processors", True, str(processors()))
+    add("processors", True, str(processor_count()))
     if not directory.is_dir():
         raise InvalidInput(f"{directory} is not a directory", code="no_directory")
     try:

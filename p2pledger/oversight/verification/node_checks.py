@@ -12,8 +12,8 @@ import trio
 from p2pledger.client.access.directory import is_institution
 from p2pledger.cluster.node_health import NO_ANSWER, healths_of, state_of
 from p2pledger.engine.directory.config import INDEX_FOLDER, LOG_FILE, SNAPSHOTS_FOLDER, load_config
-from p2pledger.engine.rpc.health import HEALTHY, SIGNER_AWAY, Health
-from p2pledger.engine.server.journal import last_sentence, logged_events
+from p2pledger.engine.rpc.health import HEALTHY_STATES, SIGNER_UNAVAILABLE, Health
+from p2pledger.engine.server.journal import last_message, logged_events
 from p2pledger.engine.server.safety_stop import STOP_HINT, stop_in_force
 from p2pledger.engine.server.scrubbing import REPAIR_HINT, SCRUB_FILE, Progress
 from p2pledger.engine.storage.errors import DirectoryInUse, SnapshotFailed
@@ -21,7 +21,7 @@ from p2pledger.engine.storage.holds import Hold, holds_in
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.oversight.verification.headroom import node_folders
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 _FAILING: Final = (NO_ANSWER, "connecting", "stalled")
 _MAX_SHOWN: Final = 4
@@ -139,16 +139,18 @@ def _release_check(healths: dict[str, Health]) -> list[dict[str, Any]]:
 
 
 def _state_check(directory: Path, folders: list[Path], states: dict[str, tuple[str, str]]) -> list[dict[str, Any]]:
-    if not states and is_institution(directory) and (last := last_sentence(folders[0] / LOG_FILE)):
+    if not states and is_institution(directory) and (last := last_message(folders[0] / LOG_FILE)):
         found = f"{folders[0].name} does not listen; its log ends with {last}"
         return [_check("health", True, found, "unless it is still starting: p2pledger node run", warning=True)]
-    unwell = {name: told for name, told in states.items() if told[0] not in HEALTHY or SIGNER_AWAY in told[1]}
+    unwell = {
+        name: told for name, told in states.items() if told[0] not in HEALTHY_STATES or SIGNER_UNAVAILABLE in told[1]
+    }
     if not unwell:
         return [_check("health", True, f"healthy: {_joined(list(states), ', ')}")] if states else []
     found = _joined([f"{name} {state}: {sentence}" for name, (state, sentence) in unwell.items()])
     is_ok = all(state not in _FAILING for state, _ in unwell.values())
     advice = _STATES_ADVICE + _QUORUM_ADVICE * any(state == "connecting" for state, _ in unwell.values())
-    advice += _SIGNER_ADVICE * any(SIGNER_AWAY in sentence for _, sentence in unwell.values())
+    advice += _SIGNER_ADVICE * any(SIGNER_UNAVAILABLE in sentence for _, sentence in unwell.values())
     return [_check("health", is_ok, found, advice, warning=is_ok)]
 
 
@@ -158,4 +160,4 @@ def _joined(parts: list[str], separator: str = " | ") -> str:
 
 
 def _check(name: str, ok: bool, found: str, advice: str = "", *, warning: bool = False) -> dict[str, Any]:
-    return {"name": name, "ok": ok, "warning": warning, "found": visible(found), "advice": advice}
+    return {"name": name, "ok": ok, "warning": warning, "found": escape_invisible(found), "advice": advice}

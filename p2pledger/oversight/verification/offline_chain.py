@@ -2,8 +2,8 @@
 
     stage        function                                                    a node calls it in
     build        check_transactions, Mempool.take_batch, cut, make_batch     ``node/intake.py``
-    header       is_admitted; check_header, as ``walk.py`` does              ``node/proposals.py`` and its engine
-    scan         scan_batches, batches_fault                                 ``node/intake.py``, ``node/proposals.py``
+    header       is_proposer_admitted; check_header, as ``walk.py`` does     ``node/proposals.py`` and its engine
+    scan         scan_batches, find_batches_fault                            ``node/intake.py``, ``node/proposals.py``
     signatures   verify_batches                                              ``node/intake.py``
     execution    execute_block                                               ``node/node.py``
 
@@ -25,13 +25,13 @@ from p2pledger.engine.ledger.capacity import block_limits
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.receipts import Receipt
-from p2pledger.engine.ledger.rules_in_force import rules_after
-from p2pledger.engine.node.batch_makers import Makers
-from p2pledger.engine.node.batch_packing import cut
+from p2pledger.engine.ledger.rules_in_force import rules_version_after
+from p2pledger.engine.node.batch_makers import BatchMakers
+from p2pledger.engine.node.batch_packing import split_into_batches
 from p2pledger.engine.node.batches import BadBatch, HeldBatch, make_batch, scan_batches, verify_batches
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.node.mempool import Checked, Mempool, check_transactions
-from p2pledger.engine.node.proposals import batches_fault, is_admitted
+from p2pledger.engine.node.mempool import CheckedTransactions, Mempool, check_transactions
+from p2pledger.engine.node.proposals import find_batches_fault, is_proposer_admitted
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.oversight.verification.headers import check_header
 from p2pledger.oversight.verification.walk import genesis_step
@@ -39,11 +39,11 @@ from p2pledger.primitives.chain.activation import RULES_VERSIONS
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
-from p2pledger.primitives.chain.work import costs_in
+from p2pledger.primitives.chain.work import cost_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, PeerFault, require_type
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.reasons import Reason
 
 _BATCH_FAULTS = {
@@ -154,7 +154,7 @@ class Chain:
         self._proposer = proposer
         self._spec = Chainspec.of(genesis)
         self._epochs = Epochs(genesis)
-        self._makers = Makers(genesis, self._epochs)
+        self._makers = BatchMakers(genesis, self._epochs)
         self._block, self._outcome = first.block, first.after
         self._ordered: set[bytes] = set()
 
@@ -183,7 +183,7 @@ class Chain:
 
     def account(self, name: str) -> bytes:
         """Return the account of a member of the genesis. Raises InvalidInput ``unknown_account``."""
-        if queries.account_of(self.state, account := account_named(name)) is None:
+        if queries.account_of(self.state, account := genesis_account_id(name)) is None:
             raise InvalidInput(f"there is no account {name!r}", code="unknown_account")
         return account
 
@@ -223,8 +223,8 @@ class Chain:
         """
         transactions = tuple(transactions)  # A generator may sign them, which is not part of the building.
         began_s, parent, proposer = perf_counter(), self._block.header, self._proposer
-        validators = self._epochs.validators(self.state, self._epochs.after(parent.height))
-        seat = None if proposer is None else validators.signer_of(proposer.public_key)
+        validators = self._epochs.validators(self.state, self._epochs.epoch_after(parent.height))
+        seat = None if proposer is None else validators.signer_index(proposer.public_key)
         if proposer is None or seat is None or self.genesis.engine != "simplex":
             why = "building needs the simplex engine, and a current validator's node key as the chain's proposer"
             raise InvalidInput("this chain cannot build blocks", why=why, code="no_proposer")
@@ -275,9 +275,9 @@ class Chain:
 
     @property
     def _next_rules(self) -> int:
-        return rules_after(self._block.header, self.state, self._spec)
+        return rules_version_after(self._block.header, self.state, self._spec)
 
-    def _screened(self, transactions: Iterable[bytes]) -> Checked:
+    def _screened(self, transactions: Iterable[bytes]) -> CheckedTransactions:
         genesis, max_work = self.genesis, block_limits(self.state).batch_work
         signed = tuple(transactions)
         first: object = signed[0] if signed else b""
@@ -286,19 +286,22 @@ class Chain:
             raise InvalidInput("transactions must be a list of bytes", hint=hint, code="usage")
         return check_transactions(signed, genesis.network_id, genesis.parameters, self._next_rules, max_work)
 
-    def _batches_of(self, checked: Checked, maker: Keypair, epoch: int) -> list[core.Columns]:
+    def _batches_of(self, checked: CheckedTransactions, maker: Keypair, epoch: int) -> list[core.Columns]:
         """Cut the transactions into batches as a node cuts its mempool."""
         if checked.reasons:
             raise BadTransactions(checked.reasons)
         network_id, parameters, limits = self.genesis.network_id, self.genesis.parameters, block_limits(self.state)
         mempool = Mempool(parameters)
-        mempool.add_all(0, checked.transactions, checked.signatures(), 0)
+        mempool.add_all(0, checked.transactions, checked.signature_counts(), 0)
         pieces: list[list[bytes]] = []
         while len(mempool):
             piece, _ = mempool.take_batch(0)
             if limits.work:
                 columns, _ = core.scan_transactions(piece, network_id, limits_of(parameters))
-                pieces += [part for part, _ in cut(piece, (), columns.work(costs_in(self._next_rules)), limits)]
+                pieces += [
+                    part
+                    for part, _ in split_into_batches(piece, (), columns.work(cost_tables(self._next_rules)), limits)
+                ]
             else:
                 pieces.append(piece)
         numbered = enumerate(pieces, start=len(self._ordered) + 1)
@@ -314,7 +317,7 @@ class Chain:
             raise self._bad_block(fault.code, str(fault)) from None
         if (rules := block.header.protocol_version) not in RULES_VERSIONS:
             raise self._bad_block("unknown_rules", f"this release does not support rules version {rules}")
-        if not is_admitted(genesis, block.header.proposer):
+        if not is_proposer_admitted(genesis, block.header.proposer):
             raise self._bad_block("not_admitted", "its miner is not a validator of this network")
         if not self._ordered.isdisjoint(block.digests):
             raise self._bad_block("batch_already_ordered", "one of its batches is already in an earlier block")
@@ -322,7 +325,7 @@ class Chain:
             why = f"it names {len(block.digests)} batches, and comes with {len(full.batches)}"
             raise self._bad_block("wrong_batches", why)
         header_s = perf_counter()
-        may_make = self._makers.judge(self.state, validators)
+        may_make = self._makers.make_authoriser(self.state, validators)
         batches = self._valid(scan_batches(full.batches, genesis.network_id, genesis.parameters, may_make))
         if tuple(batch.digest for batch in batches) != block.digests:
             raise self._bad_block(
@@ -340,7 +343,7 @@ class Chain:
         return [result for result in results if not isinstance(result, BadBatch)]
 
     def _require_fit(self, block: Block, batches: Sequence[core.Columns]) -> None:
-        if code := batches_fault(block, self.state, [HeldBatch(each.data, each, 0, 0) for each in batches]):
+        if code := find_batches_fault(block, self.state, [HeldBatch(each.data, each, 0, 0) for each in batches]):
             raise self._bad_block(code, _BATCH_FAULTS[code])
 
     def _bad_block(self, code: str, why: str) -> BadBlock:

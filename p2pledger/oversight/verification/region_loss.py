@@ -12,14 +12,14 @@ import trio
 from p2pledger.client.access.consortium import load_genesis
 from p2pledger.client.access.directory import is_institution
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.cluster.validator_sets import validator_sets
 from p2pledger.engine.directory.config import GENESIS_FILE, NETWORK_FILE, manifest_text
 from p2pledger.engine.network.topology import Topology
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.validators import Validators, quorum_of
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 __all__ = ["region_check"]
 
@@ -76,7 +76,7 @@ async def _in_force(directory: Path, genesis: Genesis) -> tuple[Validators, str]
         return genesis.validator_set, f"the validators of the genesis; under {genesis.engine} others may write blocks"
     try:
         with trio.fail_after(_ANSWER_S):
-            height, _, sets, _ = await validator_sets(Remote(directory), "")
+            height, _, sets, _ = await validator_sets(RemoteNetwork(directory), "")
     except (P2PLedgerError, trio.TooSlowError):
         return genesis.validator_set, "the validators of the genesis, because no node answers"
     return sets[0][1], f"the validators at height {height:,}"
@@ -104,8 +104,8 @@ def _judged(seats: list[_Seat], needed: int, source: str, *, is_announced: bool 
     return {
         "name": "regions",
         "ok": True,  # The machine is fit all the same, which is what the exit code tells.
-        "found": visible(f"{found} (by {source})"),
-        "advice": visible("; ".join(advice)),
+        "found": escape_invisible(f"{found} (by {source})"),
+        "advice": escape_invisible("; ".join(advice)),
         "warning": bool(advice),
         "critical": critical,
         "unplaced": unplaced,

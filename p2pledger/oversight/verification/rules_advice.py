@@ -8,8 +8,8 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.consortium import load_genesis
-from p2pledger.client.access.remote import Remote
-from p2pledger.client.api.retired import retirement_of
+from p2pledger.client.access.remote import RemoteNetwork
+from p2pledger.client.api.retired import fetch_retention_status
 from p2pledger.cluster.rules import rules_standing
 from p2pledger.engine.directory.config import GENESIS_FILE
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
@@ -100,15 +100,15 @@ def retention_check(directory: Path | None) -> dict[str, Any] | None:
 
 async def _retention_days(directory: Path) -> int:
     with trio.fail_after(_ANSWER_S):
-        async with Remote(directory).connect() as client:
-            return (await retirement_of(client)).days
+        async with RemoteNetwork(directory).connect() as client:
+            return (await fetch_retention_status(client)).days
 
 
 async def _in_force(directory: Path, first: int) -> tuple[int, str, bool]:
     """Return the version in force, a description of it, and whether the newest version is activated."""
     try:
         with trio.fail_after(_ANSWER_S):
-            standing = await rules_standing(Remote(directory))
+            standing = await rules_standing(RemoteNetwork(directory))
     except (P2PLedgerError, trio.TooSlowError):
         return first, f"version {first} in the genesis; no node answers, so a later one may be in force", False
     version = max(first, standing.in_force)

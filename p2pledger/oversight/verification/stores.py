@@ -12,10 +12,10 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
-from p2pledger.client.access.consortium import load_genesis, node_directory, suggestion
+from p2pledger.client.access.consortium import load_genesis, node_directory, suggest_name
 from p2pledger.client.access.institution import stored_nodes
 from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
-from p2pledger.engine.server.store_copies import at_rest
+from p2pledger.engine.server.store_copies import readable_store_directory
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store, verify_directory
 from p2pledger.oversight.verification.walk import closing_of, genesis_step, walk
@@ -64,7 +64,7 @@ def audit_directory(directory: Path, node: str = "") -> tuple[list[Audit], set[s
     genesis = load_genesis(directory)
     seats = stored_nodes(directory)
     if node and node not in seats:
-        raise InvalidInput(f"there is no node {node!r}", hint=suggestion(node, list(seats)), code="unknown_node")
+        raise InvalidInput(f"there is no node {node!r}", hint=suggest_name(node, list(seats)), code="unknown_node")
     audits: list[Audit] = []
     sound: list[Audit] = []
     unreadable: set[str] = set()
@@ -114,11 +114,11 @@ def audit_store(
 
     Raises WrongStore if the store belongs to another node.
     """
-    with at_rest(directory, _HOLDER) as folder:
+    with readable_store_directory(directory, _HOLDER) as folder:
         if rows := [str(finding) for finding in verify_directory(folder, name=_HOLDER)]:
             # Executing a damaged store would only report the first damage again.
             return Audit(name, 0, 0, "", tuple(rows))
-        with Store.read(folder, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store:
+        with Store.open_read_only(folder, network_id=genesis.network_id, node_key=node_key, name=_HOLDER) as store:
             return _walk(genesis, store, name, progress)
 
 

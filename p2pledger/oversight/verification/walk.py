@@ -16,11 +16,11 @@ from p2pledger.engine.directory.config import SNAPSHOTS_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.node.batch_makers import Makers
+from p2pledger.engine.node.batch_makers import BatchMakers
 from p2pledger.engine.node.batches import BadBatch, HeldBatch, check_batch
 from p2pledger.engine.node.epochs import Epochs
-from p2pledger.engine.node.proposals import batches_fault
-from p2pledger.engine.server.anchor import check_blocks, final_block, proved_state
+from p2pledger.engine.node.proposals import find_batches_fault
+from p2pledger.engine.server.anchor import check_blocks, final_block, load_verified_state
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.execution.genesis_state import genesis_state
@@ -63,7 +63,7 @@ def _anchor_step(genesis: Genesis, store: Store) -> Step:
         raise PeerFault(f"no stored block certifies snapshot {height} yet", hint=hint, code="no_certificate")
     snapshots = Snapshots(store.directory / SNAPSHOTS_FOLDER, network_id=genesis.network_id)
     validators = ValidatorChain(genesis) if genesis.engine == _SIGNED_BY_VOTES else None
-    version = proved_state(store, snapshots, height, validators)
+    version = load_verified_state(store, snapshots, height, validators)
     check_blocks(genesis, store, store.first_height, height)
     above = final_block(store, height + 1).header
     outcome = Outcome(version, b"", b"", above.parent_state_root, above.parent_receipts_root)
@@ -76,7 +76,7 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
     Raises PeerFault for an invalid one.
     """
     step = _anchor_step(genesis, store) if store.anchor_height else genesis_step(genesis)
-    makers, spec = Makers(genesis, Epochs(genesis)), Chainspec.of(genesis)
+    makers, spec = BatchMakers(genesis, Epochs(genesis)), Chainspec.of(genesis)
     for stored in store.blocks(step.block.height + 1, store.load().height):
         where = f"block {stored.id.hex()} at height {stored.height}"
         parent, outcome = step.block, step.after
@@ -91,14 +91,14 @@ def walk(genesis: Genesis, store: Store) -> Iterator[Step]:
                 if data is None:
                     raise PeerFault(f"its batch {digest.hex()} is missing", code="missing_batch")
                 checked = check_batch(
-                    data, genesis.network_id, genesis.parameters, makers.judge(outcome.version, validators)
+                    data, genesis.network_id, genesis.parameters, makers.make_authoriser(outcome.version, validators)
                 )
                 if isinstance(checked, BadBatch):
                     raise PeerFault(f"its batch {digest.hex()} is not valid: {checked.sentence}", code="bad_batch")
                 if checked.digest != digest:
                     raise PeerFault(f"a different batch is stored under {digest.hex()}", code="bad_batch")
                 columns.append(checked)
-            why = batches_fault(block, outcome.version, [HeldBatch(each.data, each, 0, 0) for each in columns])
+            why = find_batches_fault(block, outcome.version, [HeldBatch(each.data, each, 0, 0) for each in columns])
             if why == "rules_not_in_force":
                 raise PeerFault("one of its batches uses a rules version that is not in force", code="bad_batch")
             if why:

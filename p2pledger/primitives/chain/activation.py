@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.versions import FIRST_RULES, NEWEST_RULES, RULES_VERSIONS
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -21,14 +22,14 @@ from p2pledger.primitives.hashing import RULES_TAG
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.schema.field_types import Approval
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within
-from p2pledger.primitives.schema.properties import VALIDATION, Command
+from p2pledger.primitives.schema.properties import VALIDATION_ARTICLE, Command
 
-__all__ = ["FIRST_RULES", "NEWEST_RULES", "RULES_VERSIONS", "ActivateRules", "may_exist", "rules_message"]
+__all__ = ["FIRST_RULES", "NEWEST_RULES", "RULES_VERSIONS", "ActivateRules", "rules_message"]
 
-_MOST_APPROVALS: Final = 1_024
+_MAX_APPROVALS: Final = 1_024
 
 
-def may_exist(version: int) -> bool:
+def is_possible_version(version: int) -> bool:
     """Return whether a block may have this rules version: a known one, or one of a newer release.
 
     Headers have the same schema in all versions. So a node that cannot execute a block still sees that a quorum has
@@ -50,7 +51,7 @@ class ActivateRules(Operation):
 
     code: ClassVar[int] = 15
     rules_version: ClassVar[int] = 3
-    article = VALIDATION
+    article = VALIDATION_ARTICLE
     command = Command("tx raw activate-rules", "See 'network rules submit'.")
     runs_in_stop = True
     is_urgent = True
@@ -59,12 +60,15 @@ class ActivateRules(Operation):
     """The rules version to activate."""
     epoch: int
     """The first epoch under that version: the epoch after the next, or a later one."""
-    approvals: Annotated[tuple[Approval, ...], within(1, _MOST_APPROVALS), ASCENDING]
+    approvals: Annotated[tuple[Approval, ...], within(1, _MAX_APPROVALS), ASCENDING]
     """The keys and signatures of the current validators that approve."""
 
     @classmethod
-    def approved(cls, network_id: bytes, version: int, epoch: int, keypairs: Iterable[Keypair]) -> ActivateRules:
+    def with_approvals(cls, network_id: bytes, version: int, epoch: int, keypairs: Iterable[Keypair]) -> ActivateRules:
         """Build the operation with the approvals of these validator keys."""
         message = rules_message(network_id, version, epoch)
         signed = {keypair.public_key: keypair.sign(message) for keypair in keypairs}
         return cls(version, epoch, tuple(sorted(signed.items())))
+
+
+add_released_names(__name__)

@@ -6,7 +6,7 @@ from dataclasses import field
 from typing import Final
 
 from p2pledger import core
-from p2pledger.primitives.chain.activation import FIRST_RULES, may_exist
+from p2pledger.primitives.chain.activation import FIRST_RULES, is_possible_version
 from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -24,20 +24,20 @@ SEAL_BYTES: Final = 64
 _MAX_DIGESTS: Final = 1_900
 
 # The core checks a value against its shape in one call. Only a value that fails is read field by field, for the error.
-_NUMBER: Final = ("number", 0, U64_MAX)
-_HASH: Final = ("bytes", 32, 32)
-_HEADER: Final = (
+_NUMBER_SHAPE: Final = ("number", 0, U64_MAX)
+_HASH_SHAPE: Final = ("bytes", 32, 32)
+_HEADER_SHAPE: Final = (
     "record",
     ("number", 1, 1),
     ("bytes", 8, 8),
-    *[_NUMBER] * 3,
-    _HASH,
-    _NUMBER,
-    *[_HASH] * 5,
-    _NUMBER,
+    *[_NUMBER_SHAPE] * 3,
+    _HASH_SHAPE,
+    _NUMBER_SHAPE,
+    *[_HASH_SHAPE] * 5,
+    _NUMBER_SHAPE,
     ("bytes", 0, MAX_PROOF_BYTES),
 )
-_BLOCK: Final = ("record", _HEADER, ("list", 0, _MAX_DIGESTS, False, _HASH), ("bytes", 0, SEAL_BYTES))
+_BLOCK_SHAPE: Final = ("record", _HEADER_SHAPE, ("list", 0, _MAX_DIGESTS, False, _HASH_SHAPE), ("bytes", 0, SEAL_BYTES))
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +141,7 @@ class Block:
     def decode(cls, data: bytes) -> Block:
         """Decode a block. Raises PeerFault if it is malformed, or ``batches_root`` does not match its digests."""
         values = decode(data, limit_bytes=MAX_BLOCK_BYTES, what="block")
-        if core.has_shape(values, _BLOCK):
+        if core.has_shape(values, _BLOCK_SHAPE):
             header, digests, seal = Header(*values[0][1:]), values[1], values[2]
             _check_version(header)
             _check_digests(header, digests)
@@ -157,7 +157,7 @@ class Block:
 
 
 def _check_version(header: Header) -> None:
-    if not may_exist(header.protocol_version):
+    if not is_possible_version(header.protocol_version):
         raise PeerFault(f"protocol version {header.protocol_version} is unknown", code="unknown_version")
 
 

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema.field_types import PublicKey
 from p2pledger.primitives.schema.forms import Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
-__all__ = ["MOST_LATENCY_MS", "AttestLatency", "AttestationLine", "Capacity", "CapacityDecision", "ParameterLine"]
+__all__ = ["AttestLatency", "AttestationLine", "Capacity", "CapacityDecision", "ParameterLine"]
 
-MOST_LATENCY_MS: Final = 86_400_000
+MAX_LATENCY_MS: Final = 86_400_000
 
 
 @dataclass(frozen=True, slots=True)
@@ -32,7 +33,7 @@ class AttestLatency(Operation):
     """The validator's node key."""
     period: int
     """The height at which the current period began; 0 if capacity is not elastic."""
-    latency_ms: Annotated[int, within(1, MOST_LATENCY_MS)]
+    latency_ms: Annotated[int, within(1, MAX_LATENCY_MS)]
     """The median block latency, in milliseconds."""
 
 
@@ -88,3 +89,6 @@ class Capacity:
     attestations: tuple[AttestationLine, ...]
     decisions: tuple[CapacityDecision, ...]
     parameters: tuple[ParameterLine, ...]
+
+
+add_released_names(__name__)

@@ -24,6 +24,7 @@ from enum import IntEnum
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Vote, VoteKind
@@ -32,15 +33,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import SEAL_TAG
 
-__all__ = [
-    "MAX_STATEMENT_BYTES",
-    "Culprit",
-    "Evidence",
-    "EvidenceKind",
-    "check_evidence",
-    "confirmed_heights",
-    "sealed_header",
-]
+__all__ = ["MAX_STATEMENT_BYTES", "Evidence", "EvidenceKind", "check_evidence", "confirmed_heights", "sealed_header"]
 
 MAX_STATEMENT_BYTES: Final = 1_024
 """The maximum size of a signed vote or a sealed header."""
@@ -55,7 +48,7 @@ class EvidenceKind(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Culprit:
+class Equivocator:
     """The key that evidence proves to have signed twice.
 
     ``epoch`` and ``view`` come from the first of the two statements; for sealed headers, ``view`` is the slot.
@@ -95,13 +88,13 @@ class Evidence:
         first = fields.binary("first", most=MAX_STATEMENT_BYTES)
         return cls(EvidenceKind(kind), first, fields.binary("second", most=MAX_STATEMENT_BYTES))
 
-    def check(self, network_id: bytes, validators_of: Callable[[int], Validators | None]) -> Culprit | str:
+    def check(self, network_id: bytes, validators_of: Callable[[int], Validators | None]) -> Equivocator | str:
         """Return the signer that this evidence convicts, or an error code, as ``check_evidence`` does.
 
         The code is ``other_kind`` if the statements are not of the claimed kind.
         """
         found = check_evidence(self.first, self.second, network_id, validators_of)
-        return "other_kind" if isinstance(found, Culprit) and found.kind is not self.kind else found
+        return "other_kind" if isinstance(found, Equivocator) and found.kind is not self.kind else found
 
 
 def sealed_header(block: Block) -> bytes:
@@ -126,7 +119,7 @@ def confirmed_heights(header: Header) -> range:
 
 def check_evidence(
     first: bytes, second: bytes, network_id: bytes, validators_of: Callable[[int], Validators | None]
-) -> Culprit | str:
+) -> Equivocator | str:
     """Return the signer that two statements convict, or a stable code that says why they convict nobody.
 
     ``validators_of`` returns an epoch's validators, or None if they are unknown; only votes need it. For sealed
@@ -135,7 +128,7 @@ def check_evidence(
     ``no_contradiction``, ``bad_signature``.
     """
     try:
-        one, other = _statement(first), _statement(second)
+        one, other = _decode_statement(first), _decode_statement(second)
     except PeerFault:
         return "malformed"
     if isinstance(one, Vote) and isinstance(other, Vote):
@@ -145,7 +138,7 @@ def check_evidence(
     return "mixed_kinds"
 
 
-def _statement(data: bytes) -> Vote | tuple[Header, bytes]:
+def _decode_statement(data: bytes) -> Vote | tuple[Header, bytes]:
     values = decode(data, limit_bytes=MAX_STATEMENT_BYTES, what="statement")
     if type(values) is tuple and len(values) == 2:
         fields = Fields(values, what="sealed header", count=2)
@@ -155,7 +148,7 @@ def _statement(data: bytes) -> Vote | tuple[Header, bytes]:
 
 def _contradicting_votes(
     one: Vote, other: Vote, network_id: bytes, validators_of: Callable[[int], Validators | None]
-) -> Culprit | str:
+) -> Equivocator | str:
     if (one.epoch, one.view, one.kind, one.block, one.signer) == (
         other.epoch, other.view, other.kind, other.block, other.signer
     ):  # fmt: skip
@@ -173,10 +166,12 @@ def _contradicting_votes(
     messages = [one.message(network_id), other.message(network_id)]
     if core.verify_batch(key * 2, one.signature + other.signature, messages) != b"\x01\x01":
         return "bad_signature"
-    return Culprit(key, one.epoch, EvidenceKind.VOTES, one.view)
+    return Equivocator(key, one.epoch, EvidenceKind.VOTES, one.view)
 
 
-def _contradicting_seals(one: tuple[Header, bytes], other: tuple[Header, bytes], network_id: bytes) -> Culprit | str:
+def _contradicting_seals(
+    one: tuple[Header, bytes], other: tuple[Header, bytes], network_id: bytes
+) -> Equivocator | str:
     (header, seal), (rival, rival_seal) = one, other
     if header.id == rival.id:
         return "same_statement"
@@ -191,4 +186,7 @@ def _contradicting_seals(one: tuple[Header, bytes], other: tuple[Header, bytes],
     messages = [SEAL_TAG + header.id, SEAL_TAG + rival.id]
     if core.verify_batch(header.proposer * 2, seal + rival_seal, messages) != b"\x01\x01":
         return "bad_signature"
-    return Culprit(header.proposer, header.epoch, EvidenceKind.SEALS, header.view)
+    return Equivocator(header.proposer, header.epoch, EvidenceKind.SEALS, header.view)
+
+
+add_released_names(__name__)

@@ -39,7 +39,7 @@ from p2pledger.primitives.codec import U64_MAX, Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, PeerFault
 from p2pledger.primitives.hashing import GENESIS_TAG, tagged_hash
-from p2pledger.primitives.names import account_named, account_of_key, register_code
+from p2pledger.primitives.names import account_of_key, genesis_account_id, register_code
 from p2pledger.primitives.policies import Policy
 
 __all__ = ["ENGINES", "PROFILES", "ROLES", "Genesis", "Member", "Money", "Register", "Stake", "default_engine"]
@@ -64,10 +64,10 @@ ROLES: Final = (
     "operator",
 )
 _MAX_NAME_BYTES: Final = 200
-_MAX_FIRST_NAME_BYTES: Final = 64
+_MAX_LEGACY_NAME_BYTES: Final = 64
 """The maximum bytes of a name in a genesis. ``Gate.LONG_GENESIS_NAMES`` raises it for members and registers."""
 _MAX_GENESIS_BYTES: Final = 16 * 1024 * 1024
-_RESTARTED: Final = 3
+_FORMAT_WITH_RESTARTS: Final = 3
 """The format version of an encoded genesis that has restarts."""
 
 
@@ -88,7 +88,7 @@ class Member:
 
     @property
     def account(self) -> bytes:
-        return account_named(self.name)
+        return genesis_account_id(self.name)
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,9 +158,9 @@ class Genesis:
             if getattr(self.parameters, name) and not gate.applies(self.rules):
                 raise BadConfiguration(f"{name} needs rules version {gate.since}, not {self.rules}")
         _ = self.validator_set
-        most = _MAX_NAME_BYTES if Gate.LONG_GENESIS_NAMES.applies(self.rules) else _MAX_FIRST_NAME_BYTES
+        most = _MAX_NAME_BYTES if Gate.LONG_GENESIS_NAMES.applies(self.rules) else _MAX_LEGACY_NAME_BYTES
         texts = [(member.name, most) for member in self.members]
-        texts += [(text, _MAX_FIRST_NAME_BYTES) for text in (self.name, *(seat.name for seat in self.validators))]
+        texts += [(text, _MAX_LEGACY_NAME_BYTES) for text in (self.name, *(seat.name for seat in self.validators))]
         for text, limit in [*texts, *((register.title, most) for register in self.registers)]:
             if len(text.encode()) > limit:
                 raise BadConfiguration(f"the name {text[:16]!r}... has more than {limit} bytes")
@@ -260,7 +260,9 @@ class Genesis:
         Only a node knows the current members, so a client can check no more than this. The low threshold lets the check
         pass after most key changes.
         """
-        return 3 * len(restart.approving({member.name: member.policy for member in self.members})) > len(self.members)
+        return 3 * len(restart.approving_members({member.name: member.policy for member in self.members})) > len(
+            self.members
+        )
 
     def restart_above(self, height: int) -> Restart | None:
         """Return the first restart that a chain of this height has not reached."""
@@ -280,7 +282,9 @@ class Genesis:
 
     def encode(self) -> bytes:
         if self.restarts:
-            return encode((_RESTARTED, self.founding.encode(), [restart.values() for restart in self.restarts]))
+            return encode(
+                (_FORMAT_WITH_RESTARTS, self.founding.encode(), [restart.values() for restart in self.restarts])
+            )
         later = Gate.VERSION_IN_GENESIS.applies(self.rules)
         return encode(
             [
@@ -303,9 +307,9 @@ class Genesis:
     def decode(cls, data: bytes) -> Genesis:
         """Decode a genesis. Raises PeerFault if it is malformed, and BadConfiguration if it is inconsistent."""
         values = decode(data, limit_bytes=_MAX_GENESIS_BYTES, what="genesis")
-        if type(values) is not tuple or values[:1] != (_RESTARTED,) or len(values) != 3:
+        if type(values) is not tuple or values[:1] != (_FORMAT_WITH_RESTARTS,) or len(values) != 3:
             return cls._decode_founding(data, values)
-        entry = Fields(values, what="genesis", count=3, version=_RESTARTED)
+        entry = Fields(values, what="genesis", count=3, version=_FORMAT_WITH_RESTARTS)
         founding = entry.binary("founding", most=_MAX_GENESIS_BYTES)
         genesis = cls._decode_founding(founding, decode(founding, limit_bytes=_MAX_GENESIS_BYTES, what="genesis"))
         for row in entry.array("restarts", most=MAX_RESTARTS):

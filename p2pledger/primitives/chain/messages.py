@@ -12,17 +12,18 @@ from enum import IntEnum
 from typing import Annotated, Any, ClassVar, Final, Self, TypeAlias
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.frozen_records import once
+from p2pledger.primitives.frozen_records import cache_per_class
 from p2pledger.primitives.hashing import BATCH_HEAD_TAG, PAYLOAD_HEAD_TAG, PAYLOAD_TAG, ZERO_HASH, tagged_hash
-from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import Digest
 from p2pledger.primitives.schema.fields import Shape
 from p2pledger.primitives.schema.forms import (
-    Formed,
-    function_of,
+    SchemaRecord,
+    generate_function,
     plain_shapes,
     read_fields,
     reader_of,
@@ -62,7 +63,6 @@ __all__ = [
     "ProgressStatus",
     "ProposalMessage",
     "Query",
-    "Rules",
     "Settled",
     "Status",
     "Submit",
@@ -78,7 +78,6 @@ __all__ = [
     "WantPieces",
     "batch_head_id",
     "decode_message",
-    "head_id",
     "payload_id",
 ]
 
@@ -96,7 +95,7 @@ MAX_ADDRESSES: Final = 256
 """The maximum number of addresses in one answer."""
 MAX_WITNESSES: Final = 1_024
 """The maximum number of other nodes in one ``Confirmation``."""
-Rules: TypeAlias = tuple[tuple[int, Annotated[str, within(1, MOST_RULE_BYTES)]], ...]
+RuleNamesByIndex: TypeAlias = tuple[tuple[int, Annotated[str, within(1, MAX_RULE_BYTES)]], ...]
 """Pairs of a transaction's index and the name of the rule that refused it, if any, sorted by index."""
 _MAX_DIGESTS: Final = 64
 _MAX_BLOCKS: Final = 1_024
@@ -106,22 +105,22 @@ _Topic: TypeAlias = Annotated[int, within(0, 255)]
 
 
 @dataclass(frozen=True, slots=True)
-class Message(Formed):
+class Message(SchemaRecord):
     """Base of all messages. ``type`` is the first field of the encoded array, ``count`` the number of fields."""
 
     type: ClassVar[int]
     count: ClassVar[int]
 
     @classmethod
-    def _made_names(cls) -> tuple[str, ...]:
+    def _generated_names(cls) -> tuple[str, ...]:
         return ("count", "values", "encode", "read") if hasattr(cls, "type") else ()
 
     @classmethod
-    def methods(cls) -> Mapping[str, Any]:
+    def generate_methods(cls) -> Mapping[str, Any]:
         if not hasattr(cls, "type"):
             return {}
-        pack = function_of(cls, "lambda self: _encode((_type, {written}))", _encode=encode, _type=cls.type)
-        write = function_of(cls, "lambda self: ({written})")
+        pack = generate_function(cls, "lambda self: _encode((_type, {written}))", _encode=encode, _type=cls.type)
+        write = generate_function(cls, "lambda self: ({written})")
         return {"count": 1 + len(cls.form), "values": write, "encode": pack, "read": staticmethod(reader_of(cls))}
 
     def values(self) -> tuple[Value, ...]:
@@ -346,7 +345,7 @@ class BatchHead(Message):
     def piece_bytes(self) -> int:
         return -(-self.size_bytes // self.pieces_count)
 
-    def relay(self, index: int) -> bytes:
+    def relay_name(self, index: int) -> bytes:
         return self.relays[RELAY_NAME_BYTES * index : RELAY_NAME_BYTES * (index + 1)]
 
     def check(self) -> None:
@@ -384,7 +383,10 @@ class Payload(Message):
 
 @dataclass(frozen=True, slots=True)
 class PayloadHead(Message):
-    """Announces a large payload by the hashes of its pieces, which follow. Its id is the head's hash (``head_id``)."""
+    """Announces a large payload by the hashes of its pieces, which follow.
+
+    Its id is the head's hash (``payload_head_id``).
+    """
 
     type: ClassVar[int] = 41
     topic: _Topic
@@ -496,7 +498,7 @@ class Settled(Message):
     time_ms: int
     ids: bytes
     codes: bytes
-    rules: Rules = ()
+    rules: RuleNamesByIndex = ()
 
     def check(self) -> None:
         _check_columns(self)
@@ -563,7 +565,7 @@ class Progress(Message):
     time_ms: int
     ids: bytes
     codes: bytes
-    rules: Rules = ()
+    rules: RuleNamesByIndex = ()
 
     def check(self) -> None:
         _check_columns(self)
@@ -589,7 +591,7 @@ def _check_columns(message: Settled | Progress) -> None:
         )
 
 
-_MESSAGES: Final[dict[int, type[Message]]] = {
+_MESSAGE_TYPES: Final[dict[int, type[Message]]] = {
     kind.type: kind
     for kind in (
         BatchMessage,
@@ -638,7 +640,7 @@ def payload_id(topic: int, data: bytes) -> bytes:
     return tagged_hash(PAYLOAD_TAG, bytes((topic,)) + data)
 
 
-def head_id(head: PayloadHead) -> bytes:
+def payload_head_id(head: PayloadHead) -> bytes:
     """Return the identifier of a large payload."""
     return tagged_hash(PAYLOAD_HEAD_TAG, encode(head.values()))
 
@@ -648,7 +650,7 @@ def batch_head_id(maker: bytes, head: BatchHead) -> bytes:
     return tagged_hash(BATCH_HEAD_TAG, maker + encode(head.values()))
 
 
-@once
+@cache_per_class
 def _shape_of(kind: type[Message]) -> Shape | None:
     """Return a message type's shape for fast checking, or None if it needs more checks or conversions."""
     shapes = plain_shapes(kind.form)
@@ -662,7 +664,7 @@ def decode_message(payload: bytes) -> Message:
     values = decode(payload, limit_bytes=MAX_MESSAGE_BYTES, what="message")
     if type(values) is not tuple or not values or type(values[0]) is not int:
         raise PeerFault("a message is not an array that starts with its type", code="malformed")
-    kind = _MESSAGES.get(values[0])
+    kind = _MESSAGE_TYPES.get(values[0])
     if kind is None:
         raise PeerFault(f"message type {values[0]} is unknown", code="unknown_message")
     shape = _shape_of(kind)
@@ -670,3 +672,6 @@ def decode_message(payload: bytes) -> Message:
         return kind(*values[1:])
     fields = Fields(values, what=kind.__name__, count=kind.count, version=kind.type)
     return kind.read(fields)
+
+
+add_released_names(__name__)

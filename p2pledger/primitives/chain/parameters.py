@@ -11,12 +11,13 @@ from functools import lru_cache
 from typing import Annotated, Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.schema.forms import since
 
-__all__ = ["BATCH_OVERHEAD_BYTES", "MAY_BE_ZERO", "MOST_BLOCK_BATCHES", "Parameters", "limits_of"]
+__all__ = ["BATCH_OVERHEAD_BYTES", "Parameters", "limits_of"]
 
 MAX_GAS: Final = 3_000_000
 """The maximum sum of the gas limits in one transaction."""
@@ -32,18 +33,18 @@ FORK_HORIZON: Final = 8_192
 """The depth in final blocks within which pow, pos, dpos and poa notice a fork. Rules version 5 depends on this
 value.
 """
-OF_RETENTION: Final = ("retention_days", "duplicate_window_days")
-OPTIONAL_GROUPS: Final = (OF_RETENTION, ("voted_powers",), ("accredited_issuers",))
+RETENTION_PARAMETERS: Final = ("retention_days", "duplicate_window_days")
+OPTIONAL_GROUPS: Final = (RETENTION_PARAMETERS, ("voted_powers",), ("accredited_issuers",))
 """The groups of parameters at the end of the list. An encoded genesis omits trailing groups that are all zero, so that
 earlier networks keep their identifiers.
 """
 OPTIONAL_NAMES: Final = tuple(name for group in OPTIONAL_GROUPS for name in group)
 MAX_RETENTION_DAYS: Final = 3_660
 DEFAULT_WINDOW_DAYS: Final = 30
-MAY_BE_ZERO: Final = frozenset({"least_fee", "block_reward", "halving_blocks", *OPTIONAL_NAMES})
-MOST_BLOCK_BATCHES: Final = 1_900
+ZERO_ALLOWED_PARAMETERS: Final = frozenset({"least_fee", "block_reward", "halving_blocks", *OPTIONAL_NAMES})
+MAX_BLOCK_BATCHES: Final = 1_900
 """The maximum number of batch digests in a block that can be decoded (``blocks.py``)."""
-VOTED_ONLY: Final = frozenset(
+VOTE_ONLY_PARAMETERS: Final = frozenset(
     {
         "block_work",
         "elastic",
@@ -58,7 +59,7 @@ VOTED_ONLY: Final = frozenset(
 )
 """The parameters that only a vote can set, and a genesis cannot: the fields of the ledger's ``CapacityTerms``."""
 
-_ENGINES_OF: Final = {
+_ENGINES_BY_PARAMETER: Final = {
     "view_timeout_cap_ms": ("simplex",),
     "block_interval_ms": ("simplex",),
     "slot_ms": ("pow", "pos", "dpos", "poa"),
@@ -71,7 +72,7 @@ _ENGINES_OF: Final = {
     "difficulty_window": ("pow", "pos"),
 }
 """The engines that use a parameter, by its name. All engines use the parameters that are not listed."""
-_MOST_EPOCH_SLOTS: Final = 16_384
+_MAX_EPOCH_SLOTS: Final = 16_384
 _BOUNDS: Final = (
     ("max_operations", 65_535, "a receipt names an operation in 16 bits"),
     ("delegates", 1_024, "a round is recomputed for every block"),
@@ -168,18 +169,16 @@ class Parameters:
         """Raise BadConfiguration if the limits are inconsistent."""
         for item in fields(self):
             value = getattr(self, item.name)
-            if type(value) is not int or not (item.name not in MAY_BE_ZERO) <= value < 2**63:
-                kind = "a non-negative integer" if item.name in MAY_BE_ZERO else "a positive integer"
+            if type(value) is not int or not (item.name not in ZERO_ALLOWED_PARAMETERS) <= value < 2**63:
+                kind = "a non-negative integer" if item.name in ZERO_ALLOWED_PARAMETERS else "a positive integer"
                 raise BadConfiguration(f"parameter {item.name} must be {kind}, not {value!r}")
         if not self.max_transaction_bytes + BATCH_OVERHEAD_BYTES <= self.max_batch_bytes <= self.block_bytes:
             raise BadConfiguration(
                 "the size limits are inconsistent",
                 why=f"max_transaction_bytes + {BATCH_OVERHEAD_BYTES} <= max_batch_bytes <= block_bytes must hold",
             )
-        if self.max_block_batches > MOST_BLOCK_BATCHES:
-            raise BadConfiguration(
-                f"max_block_batches exceeds {MOST_BLOCK_BATCHES}", why="a block must fit into 64 KiB"
-            )
+        if self.max_block_batches > MAX_BLOCK_BATCHES:
+            raise BadConfiguration(f"max_block_batches exceeds {MAX_BLOCK_BATCHES}", why="a block must fit into 64 KiB")
         if self.max_batch_bytes > 1_000_000:
             raise BadConfiguration("max_batch_bytes exceeds 1,000,000", why="a batch must fit one frame of 1 MiB")
         if self.max_signatures > self.max_batch_signatures:
@@ -190,27 +189,27 @@ class Parameters:
             )
         if self.view_timeout_cap_ms < self.view_timeout_ms:
             raise BadConfiguration("view_timeout_cap_ms is below view_timeout_ms")
-        if self.delegates * self.epoch_rounds > _MOST_EPOCH_SLOTS:
+        if self.delegates * self.epoch_rounds > _MAX_EPOCH_SLOTS:
             raise BadConfiguration(
-                f"an epoch (delegates x epoch_rounds) has more than {_MOST_EPOCH_SLOTS:,} slots",
+                f"an epoch (delegates x epoch_rounds) has more than {_MAX_EPOCH_SLOTS:,} slots",
                 why="nodes process an epoch's slots one by one",
             )
         for name, most, why in _BOUNDS:
             if getattr(self, name) > most:
                 raise BadConfiguration(f"{name} exceeds {most:,}", why=why)
 
-    def overridden(self, overrides: Mapping[str, int]) -> Parameters:
+    def with_overrides(self, overrides: Mapping[str, int]) -> Parameters:
         """Return a copy with other values. Raise InvalidInput for an unknown name, BadConfiguration as ``check``."""
-        refuse_voted_only(overrides)
+        reject_vote_only_parameters(overrides)
         known = [item.name for item in fields(self)]
         for name in overrides:
             if name not in known:
-                raise InvalidInput(f"no parameter is called {name!r}", hint=suggestion(name, known), code="usage")
+                raise InvalidInput(f"no parameter is called {name!r}", hint=suggest_name(name, known), code="usage")
         changed = replace(self, **overrides)
         changed.check()
         return changed
 
-    def stated(self) -> dict[str, int]:
+    def values_by_name(self) -> dict[str, int]:
         """Return the parameters by name, without the optional groups whose values are all 0."""
         values = asdict(self)
         unset = {name for group in OPTIONAL_GROUPS if not any(values[one] for one in group) for name in group}
@@ -221,18 +220,22 @@ class Parameters:
         zeros.
         """
         values = asdict(self)
-        return tuple(values.values())[: list(values).index(list(self.stated())[-1]) + 1]
+        return tuple(values.values())[: list(values).index(list(self.values_by_name())[-1]) + 1]
 
 
-def unused_under(engine: str, names: Iterable[str]) -> list[str]:
+def unused_parameter_warnings(engine: str, names: Iterable[str]) -> list[str]:
     """Return a warning for each of the named parameters that the consensus engine does not use."""
-    return [f"{name} has no effect under {engine}" for name in names if engine not in _ENGINES_OF.get(name, (engine,))]
+    return [
+        f"{name} has no effect under {engine}"
+        for name in names
+        if engine not in _ENGINES_BY_PARAMETER.get(name, (engine,))
+    ]
 
 
-def refuse_voted_only(names: Iterable[str]) -> None:
+def reject_vote_only_parameters(names: Iterable[str]) -> None:
     """Raise InvalidInput if one of the named parameters can be set only by a vote, and not in a genesis."""
     for name in names:
-        if name in VOTED_ONLY:
+        if name in VOTE_ONLY_PARAMETERS:
             raise InvalidInput(
                 f"only a vote can set {name}: it cannot be set in the genesis",
                 hint=f"On a running network: p2pledger network proposal make --set {name}=VALUE "
@@ -251,3 +254,6 @@ def limits_of(parameters: Parameters) -> core.Limits:
         max_transaction_bytes=parameters.max_transaction_bytes,
         max_batch_signatures=parameters.max_batch_signatures,
     )
+
+
+add_released_names(__name__)

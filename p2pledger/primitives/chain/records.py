@@ -3,7 +3,7 @@
 Records are written in order, and a disk never holds one without all earlier ones. Only the node's own vote must be
 durable before later messages are sent (``must_be_durable``). The block, batches or certificate that the vote depends on
 were written earlier, so they are then durable too. Other records may be written with the next vote or after
-``LAZY_MS``, because they can be recovered from the votes and from peers.
+``LAZY_WRITE_DELAY_MS``, because they can be recovered from the votes and from peers.
 """
 
 from __future__ import annotations
@@ -11,24 +11,22 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 
 __all__ = [
-    "LAZY_MS",
     "SEAL_KIND",
     "BatchRecord",
     "BlockRecord",
     "CertificateRecord",
     "FinalRecord",
-    "ForgetRecord",
     "ReceiptsRecord",
     "Record",
-    "TurnRecord",
     "VoteRecord",
     "must_be_durable",
 ]
 
-LAZY_MS: Final = 50
+LAZY_WRITE_DELAY_MS: Final = 50
 """The longest delay before records that nothing waits for are written to disk."""
 SEAL_KIND: Final = 4
 """The ``kind`` of a ``VoteRecord`` that holds a block producer's promise to seal no conflicting block."""
@@ -109,7 +107,7 @@ class ReceiptsRecord(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class TurnRecord(Record):
+class ValidatorProofRecord(Record):
     """The validator-set proof of an epoch (``ledger/finality.py``). It is never pruned."""
 
     epoch: int
@@ -117,7 +115,7 @@ class TurnRecord(Record):
 
 
 @dataclass(frozen=True, slots=True)
-class ForgetRecord(Record):
+class DeletionRecord(Record):
     """A request to delete these unordered ``batches``, and the non-final blocks and certificates below
     ``below_view``.
     """
@@ -129,3 +127,6 @@ class ForgetRecord(Record):
 def must_be_durable(records: Iterable[Record]) -> bool:
     """Return whether later messages must wait until these records are durable."""
     return any(isinstance(record, VoteRecord) for record in records)
+
+
+add_released_names(__name__)

@@ -37,6 +37,7 @@ from collections.abc import Mapping
 from itertools import pairwise
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import MAX_BLOCK_BYTES, Block, Header
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import Fields, Value, encode
@@ -50,7 +51,7 @@ VIEWS_PER_RESTART: Final = 2**40
 """The views reserved for each restart: thirty years at a thousand views a second."""
 MAX_RESTARTS: Final = 256
 MAX_PATH_BLOCKS: Final = 4_096
-_MAX_SEATS: Final = 1_024
+_MAX_VALIDATORS: Final = 1_024
 _MAX_APPROVALS: Final = 65_536
 
 
@@ -110,7 +111,7 @@ class Restart:
             return header.view >= self.header.view  # Else the new validators could certify another past.
         return header.id != self.blocks[header.height - self.base_height - 1].id
 
-    def approving(self, members: Mapping[str, Policy]) -> list[str]:
+    def approving_members(self, members: Mapping[str, Policy]) -> list[str]:
         """Return the names of the members whose policies the valid signatures satisfy."""
         message, known = self.message, {key for policy in members.values() for key, _ in policy.keys}
         keys = {
@@ -151,7 +152,7 @@ class Restart:
         if not encoded or max(map(len, encoded)) > MAX_BLOCK_BYTES:
             raise PeerFault("a restart has no blocks, or one that is too large", code="malformed")
         blocks, seats, approvals = tuple(map(Block.decode, encoded)), [], []
-        for row in fields.array("validators", most=_MAX_SEATS):
+        for row in fields.array("validators", most=_MAX_VALIDATORS):
             seat = Fields(row, what="validator", count=3)
             seats.append(Validator(seat.binary("key", 32), seat.integer("weight"), seat.text("name", most=64)))
         record_hash = fields.binary("record_hash", 32)
@@ -159,3 +160,6 @@ class Restart:
             approval = Fields(row, what="approval", count=2)
             approvals.append((approval.binary("key", 32), approval.binary("signature", 64)))
         return cls(blocks, Validators(blocks[-1].header.epoch, tuple(seats)), record_hash, tuple(approvals))
+
+
+add_released_names(__name__)

@@ -12,6 +12,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from functools import cache
 from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.validators import Validator
@@ -25,8 +26,23 @@ from p2pledger.primitives.names import AssetKind, stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, Approval, AssetName, PublicKey, Reference, Salt
-from p2pledger.primitives.schema.forms import ASCENDING, Operation, Record, beyond, operation_name, values_of, within
-from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, OWN_REGISTER, VALIDATION, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.forms import (
+    ASCENDING,
+    Operation,
+    Record,
+    limit_raised,
+    operation_name,
+    values_of,
+    within,
+)
+from p2pledger.primitives.schema.properties import (
+    OWN_ACCOUNTS_ARTICLE,
+    OWN_REGISTER_ARTICLE,
+    VALIDATION_ARTICLE,
+    ArticleTerms,
+    Command,
+    Work,
+)
 
 __all__ = [
     "OPERATIONS",
@@ -53,13 +69,13 @@ __all__ = [
     "read_operation",
 ]
 
-_MAX_CODE: Final = 255
+_MAX_OPERATION_CODE: Final = 255
 """The highest operation code. Object identifiers and the table of work charges give a code one byte."""
-_MAX_SEATS: Final = 1_024
-_MAX_STATEMENT: Final = 1_024
+_MAX_VALIDATORS: Final = 1_024
+_MAX_STATEMENT_BYTES: Final = 1_024
 
 
-_ISSUANCE: Final = ArticleTerms(2, "issuers create and redeem what they have issued")
+_ISSUANCE_ARTICLE: Final = ArticleTerms(2, "issuers create and redeem what they have issued")
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +84,7 @@ class Transfer(Operation):
 
     code: ClassVar[int] = 1
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("tx raw transfer", "See 'tx transfer'.")
     work = Work(700)
 
@@ -79,7 +95,7 @@ class Transfer(Operation):
     asset: AssetName
     amount: Amount
 
-    def given_by(self) -> bytes | None:
+    def one_way_deliverer(self) -> bytes | None:
         return self.source
 
 
@@ -89,7 +105,7 @@ class Lock(Operation):
 
     code: ClassVar[int] = 2
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("account lock", "Lock free units under a controller.", after="allocate")
     work = Work(800)
 
@@ -107,7 +123,7 @@ class Release(Operation):
 
     code: ClassVar[int] = 3
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("account release", "Release locked units to their owner.")
     work = Work(800)
     winds_down = True
@@ -126,7 +142,7 @@ class Issue(Operation):
 
     code: ClassVar[int] = 4
     rules_version: ClassVar[int] = 1
-    article = _ISSUANCE
+    article = _ISSUANCE_ARTICLE
     command = Command("asset issue", "Issue units to an account.", after="set-holder-rules")
     work = Work(800)
 
@@ -142,7 +158,7 @@ class Redeem(Operation):
 
     code: ClassVar[int] = 5
     rules_version: ClassVar[int] = 1
-    article = _ISSUANCE
+    article = _ISSUANCE_ARTICLE
     command = Command("asset redeem", "Redeem free units.")
     work = Work(800)
     winds_down = True
@@ -159,7 +175,7 @@ class Define(Operation):
 
     code: ClassVar[int] = 6
     rules_version: ClassVar[int] = 1
-    article = OWN_REGISTER
+    article = OWN_REGISTER_ARTICLE
     command = Command("asset define", "Create an asset in a register.", after="show")
     work = Work(800)
 
@@ -171,7 +187,7 @@ class Define(Operation):
     """The number of decimal places of the asset's amounts."""
     issuer: Account
     """The account that may issue and redeem the asset."""
-    name: Annotated[str, within(1, 200), beyond(64, 4)]
+    name: Annotated[str, within(1, 200), limit_raised(64, 4)]
     """The asset's display name."""
 
 
@@ -181,7 +197,7 @@ class Open(Operation):
 
     code: ClassVar[int] = 7
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("account open", "Open an account under a signing policy.", after="")
     work = Work(1_500)
     runs_in_stop = True
@@ -199,7 +215,7 @@ class SetPolicy(Operation):
 
     code: ClassVar[int] = 8
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("account set-policy", "Replace an account's signing policy.", after="register")
     work = Work(1_500)
     runs_in_stop = True
@@ -217,7 +233,7 @@ class Pay(Operation):
 
     code: ClassVar[int] = 9
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("tx raw pay", "See 'tx pay'.")
     work = Work(400)
     runs_in_stop = True
@@ -229,7 +245,7 @@ class Pay(Operation):
     amount: int
     """The amount of native money, which has no decimals."""
 
-    def given_by(self) -> bytes | None:
+    def one_way_deliverer(self) -> bytes | None:
         return self.source
 
 
@@ -239,7 +255,7 @@ class Stake(Operation):
 
     code: ClassVar[int] = 10
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("tx raw stake", "See 'network stake add'.", after="activate-rules")
     work = Work(400)
     runs_in_stop = True
@@ -264,7 +280,7 @@ class Unstake(Operation):
 
     code: ClassVar[int] = 11
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("tx raw unstake", "See 'network stake remove'.")
     work = Work(400)
     runs_in_stop = True
@@ -283,7 +299,7 @@ class SetFinality(Operation):
 
     code: ClassVar[int] = 12
     rules_version: ClassVar[int] = 1
-    article = _ISSUANCE
+    article = _ISSUANCE_ARTICLE
     command = Command("tx raw set-finality", "See 'tx finality'.", after="pay")
     work = Work(400)
 
@@ -292,7 +308,7 @@ class SetFinality(Operation):
     """The depth in blocks at which a block counts as final. 0 leaves it to the engine."""
 
 
-_Seat: TypeAlias = Annotated[Validator, Record("seat", Validator)]
+_ValidatorField: TypeAlias = Annotated[Validator, Record("seat", Validator)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -303,19 +319,19 @@ class SetValidators(Operation):
 
     code: ClassVar[int] = 13
     rules_version: ClassVar[int] = 1
-    article = VALIDATION
+    article = VALIDATION_ARTICLE
     command = Command("tx raw set-validators", "See 'network validators submit'.", after="decree")
     runs_in_stop = True
 
     epoch: int
     """The first epoch of the new set: the epoch after the next."""
-    seats: Annotated[tuple[_Seat, ...], within(1, _MAX_SEATS), ASCENDING]
+    seats: Annotated[tuple[_ValidatorField, ...], within(1, _MAX_VALIDATORS), ASCENDING]
     """The complete new validator set."""
-    approvals: Annotated[tuple[Approval, ...], within(1, _MAX_SEATS), ASCENDING]
+    approvals: Annotated[tuple[Approval, ...], within(1, _MAX_VALIDATORS), ASCENDING]
     """The keys and signatures of the current validators that approve."""
 
     @classmethod
-    def approved(
+    def with_approvals(
         cls, network_id: bytes, epoch: int, seats: Iterable[Validator], keypairs: Iterable[Keypair]
     ) -> SetValidators:
         """Build the operation with the approvals of these validator keys."""
@@ -336,14 +352,14 @@ class Report(Operation):
 
     code: ClassVar[int] = 14
     rules_version: ClassVar[int] = 1
-    article = VALIDATION
+    article = VALIDATION_ARTICLE
     command = Command("network validators report", "Submit evidence that a validator signed twice.")
     runs_in_stop = True
     is_urgent = True
 
-    first: Annotated[bytes, within(1, _MAX_STATEMENT)]
+    first: Annotated[bytes, within(1, _MAX_STATEMENT_BYTES)]
     """One of the two signed statements."""
-    second: Annotated[bytes, within(1, _MAX_STATEMENT)]
+    second: Annotated[bytes, within(1, _MAX_STATEMENT_BYTES)]
     """The signed statement that conflicts with the first."""
 
 
@@ -368,19 +384,19 @@ CORE_OPERATIONS: Final[tuple[type[Operation], ...]] = (
 """The operations that a ledger has without the market."""
 
 
-def _by_code(kinds: Iterable[type[Operation]]) -> dict[int, type[Operation]]:
+def _index_by_code(kinds: Iterable[type[Operation]]) -> dict[int, type[Operation]]:
     """Return operation classes by code. Raises TypeError if a code or rules version is missing, invalid or repeated."""
     listed: dict[int, type[Operation]] = {}
     for kind in kinds:
         if vars(kind).get("rules_version") not in RULES_VERSIONS:
             raise TypeError(f"operation {kind.__name__} must state its rules_version, one of {RULES_VERSIONS}")
-        if kind.code in listed or not 1 <= kind.code <= _MAX_CODE:
-            raise TypeError(f"operation {kind.__name__} needs a code of its own, from 1 to {_MAX_CODE}")
+        if kind.code in listed or not 1 <= kind.code <= _MAX_OPERATION_CODE:
+            raise TypeError(f"operation {kind.__name__} needs a code of its own, from 1 to {_MAX_OPERATION_CODE}")
         listed[kind.code] = kind
     return listed
 
 
-_loaded: Final = _by_code(CORE_OPERATIONS)
+_loaded_operations: Final = _index_by_code(CORE_OPERATIONS)
 
 
 @cache
@@ -388,13 +404,13 @@ def all_operations() -> dict[int, type[Operation]]:
     """Return every operation class by its code. The first call imports the market's operations."""
     from p2pledger.primitives.market.operations import MARKET_OPERATIONS
 
-    _loaded.update(_by_code((*CORE_OPERATIONS, *MARKET_OPERATIONS)))
-    return _loaded
+    _loaded_operations.update(_index_by_code((*CORE_OPERATIONS, *MARKET_OPERATIONS)))
+    return _loaded_operations
 
 
 def operation_with_code(code: int) -> type[Operation] | None:
     """Return the operation that has this code, if there is one."""
-    return _loaded.get(code) or all_operations().get(code)
+    return _loaded_operations.get(code) or all_operations().get(code)
 
 
 if TYPE_CHECKING:
@@ -411,7 +427,7 @@ def read_operation(values: Value) -> Operation:
     """Read an operation from its decoded array. Raises PeerFault if it is invalid."""
     if type(values) is not tuple or not values or type(values[0]) is not int:
         raise PeerFault("an operation is not an array that starts with its code", code="malformed")
-    kind = _loaded.get(values[0]) or all_operations().get(values[0])
+    kind = _loaded_operations.get(values[0]) or all_operations().get(values[0])
     if kind is None:
         raise PeerFault(f"operation code {values[0]} is unknown", code="unknown_operation")
     values = kind.complete(values)
@@ -520,3 +536,6 @@ def delivery_versus_payment(
 ) -> Sequence[Operation]:
     """Return the two legs of a trade: securities to the buyer, and money to the seller. Put both in one transaction."""
     return (Transfer(seller, buyer, security, quantity), Transfer(buyer, seller, money, price))
+
+
+add_released_names(__name__)

@@ -11,17 +11,18 @@ from collections.abc import Iterable
 from dataclasses import field
 from typing import Annotated
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.hashing import VALIDATORS_TAG, tagged_hash
 from p2pledger.primitives.schema.field_types import PublicKey
-from p2pledger.primitives.schema.forms import Formed, within
+from p2pledger.primitives.schema.forms import SchemaRecord, within
 
-__all__ = ["Validator", "Validators", "faulty_of", "quorum_of"]
+__all__ = ["Validator", "Validators", "quorum_of"]
 
 
-def faulty_of(total_weight: int) -> int:
+def max_faulty_weight(total_weight: int) -> int:
     """Return the largest weight of faulty validators that is tolerated: floor((W - 1) / 3)."""
     return (total_weight - 1) // 3
 
@@ -32,7 +33,7 @@ def quorum_of(total_weight: int) -> int:
 
 
 @dataclass(frozen=True, slots=True, order=True)
-class Validator(Formed):
+class Validator(SchemaRecord):
     """A validator: its node's public key (32 bytes), its voting weight, and the name of its operator."""
 
     key: PublicKey
@@ -79,7 +80,7 @@ class Validators:
     def __len__(self) -> int:
         return len(self.members)
 
-    def signer_of(self, key: bytes) -> int | None:
+    def signer_index(self, key: bytes) -> int | None:
         """Return the index of a key, or None if it is not a validator's."""
         return self._index.get(key)
 
@@ -98,3 +99,6 @@ class Validators:
                 raise ValueError(f"signer {signer} is repeated or out of range")
             seen.add(signer)
         return sum(self.members[signer].weight for signer in seen)
+
+
+add_released_names(__name__)

@@ -29,16 +29,26 @@ class VoteKind(IntEnum):
     FINALISE = 3
 
 
-_KINDS: Final = {int(kind): kind for kind in VoteKind}
+_VOTE_KINDS: Final = {int(kind): kind for kind in VoteKind}
 _NULLIFY: Final = int(VoteKind.NULLIFY)
 
 # The core checks a value against its shape in one call. Only a value that fails is read field by field, for the error.
-_NUMBER: Final = ("number", 0, U64_MAX)
-_SUBJECT: Final = (("number", 1, 1), _NUMBER, _NUMBER, ("number", 1, len(VoteKind)), ("bytes", 32, 32))
+_NUMBER_SHAPE: Final = ("number", 0, U64_MAX)
+_SUBJECT_SHAPES: Final = (
+    ("number", 1, 1),
+    _NUMBER_SHAPE,
+    _NUMBER_SHAPE,
+    ("number", 1, len(VoteKind)),
+    ("bytes", 32, 32),
+)
 """The shapes of the fields with which votes and certificates begin: version, epoch, view, kind and block."""
-_SIGNED: Final = (("number", 0, 2**16), ("bytes", 64, 64))
-_VOTE: Final = ("record", *_SUBJECT, *_SIGNED)
-_CERTIFICATE: Final = ("record", *_SUBJECT, ("list", 1, _MAX_SIGNERS, True, ("record", *_SIGNED)))
+_SIGNATURE_SHAPES: Final = (("number", 0, 2**16), ("bytes", 64, 64))
+_VOTE_SHAPE: Final = ("record", *_SUBJECT_SHAPES, *_SIGNATURE_SHAPES)
+_CERTIFICATE_SHAPE: Final = (
+    "record",
+    *_SUBJECT_SHAPES,
+    ("list", 1, _MAX_SIGNERS, True, ("record", *_SIGNATURE_SHAPES)),
+)
 
 
 def vote_message(network_id: bytes, epoch: int, view: int, kind: VoteKind, block: bytes) -> bytes:
@@ -46,9 +56,9 @@ def vote_message(network_id: bytes, epoch: int, view: int, kind: VoteKind, block
     return VOTE_TAG + encode((network_id, epoch, view, int(kind), block))
 
 
-def _kind(fields: Fields) -> VoteKind:
+def _read_vote_kind(fields: Fields) -> VoteKind:
     value = fields.integer("kind")
-    kind = _KINDS.get(value)
+    kind = _VOTE_KINDS.get(value)
     if kind is None:
         raise PeerFault(f"vote kind {value} is unknown", code="malformed")
     return kind
@@ -84,12 +94,12 @@ class Vote:
     def decode(cls, data: bytes) -> Vote:
         """Decode a vote. Raises PeerFault if it is malformed. The signature is not checked here."""
         values = decode(data, limit_bytes=_MAX_VOTE_BYTES, what="vote")
-        if core.has_shape(values, _VOTE):
+        if core.has_shape(values, _VOTE_SHAPE):
             _, epoch, view, number, block, signer, signature = values
             _check_block(number, block)
-            return cls(epoch, view, _KINDS[number], block, signer, signature)
+            return cls(epoch, view, _VOTE_KINDS[number], block, signer, signature)
         fields = Fields(values, what="vote", count=7, version=1)
-        epoch, view, kind = fields.integer("epoch"), fields.integer("view"), _kind(fields)
+        epoch, view, kind = fields.integer("epoch"), fields.integer("view"), _read_vote_kind(fields)
         block = fields.binary("block", 32)
         _check_block(kind, block)
         return cls(epoch, view, kind, block, fields.integer("signer", most=2**16), fields.binary("signature", 64))
@@ -137,12 +147,12 @@ class Certificate:
         for tests that inject that fault.
         """
         values = decode(data, limit_bytes=_MAX_CERTIFICATE_BYTES, what="certificate")
-        if core.has_shape(values, _CERTIFICATE):
+        if core.has_shape(values, _CERTIFICATE_SHAPE):
             _, epoch, view, number, block, rows = values
             _check_block(number, block)
-            return cls(epoch, view, _KINDS[number], block, rows)
+            return cls(epoch, view, _VOTE_KINDS[number], block, rows)
         fields = Fields(values, what="certificate", count=6, version=1)
-        epoch, view, kind = fields.integer("epoch"), fields.integer("view"), _kind(fields)
+        epoch, view, kind = fields.integer("epoch"), fields.integer("view"), _read_vote_kind(fields)
         block = fields.binary("block", 32)
         _check_block(kind, block)
         signatures = []

@@ -19,17 +19,18 @@ from functools import cache
 from types import MappingProxyType
 from typing import TYPE_CHECKING, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.transactions import all_operations
 from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.schema.forms import Operation, operation_name
 
-__all__ = ["COSTS", "DEFAULT_WORK", "DUE_WORK", "LEAST_BLOCK_WORK", "LEGS_INCLUDED", "TRANSACTION_WORK", "WORK"]
+__all__ = ["COSTS", "DEFAULT_WORK", "TRANSACTION_WORK", "WORK"]
 
-DUE_WORK: Final = 400
+SCHEDULED_TASK_WORK: Final = 400
 """The work that one unit of a block's budget for scheduled tasks (``due_per_block``) stands for."""
-LEAST_BLOCK_WORK: Final = 250_000
+MIN_BLOCK_WORK: Final = 250_000
 """The lowest work limit of a block that a vote may set. Every kind of operation fits within it."""
-LEGS_INCLUDED: Final = 16
+LEGS_IN_BASE_COST: Final = 16
 """The number of an instruction's legs that an operation's base cost covers. The core executes no instruction with
 more.
 """
@@ -62,9 +63,9 @@ MAX_EFFORT: Final = 128 * MATCH_WORK
 exceed its work limit.
 """
 
-_PLAIN: Final = frozenset({"transfer", "lock", "release"})
+_PLAIN_OPERATIONS: Final = frozenset({"transfer", "lock", "release"})
 SIMPLE_MOVEMENTS: Final[Mapping[str, int]] = MappingProxyType(
-    {**dict.fromkeys(sorted(_PLAIN), SIMPLE_OPERATION_WORK), "allocate": 15, "cross": 30}
+    {**dict.fromkeys(sorted(_PLAIN_OPERATIONS), SIMPLE_OPERATION_WORK), "allocate": 15, "cross": 30}
 )
 SIMPLE_DEALINGS: Final[Mapping[str, int]] = MappingProxyType(
     {"instruct": 120, "affirm": 120, "settle": 150, "enter_trading_order": 120, "cancel_trading_order": 25}
@@ -77,13 +78,13 @@ fills under holder rules and 256 permissions.
 
 
 @cache
-def costs_in(rules_version: int) -> bytes:
+def cost_tables(rules_version: int) -> bytes:
     """Return the work charges of a rules version, as the tables that ``core.Columns.work`` takes.
 
     A table is indexed by operation code, and entry 0 is the transaction itself. The first table has the ordinary
     charges, a second those of simple transactions under rules version 5, and a third those from version 6 on.
     """
-    by_code = {code: _work_in(rules_version, kind) for code, kind in all_operations().items()}
+    by_code = {code: _operation_work(rules_version, kind) for code, kind in all_operations().items()}
     costs = [by_code.get(code, (TRANSACTION_WORK, 0)) for code in range(256)]
     if Gate.SURCHARGES.applies(rules_version):
         costs += [(SIMPLE_TRANSACTION_WORK, 0), *[(SIMPLE_OPERATION_WORK, 0)] * 255]
@@ -95,11 +96,11 @@ def costs_in(rules_version: int) -> bytes:
 
 
 @cache
-def simple_marks(rules_version: int) -> bytes:
+def simple_flag_tables(rules_version: int) -> bytes:
     """Return cost tables that make ``core.Columns.work`` yield 1 for a simple transaction, and 0 for any other."""
     table_bytes = 256 * 8
     marked = struct.pack(">II", 1, 0).ljust(table_bytes, b"\0")
-    return bytes(table_bytes) + marked * (len(costs_in(rules_version)) // table_bytes - 1)
+    return bytes(table_bytes) + marked * (len(cost_tables(rules_version)) // table_bytes - 1)
 
 
 def is_simple(operations: Sequence[Operation], rules_version: int) -> bool:
@@ -111,13 +112,13 @@ def is_simple(operations: Sequence[Operation], rules_version: int) -> bool:
         return False
     names = {operation_name(type(operation)) for operation in operations}
     if not Gate.SIMPLE_DEALINGS.applies(rules_version):
-        return names <= _PLAIN
+        return names <= _PLAIN_OPERATIONS
     return names <= SIMPLE_MOVEMENTS.keys() or (
         names <= SIMPLE_DEALINGS.keys() and len(operations) <= MAX_SIMPLE_DEALINGS
     )
 
 
-def _work_in(rules_version: int, kind: type[Operation]) -> tuple[int, int]:
+def _operation_work(rules_version: int, kind: type[Operation]) -> tuple[int, int]:
     revised = [work for gate, work in kind.revised_work.items() if gate.applies(rules_version)]
     return revised[-1] if revised else kind.work
 
@@ -132,13 +133,13 @@ def surcharge_of(operations: Sequence[Operation], permissions: int, size_bytes: 
 
 
 def _declared_work() -> Mapping[str, tuple[int, int]]:
-    kinds = [kind for kind in all_operations().values() if _work_in(NEWEST_RULES, kind) != DEFAULT_WORK]
-    return MappingProxyType({operation_name(kind): _work_in(NEWEST_RULES, kind) for kind in kinds})
+    kinds = [kind for kind in all_operations().values() if _operation_work(NEWEST_RULES, kind) != DEFAULT_WORK]
+    return MappingProxyType({operation_name(kind): _operation_work(NEWEST_RULES, kind) for kind in kinds})
 
 
 if TYPE_CHECKING:
-    COSTS: Final = costs_in(NEWEST_RULES)
-    """The work charges of the newest rules version, as ``costs_in`` encodes them."""
+    COSTS: Final = cost_tables(NEWEST_RULES)
+    """The work charges of the newest rules version, as ``cost_tables`` encodes them."""
     WORK: Final = _declared_work()
     """The work (fixed, per byte) in the newest rules version, by operation name. Operations with the default are
     omitted.
@@ -147,5 +148,8 @@ else:
 
     def __getattr__(name: str) -> object:  # On first use, since they import all operations.
         if name in ("COSTS", "WORK"):
-            return costs_in(NEWEST_RULES) if name == "COSTS" else _declared_work()
+            return cost_tables(NEWEST_RULES) if name == "COSTS" else _declared_work()
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
+
+
+add_released_names(__name__)

@@ -13,7 +13,7 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
 from p2pledger.primitives.schema.fields import added_in
 from p2pledger.primitives.schema.forms import Operation, within
-from p2pledger.primitives.schema.properties import SERVICING, Command, Work
+from p2pledger.primitives.schema.properties import SERVICING_ARTICLE, Command, Work
 from p2pledger.primitives.text.rates import NO_RATE
 
 __all__ = [
@@ -75,7 +75,7 @@ class AnnounceAction(Operation):
 
     code: ClassVar[int] = 85
     rules_version: ClassVar[int] = 4
-    article = SERVICING
+    article = SERVICING_ARTICLE
     command = Command("asset action announce", "Announce or correct a corporate action.", after="list")
     winds_down = True
     retires_as = "action"
@@ -126,7 +126,7 @@ class WithdrawAction(Operation):
 
     code: ClassVar[int] = 86
     rules_version: ClassVar[int] = 4
-    article = SERVICING
+    article = SERVICING_ARTICLE
     command = Command("asset action withdraw", "Withdraw an action before its record date ends.", after="fund")
     runs_in_stop = True
     winds_down = True
@@ -140,7 +140,7 @@ class FundAction(Operation):
 
     code: ClassVar[int] = 87
     rules_version: ClassVar[int] = 4
-    article = SERVICING
+    article = SERVICING_ARTICLE
     command = Command("asset action fund", "Pay in the proceeds for the holders.", after="outturns")
     winds_down = True
 
@@ -160,7 +160,7 @@ class ServiceBond(Operation):
 
     code: ClassVar[int] = 94
     rules_version: ClassVar[int] = 4
-    article = SERVICING
+    article = SERVICING_ARTICLE
     command = Command("tx raw service-bond", "See 'contract service'.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True

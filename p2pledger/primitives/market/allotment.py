@@ -23,11 +23,11 @@ RATE_TICK: Final = BILLION // 100_000
 _DRAW_TAG: Final = b"p2pledger lottery"
 
 
-def ceiling(above: int, below: int) -> int:
+def divide_round_up(above: int, below: int) -> int:
     return -(-above // below)
 
 
-def half_up(above: int, below: int) -> int:
+def divide_round_half_up(above: int, below: int) -> int:
     return (2 * above + below) // (2 * below)
 
 
@@ -45,17 +45,17 @@ def share_rounded_half_up(asked: int, pool: int, demand: int, step: int) -> int:
     """Return a bid's pro rata share of ``pool``, rounded to the nearest multiple of ``step`` (SEBI ICDR, Schedule
     XV).
     """
-    return half_up(asked * pool, demand * step) * step
+    return divide_round_half_up(asked * pool, demand * step) * step
 
 
 def basis_points_filled(pool: int, demand: int) -> int:
     """Return the fraction of each bid at the highest accepted rate that is filled, in basis points, rounded up."""
-    return ceiling(pool * ALL_BASIS_POINTS, demand)
+    return divide_round_up(pool * ALL_BASIS_POINTS, demand)
 
 
 def share_rounded_up(asked: int, basis_points: int, step: int) -> int:
     """Return the award of a bid at the highest accepted rate, rounded up to a multiple of ``step``."""
-    return ceiling(asked * basis_points, ALL_BASIS_POINTS * step) * step
+    return divide_round_up(asked * basis_points, ALL_BASIS_POINTS * step) * step
 
 
 def bidder_cap(offered: int, percent: int, net_long: int = 0) -> int:
@@ -65,7 +65,7 @@ def bidder_cap(offered: int, percent: int, net_long: int = 0) -> int:
 
 def bid_to_cover(tendered: int, accepted: int) -> int:
     """Return the ratio of tendered to accepted quantities in hundredths, rounded half up."""
-    return half_up(100 * tendered, accepted)
+    return divide_round_half_up(100 * tendered, accepted)
 
 
 def coupon_for(high_yield: int) -> int:
@@ -79,12 +79,12 @@ def note_price(high_yield: int, years: int) -> int:
     principal = discount ** (2 * years)
     annuity = discount * (1 - principal) / (1 - discount) if high_yield else 2 * years
     price = PAR * (principal + annuity * Fraction(coupon_for(high_yield), 2 * BILLION))
-    return half_up(price.numerator, price.denominator)
+    return divide_round_half_up(price.numerator, price.denominator)
 
 
 def bill_price(discount_rate: int, days: int) -> int:
     """Return the price, in the units of ``PAR``, of a bill. The year has 360 days."""
-    return half_up(PAR * (360 * BILLION - discount_rate * days), 360 * BILLION)
+    return divide_round_half_up(PAR * (360 * BILLION - discount_rate * days), 360 * BILLION)
 
 
 def draw_seed(offering: bytes, issuer_secret: bytes, witness_secret: bytes) -> bytes:
@@ -92,11 +92,11 @@ def draw_seed(offering: bytes, issuer_secret: bytes, witness_secret: bytes) -> b
     return sha256(_DRAW_TAG + offering + issuer_secret + witness_secret).digest()
 
 
-def ticket(seed: bytes, number: int) -> bytes:
+def lottery_ticket(seed: bytes, number: int) -> bytes:
     """Return the ticket of the subscription with this number. The lowest tickets win."""
     return sha256(seed + number.to_bytes(8, "big")).digest()
 
 
-def draw(seed: bytes, numbers: Iterable[int], offered: int, lot: int) -> list[int]:
+def draw_winners(seed: bytes, numbers: Iterable[int], offered: int, lot: int) -> list[int]:
     """Return the numbers of the subscriptions that win one lot each, ascending."""
-    return sorted(nsmallest(offered // lot, numbers, key=lambda number: ticket(seed, number)))
+    return sorted(nsmallest(offered // lot, numbers, key=lambda number: lottery_ticket(seed, number)))

@@ -31,8 +31,8 @@ class MajorityBase(IntEnum):
     """All votes that existed at the record date."""
 
 
-_CALLING: Final = ArticleTerms(44, "issuers call votes of their holders")
-_VOTING: Final = ArticleTerms(45, "holders vote, themselves or by proxy", fixed=True)
+_CALLING_ARTICLE: Final = ArticleTerms(44, "issuers call votes of their holders")
+_VOTING_ARTICLE: Final = ArticleTerms(45, "holders vote, themselves or by proxy", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +45,7 @@ class CallVote(Operation):
 
     code: ClassVar[int] = 212
     rules_version: ClassVar[int] = 5
-    article = _CALLING
+    article = _CALLING_ARTICLE
     command = Command("company ballot call", "Call a vote on a resolution, or an election.")
     retires_as = "vote"
 
@@ -105,7 +105,7 @@ class WithdrawVote(Operation):
 
     code: ClassVar[int] = 213
     rules_version: ClassVar[int] = 5
-    article = _CALLING
+    article = _CALLING_ARTICLE
     command = Command("company ballot withdraw", "Withdraw a vote before its record date ends.")
     runs_in_stop = True
     winds_down = True
@@ -122,7 +122,7 @@ class CastBallot(Operation):
 
     code: ClassVar[int] = 214
     rules_version: ClassVar[int] = 5
-    article = _VOTING
+    article = _VOTING_ARTICLE
     command = Command("tx raw cast-ballot", "See 'company ballot cast'.", after="offering")
     runs_in_stop = True
     winds_down = True
@@ -148,7 +148,7 @@ class AppointProxy(Operation):
 
     code: ClassVar[int] = 215
     rules_version: ClassVar[int] = 5
-    article = _VOTING
+    article = _VOTING_ARTICLE
     command = Command("company ballot proxy", "Appoint or revoke a proxy.", after="cast")
     runs_in_stop = True
     winds_down = True

@@ -28,7 +28,7 @@ def _posting_id(posting: Posting) -> bytes:
     return object_id(posting.code, posting.by, encode(posting.values()))
 
 
-_NEGOTIATING: Final = ArticleTerms(41, "owners negotiate on the board")
+_NEGOTIATING_ARTICLE: Final = ArticleTerms(41, "owners negotiate on the board")
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,7 +37,7 @@ class PostIndication(Operation):
 
     code: ClassVar[int] = 170
     rules_version: ClassVar[int] = 5
-    article = _NEGOTIATING
+    article = _NEGOTIATING_ARTICLE
     command = Command("market board indicate", "Post an indication of interest.", after="negotiations")
 
     by: Account
@@ -68,7 +68,7 @@ class RequestQuotes(Operation):
 
     code: ClassVar[int] = 171
     rules_version: ClassVar[int] = 5
-    article = _NEGOTIATING
+    article = _NEGOTIATING_ARTICLE
     command = Command("market board request", "Ask dealers, or everybody, for quotes.")
 
     by: Account
@@ -102,7 +102,7 @@ class SendQuote(Operation):
 
     code: ClassVar[int] = 172
     rules_version: ClassVar[int] = 5
-    article = _NEGOTIATING
+    article = _NEGOTIATING_ARTICLE
     command = Command("market board quote", "Answer with a firm quote or a counter-offer.")
     refers_to: ClassVar = {"answers": "posting"}
 
@@ -151,7 +151,7 @@ class AcceptQuote(Operation):
 
     code: ClassVar[int] = 173
     rules_version: ClassVar[int] = 5
-    article = _NEGOTIATING
+    article = _NEGOTIATING_ARTICLE
     command = Command("market board accept", "Accept a quote, and settle it.")
     refers_to: ClassVar = {"quote": "posting"}
 
@@ -179,7 +179,7 @@ class DeclinePosting(Operation):
 
     code: ClassVar[int] = 174
     rules_version: ClassVar[int] = 5
-    article = _NEGOTIATING
+    article = _NEGOTIATING_ARTICLE
     command = Command("market board decline", "Decline a request or a quote.")
     runs_in_stop = True
     winds_down = True
@@ -195,7 +195,7 @@ class WithdrawPosting(Operation):
 
     code: ClassVar[int] = 175
     rules_version: ClassVar[int] = 5
-    article = _NEGOTIATING
+    article = _NEGOTIATING_ARTICLE
     command = Command("market board withdraw", "Withdraw your own posting.")
     runs_in_stop = True
     winds_down = True

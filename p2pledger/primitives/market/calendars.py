@@ -11,21 +11,20 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Day, TimeMs, TimeOfDay, UtcOffset, Weekday
-from p2pledger.primitives.schema.forms import ASCENDING, Formed, Operation, beyond, since, within
+from p2pledger.primitives.schema.forms import ASCENDING, Operation, SchemaRecord, limit_raised, since, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role
 from p2pledger.primitives.text.dates import NO_OFFSET
 
 __all__ = [
     "AS_ON_OTHER_DAYS",
     "CALENDAR_OPERATIONS",
-    "MOST_OFFSET_CHANGES",
     "NO_OFFSET",
     "CloseDay",
     "HalfDay",
-    "Lateness",
     "OffsetChange",
     "ReopenDay",
     "SetCalendar",
@@ -33,11 +32,11 @@ __all__ = [
 
 AS_ON_OTHER_DAYS: Final = 1_440
 """The ``settlement_minute`` of a half-day that has no settlement time of its own."""
-MOST_OFFSET_CHANGES: Final = 256
+MAX_OFFSET_CHANGES: Final = 256
 """The maximum number of changes of UTC offset in one calendar: 128 years of daylight saving time."""
 
 
-class Lateness(IntEnum):
+class LateInstructionPolicy(IntEnum):
     """How an instruction is treated if it arrives after the cut-off of its settlement date."""
 
     REFUSE = 0
@@ -50,7 +49,7 @@ _CalendarName: TypeAlias = Annotated[str, within(1, 16)]
 
 
 @dataclass(frozen=True, slots=True)
-class HalfDay(Formed):
+class HalfDay(SchemaRecord):
     """A day with an earlier cut-off.
 
     Without its own settlement minute it settles at the usual time. If that is not before its cut-off, it keeps the
@@ -66,7 +65,7 @@ class HalfDay(Formed):
 
 
 @dataclass(frozen=True, slots=True)
-class OffsetChange(Formed):
+class OffsetChange(SchemaRecord):
     """A change of a market's offset from UTC, such as the start of daylight saving time."""
 
     time_ms: TimeMs
@@ -75,7 +74,7 @@ class OffsetChange(Formed):
     """The new offset from UTC."""
 
 
-_CALENDARS: Final = ArticleTerms(
+_CALENDARS_ARTICLE: Final = ArticleTerms(
     23, "operators, depositories and venues keep calendars", roles=(Role.OPERATOR, Role.DEPOSITORY, Role.VENUE)
 )
 
@@ -86,7 +85,7 @@ class SetCalendar(Operation):
 
     code: ClassVar[int] = 60
     rules_version: ClassVar[int] = 1
-    article = _CALENDARS
+    article = _CALENDARS_ARTICLE
     command = Command("market calendar set", "Create or replace a calendar.")
 
     by: Account
@@ -97,7 +96,7 @@ class SetCalendar(Operation):
     """The market's offset from UTC, until the first of the ``offset_changes``. Required without a time zone."""
     weekend: Annotated[tuple[Weekday, ...], within(0, 6), ASCENDING]
     """The weekdays without business. Omit them for a market that opens every day."""
-    holidays: Annotated[tuple[_Holiday, ...], within(0, 4096), beyond(1024, 4), ASCENDING]
+    holidays: Annotated[tuple[_Holiday, ...], within(0, 4096), limit_raised(1024, 4), ASCENDING]
     """Other dates without business."""
     opening_minute: TimeOfDay
     """The local time at which the market opens."""
@@ -105,13 +104,13 @@ class SetCalendar(Operation):
     """The local time of the cut-off, including its first second. 24:00 allows the whole day."""
     settlement_minute: TimeOfDay
     """The local time of scheduled settlement, between opening and cut-off."""
-    late: Lateness
+    late: LateInstructionPolicy
     """Whether an instruction that misses the cut-off is refused, or moved to the next business day."""
     working_days: Annotated[tuple[_WorkingDay, ...], within(0, 1024), ASCENDING, since(4)] = ()
     """Weekend days that are business days nevertheless."""
     half_days: Annotated[tuple[HalfDay, ...], within(0, 1024), ASCENDING, since(4)] = ()
     """Dates with an earlier cut-off, each with that time and optionally a settlement time."""
-    offset_changes: Annotated[tuple[OffsetChange, ...], within(0, MOST_OFFSET_CHANGES), ASCENDING, since(4)] = ()
+    offset_changes: Annotated[tuple[OffsetChange, ...], within(0, MAX_OFFSET_CHANGES), ASCENDING, since(4)] = ()
     """Changes of the offset from UTC, such as for daylight saving time."""
 
 
@@ -121,7 +120,7 @@ class CloseDay(Operation):
 
     code: ClassVar[int] = 62
     rules_version: ClassVar[int] = 4
-    article = _CALENDARS
+    article = _CALENDARS_ARTICLE
     command = Command("market calendar close-day", "Close a business day at short notice.")
 
     by: Account
@@ -140,7 +139,7 @@ class ReopenDay(Operation):
 
     code: ClassVar[int] = 63
     rules_version: ClassVar[int] = 4
-    article = _CALENDARS
+    article = _CALENDARS_ARTICLE
     command = Command("market calendar reopen-day", "Reopen a day that was closed at short notice.")
 
     by: Account
@@ -152,3 +151,6 @@ class ReopenDay(Operation):
 
 
 CALENDAR_OPERATIONS: Final = (SetCalendar, CloseDay, ReopenDay)
+
+
+add_released_names(__name__)

@@ -100,7 +100,7 @@ class RecordEnding(IntEnum):
     """The record was entered by mistake."""
 
 
-_CAP_TABLES: Final = ArticleTerms(3, "issuers keep their cap tables")
+_CAP_TABLES_ARTICLE: Final = ArticleTerms(3, "issuers keep their cap tables")
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,7 +112,7 @@ class SetShareClass(Operation):
 
     code: ClassVar[int] = 200
     rules_version: ClassVar[int] = 5
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable class", "Make a security a share class, or change its terms.", after="export")
 
     asset: AssetName
@@ -142,7 +142,7 @@ class SetOptionPool(Operation):
 
     code: ClassVar[int] = 201
     rules_version: ClassVar[int] = 5
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable pool", "Create or resize an option pool.")
 
     asset: AssetName
@@ -161,7 +161,7 @@ class GrantOptions(Operation):
 
     code: ClassVar[int] = 202
     rules_version: ClassVar[int] = 5
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable grant", "Grant options.")
     work = Work(10_000, per_byte=6)
 
@@ -204,7 +204,7 @@ class RecordVesting(Operation):
 
     code: ClassVar[int] = 203
     rules_version: ClassVar[int] = 5
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable vest", "Record a vesting event, or accelerate vesting.")
     work = Work(15_000)
     winds_down = True
@@ -247,7 +247,7 @@ class CancelOptions(Operation):
 
     code: ClassVar[int] = 205
     rules_version: ClassVar[int] = 5
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable cancel", "Cancel options.")
     work = Work(15_000)
     winds_down = True
@@ -272,7 +272,7 @@ class RecordLeaver(Operation):
 
     code: ClassVar[int] = 208
     rules_version: ClassVar[int] = 6
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable leave", "Stop a leaver's vesting, and start the exercise window.")
     work = Work(30_000)
     winds_down = True
@@ -297,7 +297,7 @@ class AddRecord(Operation):
 
     code: ClassVar[int] = 209
     rules_version: ClassVar[int] = 6
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable record", "Record a SAFE, a note, a warrant or a founder's vesting.")
     work = Work(10_000, per_byte=6)
 
@@ -343,7 +343,7 @@ class VestRecord(Operation):
 
     code: ClassVar[int] = 210
     rules_version: ClassVar[int] = 6
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable vest-record", "Advance or stop the vesting of a record.")
     work = Work(15_000)
     winds_down = True
@@ -372,7 +372,7 @@ class EndRecord(Operation):
 
     code: ClassVar[int] = 211
     rules_version: ClassVar[int] = 6
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("captable end-record", "End a record, such as a SAFE that has converted.")
     work = Work(10_000, per_byte=50)
     winds_down = True
@@ -411,7 +411,7 @@ class ImportHistory(Operation):
 
     code: ClassVar[int] = 206
     rules_version: ClassVar[int] = 5
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("tx raw import-history", "See 'captable import'.", after="offering")
     work = Work(15_000, per_byte=12)
 
@@ -438,7 +438,7 @@ class IssueImported(Operation):
 
     code: ClassVar[int] = 207
     rules_version: ClassVar[int] = 5
-    article = _CAP_TABLES
+    article = _CAP_TABLES_ARTICLE
     command = Command("tx raw issue-imported", "See 'captable import'.")
     work = Work(5_000, per_byte=150)
 

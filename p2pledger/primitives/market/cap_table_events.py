@@ -37,10 +37,10 @@ movement.
 MAX_PAST_CERTIFICATES: Final = 512
 """The maximum number of live certificates for one holding while a company's history is imported."""
 
-_Term: TypeAlias = Annotated[int, within(1, U64_MAX)]
+_RatioTerm: TypeAlias = Annotated[int, within(1, U64_MAX)]
 
 
-class Occasion(IntEnum):
+class CertificateCause(IntEnum):
     """Why certificates end or are issued."""
 
     ISSUE = 0
@@ -88,7 +88,7 @@ class Certificates(Operation):
     """A journal event that ends certificates and issues their successors. ``price`` is per share, for a repurchase."""
 
     code: ClassVar[int] = 2
-    occasion: Occasion
+    occasion: CertificateCause
     ended: Annotated[tuple[Label, ...], within(0, MAX_CERTIFICATES)]
     issued: Annotated[tuple[NewCertificate, ...], within(0, 2 * MAX_CERTIFICATES)]
     note: Annotated[str, within(0, 100)] = ""
@@ -103,8 +103,8 @@ class Split(Operation):
 
     code: ClassVar[int] = 3
     asset: AssetName
-    numerator: _Term
-    denominator: _Term
+    numerator: _RatioTerm
+    denominator: _RatioTerm
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,8 +114,8 @@ class GrantSplit(Operation):
     code: ClassVar[int] = 4
     asset: AssetName
     grant: Label
-    numerator: _Term
-    denominator: _Term
+    numerator: _RatioTerm
+    denominator: _RatioTerm
 
 
 Event: TypeAlias = (
@@ -134,7 +134,7 @@ Event: TypeAlias = (
     | VestRecord
     | EndRecord
 )
-_KINDS: Final[dict[object, type[Event]]] = {kind.code: kind for kind in get_args(Event)}
+_EVENTS_BY_CODE: Final[dict[object, type[Event]]] = {kind.code: kind for kind in get_args(Event)}
 
 
 def encode_event(event: Event) -> bytes:
@@ -144,14 +144,14 @@ def encode_event(event: Event) -> bytes:
 def decode_event(data: bytes) -> Event:
     """Decode a journal event. Raises PeerFault ``malformed`` if the bytes are invalid."""
     values = decode(data, limit_bytes=len(data), what="event")
-    if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in _KINDS:
+    if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in _EVENTS_BY_CODE:
         raise PeerFault("a cap table event must be an array that starts with a known code", code="malformed")
-    kind = _KINDS[values[0]]
+    kind = _EVENTS_BY_CODE[values[0]]
     values = kind.complete(values)
     return kind.read(Fields(values, what=operation_name(kind), count=1 + len(kind.form), version=kind.code))
 
 
-def chained(digest: bytes, entry: PastEntry) -> bytes:
+def extend_history_hash(digest: bytes, entry: PastEntry) -> bytes:
     """Return the running hash of an imported history after one more entry.
 
     A resumed import uses it to recognise the entries that it has already sent.

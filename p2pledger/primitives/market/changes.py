@@ -11,13 +11,14 @@ from collections.abc import Mapping
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.cross_ledger import TradeVote
-from p2pledger.primitives.market.governance import MOST_CHANGE_BYTES, Propose
-from p2pledger.primitives.market.parties import Effect, RoleNumber
+from p2pledger.primitives.market.governance import MAX_CHANGE_BYTES, Propose
+from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import (
     Account,
@@ -33,11 +34,11 @@ from p2pledger.primitives.schema.field_types import (
 from p2pledger.primitives.schema.forms import (
     ASCENDING,
     OPTIONAL,
-    Formed,
-    form_of,
-    growth_of,
-    needed_rules_of,
+    SchemaRecord,
+    min_rules_version_of,
     reader_of,
+    schema_history_of,
+    schema_of,
     values_of,
     within,
     zero_is,
@@ -45,14 +46,12 @@ from p2pledger.primitives.schema.forms import (
 
 __all__ = [
     "CHANGES",
-    "CONSTITUTION",
     "ActivateRules",
     "AdmitMember",
     "AdmitReader",
     "AssetCap",
     "CancelProposal",
     "Change",
-    "Default",
     "DesignateOperator",
     "DropPermission",
     "DropReader",
@@ -60,7 +59,6 @@ __all__ = [
     "ForceVotes",
     "IssueNativeMoney",
     "LinkLedger",
-    "Method",
     "NameSuccessor",
     "OpenRegister",
     "Question",
@@ -93,13 +91,13 @@ class Question(IntEnum):
     GOVERNANCE = 5
 
 
-CONSTITUTION: Final = frozenset({Question.VALIDATORS, Question.RULES, Question.GOVERNANCE})
+CONSTITUTIONAL_CATEGORIES: Final = frozenset({Question.VALIDATORS, Question.RULES, Question.GOVERNANCE})
 """The categories of decision that can take over or stop the network. They need a majority, and no operator may decree
 them.
 """
 
 
-class Method(IntEnum):
+class VotingMethod(IntEnum):
     """How votes are counted."""
 
     THRESHOLD = 0
@@ -108,7 +106,7 @@ class Method(IntEnum):
     RANKED = 3
 
 
-class Default(IntEnum):
+class DeadlineOutcome(IntEnum):
     """The outcome if the deadline passes without a decision."""
 
     REJECT = 0
@@ -135,16 +133,18 @@ class Change:
     rules_version: ClassVar[int] = Propose.rules_version
 
     def encode(self) -> bytes:
-        return encode(growth_of(type(self)).shortened((self.code, *values_of(form_of(type(self)), self))))
+        return encode(
+            schema_history_of(type(self)).strip_defaults((self.code, *values_of(schema_of(type(self)), self)))
+        )
 
     @classmethod
     def exists_in(cls, rules_version: int) -> bool:
         """Return whether this rules version has the change, at least with its first schema."""
         return cls.rules_version <= rules_version
 
-    def needed_rules(self) -> int:
+    def min_rules_version(self) -> int:
         """Return the first rules version that knows this change."""
-        return max(self.rules_version, needed_rules_of(self))
+        return max(self.rules_version, min_rules_version_of(self))
 
 
 @dataclass(frozen=True, slots=True)
@@ -224,7 +224,7 @@ class SetPermission(Change):
     code = 10
     asks = (Question.PERMISSIONS,)
     name: Annotated[str, within(1, 32)]
-    effect: Effect
+    effect: PermissionEffect
     role: RoleNumber
     party: Annotated[Account, OPTIONAL]
     operations: Annotated[tuple[OperationCode, ...], within(1, 64), ASCENDING]
@@ -278,12 +278,12 @@ class SetVotingRule(Change):
     code = 15
     asks = (Question.GOVERNANCE,)
     question: Question
-    method: Method
+    method: VotingMethod
     threshold: _Percent = 66
     quorum: _Percent = 50
     deadline_s: Annotated[int, within(60, 90 * _DAY_S)] = 7 * _DAY_S
     time_lock_s: Annotated[int, within(0, 90 * _DAY_S)] = 0
-    default: Default = Default.REJECT
+    default: DeadlineOutcome = DeadlineOutcome.REJECT
 
 
 @dataclass(frozen=True, slots=True)
@@ -341,7 +341,7 @@ class IssueNativeMoney(Change):
 
 
 @dataclass(frozen=True, slots=True)
-class AssetCap(Formed):
+class AssetCap(SchemaRecord):
     """The most units of an asset that may be earmarked for trades with one ledger."""
 
     asset: AssetName
@@ -398,7 +398,7 @@ class ForceVotes(Change):
     trades: Annotated[tuple[Reference, ...], within(1, 100), ASCENDING]
 
 
-_KINDS: Final[tuple[type[Change], ...]] = (
+_CHANGE_TYPES: Final[tuple[type[Change], ...]] = (
     SetParameter,
     AdmitMember,
     SetRoles,
@@ -424,7 +424,7 @@ _KINDS: Final[tuple[type[Change], ...]] = (
     UnlinkLedger,
     ForceVotes,
 )
-CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _KINDS}
+CHANGES: Final[Mapping[int, type[Change]]] = {kind.code: kind for kind in _CHANGE_TYPES}
 """The kinds of change, by code."""
 
 
@@ -435,10 +435,13 @@ def change_name(kind: type[Change]) -> str:
 
 def decode_change(data: bytes) -> Change:
     """Decode a change. Raises PeerFault if the bytes are invalid."""
-    values = decode(data, limit_bytes=MOST_CHANGE_BYTES, what="change")
+    values = decode(data, limit_bytes=MAX_CHANGE_BYTES, what="change")
     if type(values) is not tuple or not values or type(values[0]) is not int or values[0] not in CHANGES:
         raise PeerFault("a proposal's change must be an array that starts with a known code", code="malformed")
     kind = CHANGES[values[0]]
-    values = growth_of(kind).completed(values, change_name(kind), skip=1)
-    change: Change = reader_of(kind)(Fields(values[1:], what=change_name(kind), count=len(form_of(kind))))
+    values = schema_history_of(kind).fill_defaults(values, change_name(kind), skip=1)
+    change: Change = reader_of(kind)(Fields(values[1:], what=change_name(kind), count=len(schema_of(kind))))
     return change
+
+
+add_released_names(__name__)

@@ -17,12 +17,12 @@ MAX_NAME_BYTES: Final = 48
 MAX_DATA_BYTES: Final = 32_768
 MAX_MEMBERS: Final = 32
 """The maximum number of writers of a channel, and separately of its readers."""
-COMMAND_ONCE: Final = b"\xf2"
+IDEMPOTENT_COMMAND_TAG: Final = b"\xf2"
 """The first byte of an entry's header if the header is an idempotency key."""
 
 _Name: TypeAlias = Annotated[str, f.Text("channel", 1, MAX_NAME_BYTES)]
 _Members: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_MEMBERS), ASCENDING]
-_CHANNELS: Final = ArticleTerms(60, "parties keep channels, and their writers append entries")
+_CHANNELS_ARTICLE: Final = ArticleTerms(60, "parties keep channels, and their writers append entries")
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,7 +31,7 @@ class OpenChannel(Operation):
 
     code: ClassVar[int] = 140
     rules_version: ClassVar[int] = 6
-    article = _CHANNELS
+    article = _CHANNELS_ARTICLE
     command = Command("party channel open", "Open a channel, or replace its writers and readers.", after="entries")
 
     owner: Account
@@ -50,7 +50,7 @@ class AppendEntry(Operation):
 
     code: ClassVar[int] = 141
     rules_version: ClassVar[int] = 6
-    article = _CHANNELS
+    article = _CHANNELS_ARTICLE
     command = Command("party channel append", "Append an entry to a channel.")
     work = Work(700, per_byte=1)
 
@@ -74,7 +74,7 @@ class CloseChannel(Operation):
 
     code: ClassVar[int] = 142
     rules_version: ClassVar[int] = 6
-    article = _CHANNELS
+    article = _CHANNELS_ARTICLE
     command = Command("party channel close", "Delete a channel, and stop its replicas.")
     runs_in_stop = True
     winds_down = True

@@ -34,7 +34,7 @@ MAX_NAMED_NOTES: Final = 64
 
 _POOL_PREFIX: Final = 2 * POOL_TAG
 
-_Element: TypeAlias = Annotated[bytes, within(32, 32)]
+_GroupElement: TypeAlias = Annotated[bytes, within(32, 32)]
 _Ciphertext: TypeAlias = Annotated[bytes, within(96, 96)]
 _ValidityProof: TypeAlias = Annotated[bytes, within(160, 160)]
 _Notes: TypeAlias = Annotated[tuple[Reference, ...], within(1, MAX_NAMED_NOTES), ASCENDING]
@@ -50,7 +50,7 @@ def pooled_asset(account: bytes) -> bytes | None:
     return account[16:] if account.startswith(_POOL_PREFIX) else None
 
 
-def collected_id(money: bytes) -> bytes:
+def pool_income_id(money: bytes) -> bytes:
     """Return the identifier under which a pool keeps its collected income in one money.
 
     It is used in place of a corporate action's identifier.
@@ -72,11 +72,11 @@ def note_id(transaction_id: bytes, number: int) -> bytes:
 class PoolKey:
     """The public keys with which a keeper or a regulator reads the notes of a pool."""
 
-    key: _Element
+    key: _GroupElement
     """The ElGamal key."""
     proof: Annotated[bytes, within(64, 64)]
     """The proof that the owner of the ElGamal key knows its secret key."""
-    box_key: _Element
+    box_key: _GroupElement
     """The X25519 key to which each note's secret data (its box) is encrypted."""
 
 
@@ -106,7 +106,7 @@ class SpentNote:
     """The note's identifier."""
     key: PublicKey
     """The note's one-time key, which signs the transaction."""
-    commitment: _Element
+    commitment: _GroupElement
     """The commitment to the note's amount: that of the low 32 bits, plus 2^32 times that of the high 32 bits."""
 
 
@@ -114,9 +114,9 @@ class SpentNote:
 class NoteLeg:
     """A confidential transfer that spends notes of one pool and creates two, with proofs that the amounts balance."""
 
-    regulator_key: _Element
+    regulator_key: _GroupElement
     """The regulator's current ElGamal key."""
-    keeper_key: _Element
+    keeper_key: _GroupElement
     """The keeper's current ElGamal key."""
     inputs: Annotated[tuple[SpentNote, ...], within(0, MAX_INPUTS), ASCENDING]
     """The notes to spend, in ascending order of their identifiers."""
@@ -126,13 +126,15 @@ class NoteLeg:
     """The range proof that both halves of each new note's amount are below 2^32."""
     validity_proofs: Annotated[tuple[_ValidityProof, ...], within(2, 2)]
     """For each new note, the proof that the regulator and the keeper can decrypt it."""
-    offset: _Element
+    offset: _GroupElement
     """The sum of the new notes' blinding factors, minus that of the spent notes."""
 
 
-_USING_POOLS: Final = ArticleTerms(50, "keepers run confidential pools, and owners use them")
-_NO_LOCK_IN: Final = ArticleTerms(51, "nobody is locked into a confidential pool", fixed=True)
-_SUPERVISING: Final = ArticleTerms(52, "two supervisors freeze and seize notes", roles=(Role.REGULATOR,), fixed=True)
+_USING_POOLS_ARTICLE: Final = ArticleTerms(50, "keepers run confidential pools, and owners use them")
+_NO_LOCK_IN_ARTICLE: Final = ArticleTerms(51, "nobody is locked into a confidential pool", fixed=True)
+_SUPERVISING_ARTICLE: Final = ArticleTerms(
+    52, "two supervisors freeze and seize notes", roles=(Role.REGULATOR,), fixed=True
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,7 +147,7 @@ class OpenPool(Operation):
 
     code: ClassVar[int] = 241
     rules_version: ClassVar[int] = 5
-    article = _USING_POOLS
+    article = _USING_POOLS_ARTICLE
     command = Command("confidential raw open", "Open an asset's pool.")
 
     asset: AssetName
@@ -163,7 +165,7 @@ class ReplacePoolKey(Operation):
 
     code: ClassVar[int] = 242
     rules_version: ClassVar[int] = 5
-    article = _NO_LOCK_IN
+    article = _NO_LOCK_IN_ARTICLE
     command = Command("confidential raw replace-key", "Replace the keeper's or regulator's key.")
 
     by: Account
@@ -181,7 +183,7 @@ class EnterPool(Operation):
 
     code: ClassVar[int] = 243
     rules_version: ClassVar[int] = 5
-    article = _USING_POOLS
+    article = _USING_POOLS_ARTICLE
     command = Command("confidential raw enter", "Turn free units into notes.")
     work = Work(4_000)
 
@@ -201,7 +203,7 @@ class TransferNotes(Operation):
 
     code: ClassVar[int] = 244
     rules_version: ClassVar[int] = 5
-    article = _USING_POOLS
+    article = _USING_POOLS_ARTICLE
     command = Command("confidential raw transfer", "Spend notes, and create two.")
     work = Work(4_000)
 
@@ -218,7 +220,7 @@ class LeavePool(Operation):
 
     code: ClassVar[int] = 245
     rules_version: ClassVar[int] = 5
-    article = _USING_POOLS
+    article = _USING_POOLS_ARTICLE
     command = Command("confidential raw leave", "Turn notes into free units.")
     work = Work(4_000)
 
@@ -238,7 +240,7 @@ class WithdrawNote(Operation):
 
     code: ClassVar[int] = 246
     rules_version: ClassVar[int] = 5
-    article = _NO_LOCK_IN
+    article = _NO_LOCK_IN_ARTICLE
     command = Command("confidential raw withdraw", "Open a note, and pay it to its owner.")
     winds_down = True
     refers_to: ClassVar = {"note": ""}  # Looking up a prefix would tell the node whose note it is.
@@ -255,7 +257,7 @@ class WithdrawNote(Operation):
     ticket_salt: Digest
     """The salt in the note's ticket."""
     amount: Amount
-    blinder: _Element
+    blinder: _GroupElement
     """The blinding factor of the note's commitment."""
 
 
@@ -265,7 +267,7 @@ class FreezeNotes(Operation):
 
     code: ClassVar[int] = 247
     rules_version: ClassVar[int] = 5
-    article = _SUPERVISING
+    article = _SUPERVISING_ARTICLE
     command = Command("confidential raw freeze", "Freeze notes.")
     work = Work(5_000, per_byte=10)
     runs_in_stop = True
@@ -295,7 +297,7 @@ class ReleaseNotes(Operation):
 
     code: ClassVar[int] = 248
     rules_version: ClassVar[int] = 5
-    article = _SUPERVISING
+    article = _SUPERVISING_ARTICLE
     command = Command("confidential raw release", "Lift a freeze from notes.")
     work = Work(5_000, per_byte=10)
     runs_in_stop = True
@@ -318,7 +320,7 @@ class SeizeNote(Operation):
 
     code: ClassVar[int] = 249
     rules_version: ClassVar[int] = 5
-    article = _SUPERVISING
+    article = _SUPERVISING_ARTICLE
     command = Command("confidential raw seize", "Claw back a note.")
     runs_in_stop = True
     refers_to: ClassVar = {"note": ""}  # Looking up a prefix would tell the node whose note it is.
@@ -355,7 +357,7 @@ class PayPoolIncome(Operation):
 
     code: ClassVar[int] = 250
     rules_version: ClassVar[int] = 5
-    article = _NO_LOCK_IN
+    article = _NO_LOCK_IN_ARTICLE
     command = Command("confidential raw pay-income", "Pass on a pool's income.")
 
     by: Account
@@ -380,7 +382,7 @@ class RedeemNotes(Operation):
 
     code: ClassVar[int] = 251
     rules_version: ClassVar[int] = 5
-    article = _NO_LOCK_IN
+    article = _NO_LOCK_IN_ARTICLE
     command = Command("confidential raw redeem", "Cancel the notes of a redeemed bond.")
     work = Work(5_000, per_byte=10)
 
@@ -388,7 +390,7 @@ class RedeemNotes(Operation):
     notes: _Notes
     """The identifiers of the notes."""
     amount: Amount
-    blinder: _Element
+    blinder: _GroupElement
     """The sum of the notes' blinding factors."""
 
 
@@ -398,7 +400,7 @@ class ClosePool(Operation):
 
     code: ClassVar[int] = 252
     rules_version: ClassVar[int] = 5
-    article = _NO_LOCK_IN
+    article = _NO_LOCK_IN_ARTICLE
     command = Command("confidential raw close", "Wind a pool down.")
     winds_down = True
 

@@ -11,7 +11,7 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.schema.forms import Formed, Operation, within
+from p2pledger.primitives.schema.forms import Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
@@ -27,7 +27,7 @@ __all__ = [
 ]
 
 
-_CONTRACTS: Final = ArticleTerms(6, "owners make contracts, and publishers tell them prices")
+_CONTRACTS_ARTICLE: Final = ArticleTerms(6, "owners make contracts, and publishers tell them prices")
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +40,7 @@ class AgreeContract(Operation):
 
     code: ClassVar[int] = 88
     rules_version: ClassVar[int] = 4
-    article = _CONTRACTS
+    article = _CONTRACTS_ARTICLE
     command = Command("tx raw agree-contract", "See 'contract agree'.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     retires_as = "contract"
@@ -69,7 +69,7 @@ class SecureContract(Operation):
 
     code: ClassVar[int] = 89
     rules_version: ClassVar[int] = 4
-    article = _CONTRACTS
+    article = _CONTRACTS_ARTICLE
     command = Command("contract secure", "Pledge collateral for a contract.", after="portfolio")
     winds_down = True
 
@@ -86,7 +86,7 @@ class ReleaseCollateral(Operation):
 
     code: ClassVar[int] = 90
     rules_version: ClassVar[int] = 4
-    article = _CONTRACTS
+    article = _CONTRACTS_ARTICLE
     command = Command("contract release-collateral", "Return the counterparty's collateral.")
     winds_down = True
 
@@ -103,7 +103,7 @@ class ExerciseContract(Operation):
 
     code: ClassVar[int] = 91
     rules_version: ClassVar[int] = 4
-    article = _CONTRACTS
+    article = _CONTRACTS_ARTICLE
     command = Command("contract exercise", "Exercise an option, or call a loan.", after="agree-margin")
     runs_in_stop = True
     winds_down = True
@@ -119,7 +119,7 @@ class EndContract(Operation):
 
     code: ClassVar[int] = 92
     rules_version: ClassVar[int] = 4
-    article = _CONTRACTS
+    article = _CONTRACTS_ARTICLE
     command = Command("contract end", "Terminate a contract early.")
     winds_down = True
 
@@ -132,7 +132,7 @@ class PublishValue(Operation):
 
     code: ClassVar[int] = 93
     rules_version: ClassVar[int] = 4
-    article = _CONTRACTS
+    article = _CONTRACTS_ARTICLE
     command = Command("market publish-value", "Publish a price or a rate for a date.", after="obligation")
     work = Work(800)
     runs_in_stop = True
@@ -149,7 +149,7 @@ class PublishValue(Operation):
 
 
 @dataclass(frozen=True, slots=True)
-class Eligible(Formed):
+class Eligible(SchemaRecord):
     """An asset that counts as collateral, at its published price less a haircut."""
 
     asset: AssetName
@@ -163,7 +163,7 @@ class AgreeMargin(Operation):
 
     code: ClassVar[int] = 95
     rules_version: ClassVar[int] = 4
-    article = _CONTRACTS
+    article = _CONTRACTS_ARTICLE
     command = Command("contract agree-margin", "Agree on daily valuation and margining.", after="release-collateral")
 
     contract: Reference

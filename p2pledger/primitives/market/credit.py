@@ -34,7 +34,7 @@ class LimitKind(IntEnum):
         return "credit line" if self is LimitKind.CREDIT else f"{self.name.lower()} limit"
 
 
-_LIMITS: Final = ArticleTerms(13, "grantors set limits, holders commit, venues reserve")
+_LIMITS_ARTICLE: Final = ArticleTerms(13, "grantors set limits, holders commit, venues reserve")
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,7 +43,7 @@ class SetLimit(Operation):
 
     code: ClassVar[int] = 116
     rules_version: ClassVar[int] = 4
-    article = _LIMITS
+    article = _LIMITS_ARTICLE
     command = Command("market credit set-limit", "Set or change a credit line or a limit.")
     work = Work(800)
 
@@ -64,7 +64,7 @@ class EndLimit(Operation):
 
     code: ClassVar[int] = 117
     rules_version: ClassVar[int] = 4
-    article = _LIMITS
+    article = _LIMITS_ARTICLE
     command = Command("market credit end-limit", "End a credit line or a limit.")
     work = Work(800)
     winds_down = True
@@ -84,7 +84,7 @@ class CommitUnits(Operation):
 
     code: ClassVar[int] = 118
     rules_version: ClassVar[int] = 4
-    article = _LIMITS
+    article = _LIMITS_ARTICLE
     command = Command("market credit commit", "Commit units to a venue for the day.")
     work = Work(1_500)
 
@@ -104,7 +104,7 @@ class ReserveUnits(Operation):
 
     code: ClassVar[int] = 119
     rules_version: ClassVar[int] = 4
-    article = _LIMITS
+    article = _LIMITS_ARTICLE
     command = Command("market credit reserve", "As a venue, reserve an account's units.")
     work = Work(1_500)
 
@@ -124,7 +124,7 @@ class ReleaseUnits(Operation):
 
     code: ClassVar[int] = 120
     rules_version: ClassVar[int] = 4
-    article = _LIMITS
+    article = _LIMITS_ARTICLE
     command = Command("market credit release", "Release committed or reserved units.")
     work = Work(1_500)
     winds_down = True

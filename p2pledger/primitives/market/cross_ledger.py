@@ -19,10 +19,10 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import (
     ASCENDING,
     OPTIONAL,
-    Formed,
     Operation,
-    form_of,
+    SchemaRecord,
     reader_of,
+    schema_of,
     values_of,
     within,
 )
@@ -34,7 +34,7 @@ MAX_LEGS: Final = 16
 """The maximum number of legs in one ledger's part of a trade."""
 MAX_TERM_MS: Final = 30 * DAY_MS
 """The maximum time from an earmark to its trade's deadline, in milliseconds."""
-STEP_BYTES: Final = 34
+PROOF_STEP_BYTES: Final = 34
 """The size of one step of a Merkle path: the branch's bit (2 bytes, big-endian) and the sibling's hash."""
 TABLES_BYTES: Final = 6 * 32
 _MAX_TERMS_BYTES: Final = 32_768
@@ -44,7 +44,7 @@ _Calendar: TypeAlias = Annotated[str, within(0, 16)]
 _Header: TypeAlias = Annotated[bytes, fields.Blob("header", 1, 1_024)]
 _Bytes: TypeAlias = Annotated[bytes, within(0, 24_576)]
 """An encoded certificate or row proof. The size limit is enough for 300 validators, and lets two fit a transaction."""
-_Path: TypeAlias = Annotated[bytes, within(0, 160 * STEP_BYTES)]
+_MerklePath: TypeAlias = Annotated[bytes, within(0, 160 * PROOF_STEP_BYTES)]
 
 
 class TradeVote(IntEnum):
@@ -56,7 +56,7 @@ class TradeVote(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class CrossLeg(Formed):
+class CrossLeg(SchemaRecord):
     """One delivery between two accounts of the same ledger."""
 
     deliverer: Account
@@ -68,7 +68,7 @@ class CrossLeg(Formed):
 
 
 @dataclass(frozen=True, slots=True)
-class PartDigest(Formed):
+class PartDigest(SchemaRecord):
     """One ledger in a cross-ledger trade, and the hash of that ledger's part of the trade."""
 
     ledger: Digest
@@ -78,13 +78,13 @@ class PartDigest(Formed):
 
 
 @dataclass(frozen=True, slots=True)
-class VoteProof(Formed):
+class VoteProof(SchemaRecord):
     """A foreign ledger's vote, with the Merkle path of its row."""
 
     trade: Reference
     vote: TradeVote
     """The foreign ledger's vote."""
-    path: _Path
+    path: _MerklePath
     """The Merkle path from the vote's row to the root of its table."""
 
 
@@ -102,11 +102,11 @@ def trade_id(deadline_ms: int, parts: Iterable[PartDigest]) -> bytes:
     return tagged_hash(CROSS_TRADE_TAG, deadline_ms.to_bytes(8, "big") + listed)
 
 
-def _in_order(parts: Iterable[PartDigest]) -> tuple[PartDigest, ...]:
+def _sort_by_ledger(parts: Iterable[PartDigest]) -> tuple[PartDigest, ...]:
     return tuple(sorted(parts, key=lambda part: part.ledger))
 
 
-_FINISHING: Final = ArticleTerms(54, "trades across ledgers finish by proof", fixed=True)
+_FINISHING_ARTICLE: Final = ArticleTerms(54, "trades across ledgers finish by proof", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +144,7 @@ class Earmark(Operation):
     @property
     def parts(self) -> tuple[PartDigest, ...]:
         own = PartDigest(self.ledger, part_digest(self.salt, self.legs, self.calendar, self.refusers, self.as_of_ms))
-        return _in_order((own, *self.others))
+        return _sort_by_ledger((own, *self.others))
 
     @property
     def id(self) -> bytes:
@@ -162,7 +162,7 @@ class RefuseTrade(Operation):
 
     code: ClassVar[int] = 226
     rules_version: ClassVar[int] = 5
-    article = _FINISHING
+    article = _FINISHING_ARTICLE
     command = Command("link raw refuse-trade", "Vote against a trade.")
     work = Work(1_000, per_byte=3)
     runs_in_stop = True
@@ -208,7 +208,7 @@ class RelayVotes(Operation):
 
     code: ClassVar[int] = 227
     rules_version: ClassVar[int] = 5
-    article = _FINISHING
+    article = _FINISHING_ARTICLE
     command = Command("link raw relay-votes", "Prove another ledger's header and votes.")
     work = Work(2_000, per_byte=2)
     runs_in_stop = True
@@ -225,7 +225,7 @@ class RelayVotes(Operation):
     """The foreign ledger's votes, each with its Merkle path."""
     checkpoint_ms: TimeMs = 0
     """The foreign ledger's checkpoint: none of its trades with an earlier deadline awaits this ledger's vote."""
-    checkpoint_path: _Path = b""
+    checkpoint_path: _MerklePath = b""
     """The Merkle path of the checkpoint's row."""
 
 
@@ -235,7 +235,7 @@ class RelayValidators(Operation):
 
     code: ClassVar[int] = 228
     rules_version: ClassVar[int] = 5
-    article = _FINISHING
+    article = _FINISHING_ARTICLE
     command = Command("link raw relay-validators", "Prove another ledger's next validators.")
     work = Work(2_000, per_byte=2)
     runs_in_stop = True
@@ -256,7 +256,7 @@ class ReportFork(Operation):
 
     code: ClassVar[int] = 229
     rules_version: ClassVar[int] = 5
-    article = _FINISHING
+    article = _FINISHING_ARTICLE
     command = Command("link raw report-fork", "Freeze the link to a ledger that has forked.")
     work = Work(2_000, per_byte=2)
     runs_in_stop = True
@@ -283,7 +283,7 @@ class CheckpointLink(Operation):
 
     code: ClassVar[int] = 230
     rules_version: ClassVar[int] = 5
-    article = _FINISHING
+    article = _FINISHING_ARTICLE
     command = Command("link raw checkpoint-link", "Let another ledger retire its old votes.")
     work = Work(1_000, per_byte=3)
     runs_in_stop = True
@@ -296,7 +296,7 @@ CROSS_LEDGER_OPERATIONS: Final = (Earmark, RefuseTrade, RelayVotes, RelayValidat
 
 
 @dataclass(frozen=True, slots=True)
-class LedgerPart(Formed):
+class LedgerPart(SchemaRecord):
     """One ledger's part of a cross-ledger trade. The fields have the same meanings as in ``Earmark``."""
 
     ledger: Digest
@@ -307,7 +307,7 @@ class LedgerPart(Formed):
 
 
 @dataclass(frozen=True, slots=True)
-class CrossTerms(Formed):
+class CrossTerms(SchemaRecord):
     """The full terms of a cross-ledger trade, which only its parties know. ``salt`` is 16 random bytes, and hides each
     ledger's part from the other ledgers.
 
@@ -326,7 +326,9 @@ class CrossTerms(Formed):
                 f"a cross-ledger trade must have exactly one part on each of 2 to {MAX_LEDGERS} ledgers",
                 code="bad_trade",
             )
-        return _in_order(PartDigest(part.ledger, part_digest(*self._shown(part))) for part in self.parts)
+        return _sort_by_ledger(
+            PartDigest(part.ledger, part_digest(*self._disclosed_fields(part))) for part in self.parts
+        )
 
     @property
     def id(self) -> bytes:
@@ -346,10 +348,10 @@ class CrossTerms(Formed):
         return Earmark(ledger, salt, self.deadline_ms, legs, others, part.calendar, part.refusers, part.as_of_ms)
 
     def refusal(self, ledger: bytes, by: bytes) -> RefuseTrade:
-        return RefuseTrade(by, self.deadline_ms, self.digests, *self._shown(self.part_on(ledger)))
+        return RefuseTrade(by, self.deadline_ms, self.digests, *self._disclosed_fields(self.part_on(ledger)))
 
     def encode(self) -> bytes:
-        return encode((1, *values_of(form_of(CrossTerms), self)))
+        return encode((1, *values_of(schema_of(CrossTerms), self)))
 
     @classmethod
     def decode(cls, data: bytes) -> CrossTerms:
@@ -358,7 +360,7 @@ class CrossTerms(Formed):
         terms: CrossTerms = reader_of(cls)(Fields(values, what="terms", count=4, version=1))
         return terms
 
-    def _shown(self, part: LedgerPart) -> tuple[bytes, tuple[CrossLeg, ...], str, tuple[bytes, ...], int]:
+    def _disclosed_fields(self, part: LedgerPart) -> tuple[bytes, tuple[CrossLeg, ...], str, tuple[bytes, ...], int]:
         return self._salt_of(part), part.legs, part.calendar, part.refusers, part.as_of_ms
 
     def _salt_of(self, part: LedgerPart) -> bytes:

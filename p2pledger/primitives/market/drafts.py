@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import POSTED_DRAFT_TAG, tagged_hash
@@ -15,28 +16,19 @@ from p2pledger.primitives.schema.field_types import Account, Reference, Salt, Ti
 from p2pledger.primitives.schema.forms import Blob, Operation, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
-__all__ = [
-    "DRAFT_OPERATIONS",
-    "MOST_DRAFT_BYTES",
-    "MOST_DRAFT_OPERATIONS",
-    "DeclineDraft",
-    "ExecuteDraft",
-    "PostDraft",
-    "SignDraft",
-    "encoded",
-]
+__all__ = ["DRAFT_OPERATIONS", "DeclineDraft", "ExecuteDraft", "PostDraft", "SignDraft"]
 
-MOST_DRAFT_OPERATIONS: Final = 32
-MOST_DRAFT_BYTES: Final = 32_768
+MAX_DRAFT_OPERATIONS: Final = 32
+MAX_DRAFT_BYTES: Final = 32_768
 """The maximum total size of a draft's operations."""
 
 
-def encoded(operations: Iterable[Operation]) -> tuple[bytes, ...]:
+def encode_operations(operations: Iterable[Operation]) -> tuple[bytes, ...]:
     """Encode operations as a draft holds them."""
     return tuple([encode(operation.values()) for operation in operations])
 
 
-_ANSWERING: Final = ArticleTerms(56, "who is asked signs or declines a draft", fixed=True)
+_ANSWERING_ARTICLE: Final = ArticleTerms(56, "who is asked signs or declines a draft", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +47,7 @@ class PostDraft(Operation):
     """The account that posts the draft."""
     salt: Salt
     operations: Annotated[
-        tuple[Annotated[bytes, Blob("operation", 1, MOST_DRAFT_BYTES)], ...], within(1, MOST_DRAFT_OPERATIONS)
+        tuple[Annotated[bytes, Blob("operation", 1, MAX_DRAFT_BYTES)], ...], within(1, MAX_DRAFT_OPERATIONS)
     ]
     """The draft's operations, each in its canonical encoding."""
     expires_ms: TimeMs
@@ -73,7 +65,7 @@ class SignDraft(Operation):
 
     code: ClassVar[int] = 46
     rules_version: ClassVar[int] = 4
-    article = _ANSWERING
+    article = _ANSWERING_ARTICLE
     command = Command("tx raw sign-draft", "See 'draft sign'.")
     runs_in_stop = True
     winds_down = True
@@ -92,7 +84,7 @@ class ExecuteDraft(Operation):
 
     code: ClassVar[int] = 47
     rules_version: ClassVar[int] = 4
-    article = _ANSWERING
+    article = _ANSWERING_ARTICLE
     command = Command("tx raw execute-draft", "See 'draft sign'.")
     runs_in_stop = True
     winds_down = True
@@ -108,7 +100,7 @@ class DeclineDraft(Operation):
 
     code: ClassVar[int] = 48
     rules_version: ClassVar[int] = 4
-    article = _ANSWERING
+    article = _ANSWERING_ARTICLE
     command = Command("tx raw decline-draft", "See 'draft decline'.")
     runs_in_stop = True
     winds_down = True
@@ -122,3 +114,6 @@ class DeclineDraft(Operation):
 
 DRAFT_OPERATIONS: Final = (PostDraft, SignDraft, ExecuteDraft, DeclineDraft)
 """The operations of posted drafts, with codes 45 to 48."""
+
+
+add_released_names(__name__)

@@ -12,11 +12,11 @@ from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, within
-from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, Command, Work
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Command, Work
 
 __all__ = ["ESCROW_OPERATIONS", "FulfilEscrow", "OpenEscrow", "ReturnEscrow"]
 
-_MOST_SIGNERS: Final = 16
+_MAX_SIGNERS: Final = 16
 
 
 _Signer: TypeAlias = Annotated[bytes, fields.Account("signer")]
@@ -32,7 +32,7 @@ class OpenEscrow(Operation):
 
     code: ClassVar[int] = 82
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("account escrow open", "Put units in escrow.")
     work = Work(1_500)
     retires_as = "escrow"
@@ -44,9 +44,9 @@ class OpenEscrow(Operation):
     amount: Amount
     beneficiary: Account
     """The account that receives the units on fulfilment."""
-    signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
+    signers: Annotated[tuple[_Signer, ...], within(0, _MAX_SIGNERS), ASCENDING] = ()
     """Condition: the accounts of which ``threshold`` must sign the fulfilment."""
-    threshold: Annotated[int, within(0, _MOST_SIGNERS)] = 0
+    threshold: Annotated[int, within(0, _MAX_SIGNERS)] = 0
     """The number of ``signers`` that must sign. Required if there are any."""
     after_ms: TimeMs = 0
     """Condition: the earliest time of fulfilment."""
@@ -69,14 +69,14 @@ class FulfilEscrow(Operation):
 
     code: ClassVar[int] = 83
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("account escrow fulfil", "Meet the conditions, and pay the beneficiary.")
     work = Work(1_500)
     runs_in_stop = True
     winds_down = True
 
     escrow: Reference
-    signers: Annotated[tuple[_Signer, ...], within(0, _MOST_SIGNERS), ASCENDING] = ()
+    signers: Annotated[tuple[_Signer, ...], within(0, _MAX_SIGNERS), ASCENDING] = ()
     """The escrow's signers who sign this fulfilment."""
     preimage: Annotated[bytes, within(0, 256)] = b""
     """The secret, if the escrow has a hash condition."""
@@ -88,7 +88,7 @@ class ReturnEscrow(Operation):
 
     code: ClassVar[int] = 84
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("account escrow return", "As the beneficiary, return the units.")
     work = Work(1_500)
     winds_down = True

@@ -10,7 +10,7 @@ from typing import Annotated, ClassVar, Final
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Rate, Reference
-from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 
@@ -30,7 +30,7 @@ __all__ = [
 
 
 @dataclass(frozen=True, slots=True)
-class PenaltyRate(Formed):
+class PenaltyRate(SchemaRecord):
     """The penalty for one business day of delay in a category of securities."""
 
     category: Annotated[str, within(1, 24)]
@@ -42,7 +42,7 @@ class PenaltyRate(Formed):
 
 
 @dataclass(frozen=True, slots=True)
-class Categorised(Formed):
+class Categorised(SchemaRecord):
     """Assigns one security to a penalty category. An empty category removes an earlier assignment."""
 
     asset: AssetName
@@ -64,7 +64,7 @@ EU_2017_389: Final = (
 """
 
 
-_PARTS_AND_PENALTIES: Final = ArticleTerms(26, "parties split their own trades and pay their own penalties")
+_PARTS_AND_PENALTIES_ARTICLE: Final = ArticleTerms(26, "parties split their own trades and pay their own penalties")
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,7 +110,7 @@ class AuthorisePenalties(Operation):
 
     code: ClassVar[int] = 124
     rules_version: ClassVar[int] = 4
-    article = _PARTS_AND_PENALTIES
+    article = _PARTS_AND_PENALTIES_ARTICLE
     command = Command("market penalties authorise", "Authorise direct debits for penalties.")
     winds_down = True
 
@@ -130,7 +130,7 @@ class AllowPartial(Operation):
 
     code: ClassVar[int] = 125
     rules_version: ClassVar[int] = 4
-    article = _PARTS_AND_PENALTIES
+    article = _PARTS_AND_PENALTIES_ARTICLE
     command = Command("instruction allow-partial", "Allow or refuse partial settlement.")
     work = Work(800)
     winds_down = True
@@ -153,7 +153,7 @@ class SettlePart(Operation):
 
     code: ClassVar[int] = 126
     rules_version: ClassVar[int] = 4
-    article = _PARTS_AND_PENALTIES
+    article = _PARTS_AND_PENALTIES_ARTICLE
     command = Command("instruction settle-part", "Settle a part of a trade.")
     winds_down = True
 
@@ -167,7 +167,7 @@ class SettlePart(Operation):
 
 
 @dataclass(frozen=True, slots=True)
-class Allocation(Formed):
+class Allocation(SchemaRecord):
     """One account's share of a block trade."""
 
     account: Account
@@ -182,7 +182,7 @@ class AllocateBlock(Operation):
 
     code: ClassVar[int] = 127
     rules_version: ClassVar[int] = 4
-    article = _PARTS_AND_PENALTIES
+    article = _PARTS_AND_PENALTIES_ARTICLE
     command = Command("instruction allocate", "Allocate a block trade to sub-accounts.")
     work = Work(5_000, per_byte=15)
 

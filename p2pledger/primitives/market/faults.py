@@ -15,7 +15,7 @@ TASK_BYTES: Final = 41
 _Task: TypeAlias = Annotated[bytes, within(TASK_BYTES, TASK_BYTES)]
 
 
-_PARKED_TASKS: Final = ArticleTerms(59, "parties and operators retry or cancel parked tasks", fixed=True)
+_PARKED_TASKS_ARTICLE: Final = ArticleTerms(59, "parties and operators retry or cancel parked tasks", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,7 +24,7 @@ class RetryTask(Operation):
 
     code: ClassVar[int] = 128
     rules_version: ClassVar[int] = 5
-    article = _PARKED_TASKS
+    article = _PARKED_TASKS_ARTICLE
     command = Command("party retry-task", "Put a parked task back into the queue.", after="parked")
     winds_down = True
 
@@ -40,7 +40,7 @@ class CancelTask(Operation):
 
     code: ClassVar[int] = 129
     rules_version: ClassVar[int] = 5
-    article = _PARKED_TASKS
+    article = _PARKED_TASKS_ARTICLE
     command = Command("party cancel-task", "Delete a parked task.")
     winds_down = True
 

@@ -7,20 +7,18 @@ from __future__ import annotations
 
 from typing import Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import PROPOSAL_TAG, tagged_hash
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
     "GOVERNANCE_OPERATIONS",
-    "MOST_CHANGES",
-    "MOST_CHANGE_BYTES",
-    "MOST_OPTIONS",
     "NO_CHANGE",
     "CastVote",
     "Decree",
@@ -31,29 +29,29 @@ __all__ = [
     "WithdrawProposal",
 ]
 
-MOST_OPTIONS: Final = 8
-MOST_CHANGES: Final = 64
+MAX_OPTIONS: Final = 8
+MAX_CHANGES: Final = 64
 """The maximum number of changes in all options of a proposal together."""
-MOST_CHANGE_BYTES: Final = 4_096
+MAX_CHANGE_BYTES: Final = 4_096
 NO_CHANGE: Final = 0
 """The number of the option "no change", which every proposal has. The other options count from 1."""
 
-_Change: TypeAlias = Annotated[bytes, fields.Blob("change", 1, MOST_CHANGE_BYTES)]
+_Change: TypeAlias = Annotated[bytes, fields.Blob("change", 1, MAX_CHANGE_BYTES)]
 _Title: TypeAlias = Annotated[str, within(1, 200)]
 
 
 @dataclass(frozen=True, slots=True)
-class Option(Formed):
+class Option(SchemaRecord):
     """One alternative of a proposal: encoded changes that are made together or not at all."""
 
     name: Annotated[str, within(1, 32)]
     """The name by which voters choose the option."""
-    changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
+    changes: Annotated[tuple[_Change, ...], within(1, MAX_CHANGES)]
     """The encoded changes."""
 
 
-_GOVERNING: Final = ArticleTerms(9, "members govern by vote", fixed=True)
-_PORTING: Final = ArticleTerms(10, "customers leave an expelled custodian", fixed=True)
+_GOVERNING_ARTICLE: Final = ArticleTerms(9, "members govern by vote", fixed=True)
+_PORTING_ARTICLE: Final = ArticleTerms(10, "customers leave an expelled custodian", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +63,7 @@ class Propose(Operation):
 
     code: ClassVar[int] = 20
     rules_version: ClassVar[int] = 4
-    article = _GOVERNING
+    article = _GOVERNING_ARTICLE
     command = Command("tx raw propose", "See 'network proposal make'.", after="cancel-recovery")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
@@ -76,7 +74,7 @@ class Propose(Operation):
     salt: Salt
     title: _Title
     """The title that voters see."""
-    options: Annotated[tuple[Option, ...], within(1, MOST_OPTIONS)]
+    options: Annotated[tuple[Option, ...], within(1, MAX_OPTIONS)]
     """The alternatives to vote on."""
     height: Annotated[int, within(0, 2**62)] = 0
     """The earliest block height at which the changes are enacted. 0 sets none."""
@@ -95,7 +93,7 @@ class CastVote(Operation):
 
     code: ClassVar[int] = 21
     rules_version: ClassVar[int] = 4
-    article = _GOVERNING
+    article = _GOVERNING_ARTICLE
     command = Command("tx raw cast-vote", "See 'network proposal vote'.")
     runs_in_stop = True
     is_urgent = True
@@ -103,9 +101,7 @@ class CastVote(Operation):
     by: Account
     """The voter."""
     proposal: Reference
-    ranking: Annotated[
-        tuple[Annotated[int, fields.Number("option", 0, MOST_OPTIONS)], ...], within(0, MOST_OPTIONS + 1)
-    ]
+    ranking: Annotated[tuple[Annotated[int, fields.Number("option", 0, MAX_OPTIONS)], ...], within(0, MAX_OPTIONS + 1)]
     """Option numbers, best first; 0 is no change. Omit it to abstain."""
 
 
@@ -115,7 +111,7 @@ class WithdrawProposal(Operation):
 
     code: ClassVar[int] = 18
     rules_version: ClassVar[int] = 4
-    article = _GOVERNING
+    article = _GOVERNING_ARTICLE
     command = Command("tx raw withdraw-proposal", "See 'network proposal withdraw'.", after="cast-vote")
     runs_in_stop = True
     is_urgent = True
@@ -134,7 +130,7 @@ class Decree(Operation):
 
     code: ClassVar[int] = 22
     rules_version: ClassVar[int] = 4
-    article = _GOVERNING
+    article = _GOVERNING_ARTICLE
     command = Command("tx raw decree", "See 'network proposal decree'.", after="withdraw-proposal")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
@@ -145,7 +141,7 @@ class Decree(Operation):
     salt: Salt
     title: _Title
     """The title under which the decree is recorded."""
-    changes: Annotated[tuple[_Change, ...], within(1, MOST_CHANGES)]
+    changes: Annotated[tuple[_Change, ...], within(1, MAX_CHANGES)]
     """The encoded changes."""
 
     @property
@@ -160,7 +156,7 @@ class PortAccount(Operation):
 
     code: ClassVar[int] = 23
     rules_version: ClassVar[int] = 4
-    article = _PORTING
+    article = _PORTING_ARTICLE
     command = Command("account port", "Move an account away from an expelled custodian.", after="release")
 
     account: Account
@@ -176,7 +172,7 @@ class PortAccount(Operation):
     bank.
     """
 
-    def winds_down_for(self, signer: bytes) -> bool:
+    def is_allowed_for_expelled(self, signer: bytes) -> bool:
         return signer != self.custodian
 
 
@@ -188,7 +184,7 @@ class PortHolding(Operation):
 
     code: ClassVar[int] = 24
     rules_version: ClassVar[int] = 4
-    article = _PORTING
+    article = _PORTING_ARTICLE
     command = Command("account port-holding", "Move a customer's units out of an expelled member's omnibus.")
 
     account: Account
@@ -199,8 +195,11 @@ class PortHolding(Operation):
     target: Account
     """An account of the customer, or another omnibus account."""
 
-    def winds_down_for(self, signer: bytes) -> bool:
+    def is_allowed_for_expelled(self, signer: bytes) -> bool:
         return signer == self.customer  # It may leave as a customer, but takes no customers in.
 
 
 GOVERNANCE_OPERATIONS: Final = (WithdrawProposal, Propose, CastVote, Decree, PortAccount, PortHolding)
+
+
+add_released_names(__name__)

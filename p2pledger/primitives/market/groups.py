@@ -5,14 +5,14 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Final
 
-FLAGGED: Final = "lei_flagged"
+LEI_FLAGGED: Final = "lei_flagged"
 """The topic of a claim that exists while a party's LEI is not in good standing. Holder rules can refuse it."""
 DIRECT_PARENT: Final = "direct_parent"
 ULTIMATE_PARENT: Final = "ultimate_parent"
 """The topic of the claim that names a party's ultimate parent. The claim's value is the parent's LEI, then a space and
 its name if that is known.
 """
-TOPICS: Final = (FLAGGED, DIRECT_PARENT, ULTIMATE_PARENT)
+CLAIM_TOPICS: Final = (LEI_FLAGGED, DIRECT_PARENT, ULTIMATE_PARENT)
 
 
 def ultimate_parent(lei: str, direct: Mapping[str, str], ultimate: Mapping[str, str]) -> str:

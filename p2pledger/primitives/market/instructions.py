@@ -13,18 +13,18 @@ from enum import IntEnum
 from types import MappingProxyType
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import LEGS_TAG, tagged_hash
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Digest, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, counted, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, in_smallest_units, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
     "INSTRUCTION_OPERATIONS",
-    "MOST_LEGS",
     "AddLegs",
     "Affirm",
     "AuthoriseVenue",
@@ -39,9 +39,9 @@ __all__ = [
     "terms_digest",
 ]
 
-MOST_LEGS: Final = 2_048
+MAX_LEGS: Final = 2_048
 """The maximum number of legs in one instruction."""
-_MOST_LEGS_AT_ONCE: Final = 600
+_MAX_LEGS_PER_OPERATION: Final = 600
 """The maximum number of legs in one operation, so that it fits a transaction of 64 KiB."""
 
 
@@ -53,7 +53,7 @@ class Origin(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Leg(Formed):
+class Leg(SchemaRecord):
     """One movement of an instruction."""
 
     giver: Account
@@ -80,7 +80,7 @@ def legs_digest(legs: Iterable[Leg], before: bytes) -> bytes:
     return before
 
 
-_SETTLEMENT: Final = ArticleTerms(12, "parties instruct, affirm and settle trades of their own")
+_SETTLEMENT_ARTICLE: Final = ArticleTerms(12, "parties instruct, affirm and settle trades of their own")
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +89,7 @@ class Instruct(Operation):
 
     code: ClassVar[int] = 50
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command("instruction enter", "Enter a settlement instruction.")
     work = Work(1_500, per_byte=3)
 
@@ -108,11 +108,11 @@ class Instruct(Operation):
     """The intended settlement date."""
     calendar: Annotated[str, within(0, 16)]
     """The market's calendar. Without one, every UTC day is a business day and has no cut-off."""
-    tolerance: Annotated[Amount, counted(of="legs")]
+    tolerance: Annotated[Amount, in_smallest_units(of="legs")]
     """How far a cash amount of the counterparty may differ and still match. The smaller of both tolerances applies."""
-    leg_count: Annotated[int, within(1, MOST_LEGS)]
+    leg_count: Annotated[int, within(1, MAX_LEGS)]
     """The total number of legs, including any that are added later."""
-    legs: Annotated[tuple[Leg, ...], within(0, _MOST_LEGS_AT_ONCE)]
+    legs: Annotated[tuple[Leg, ...], within(0, _MAX_LEGS_PER_OPERATION)]
     """The movements; the giver delivers to the taker."""
 
     @property
@@ -135,16 +135,16 @@ class AddLegs(Operation):
 
     code: ClassVar[int] = 51
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command("instruction add-legs", "Add legs to an incomplete instruction.")
     work = Work(1_500, per_byte=3)
 
     instruction: Reference
     by: Account
     """The instruction's sender."""
-    first: Annotated[int, within(0, MOST_LEGS)]
+    first: Annotated[int, within(0, MAX_LEGS)]
     """The index of the first of these legs, which equals the number of legs entered so far."""
-    legs: Annotated[tuple[Leg, ...], within(1, _MOST_LEGS_AT_ONCE)]
+    legs: Annotated[tuple[Leg, ...], within(1, _MAX_LEGS_PER_OPERATION)]
     """The next movements; the giver delivers to the taker."""
 
 
@@ -154,7 +154,7 @@ class Affirm(Operation):
 
     code: ClassVar[int] = 52
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command("instruction affirm", "Affirm an instruction for one account.")
     work = Work(3_000)
 
@@ -171,7 +171,7 @@ class SetHold(Operation):
 
     code: ClassVar[int] = 53
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command("instruction hold", "Put an instruction on hold, or release it.")
     work = Work(800)
     winds_down = True
@@ -189,7 +189,7 @@ class Cancel(Operation):
 
     code: ClassVar[int] = 54
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command("instruction cancel", "Cancel an instruction, or agree to cancel it.")
     work = Work(3_000)
     winds_down = True
@@ -205,7 +205,7 @@ class LockInstruction(Operation):
 
     code: ClassVar[int] = 55
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command("instruction lock", "Reserve all legs, making it irrevocable.")
     winds_down = True
 
@@ -220,7 +220,7 @@ class Settle(Operation):
 
     code: ClassVar[int] = 56
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command("instruction settle", "Settle all legs of an instruction now.")
     revised_work = MappingProxyType({Gate.SIMPLE_DEALINGS: Work(12_000)})
     winds_down = True
@@ -236,7 +236,7 @@ class AuthoriseVenue(Operation):
 
     code: ClassVar[int] = 61
     rules_version: ClassVar[int] = 1
-    article = _SETTLEMENT
+    article = _SETTLEMENT_ARTICLE
     command = Command(
         "market venue authorise", "Let a venue instruct for an account, or revoke that.", after="conformance"
     )
@@ -249,7 +249,7 @@ class AuthoriseVenue(Operation):
     on: bool
     """Whether the venue has the authority."""
 
-    def winds_down_for(self, signer: bytes) -> bool:
+    def is_allowed_for_expelled(self, signer: bytes) -> bool:
         return not self.on
 
 
@@ -263,3 +263,6 @@ INSTRUCTION_OPERATIONS: Final = (
     Settle,
     AuthoriseVenue,
 )
+
+
+add_released_names(__name__)

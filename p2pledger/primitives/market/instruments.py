@@ -10,11 +10,12 @@ import re
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Country, Day, TimeMs, Topic
 from p2pledger.primitives.schema.forms import ASCENDING, Operation, within, zero_is
-from p2pledger.primitives.schema.properties import OWN_REGISTER, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.properties import OWN_REGISTER_ARTICLE, ArticleTerms, Command, Role, Work
 
 __all__ = [
     "INSTRUMENT_OPERATIONS",
@@ -22,22 +23,18 @@ __all__ = [
     "Accredit",
     "Describe",
     "InstrumentStatus",
-    "Nature",
     "SetHolderRules",
     "SetStatus",
     "SetVenue",
-    "cfi_is_valid",
-    "currency_is_valid",
-    "mic_is_valid",
 ]
 
 PARTS_PER_MILLION: Final = 1_000_000
-_CFI: Final = re.compile(r"[ECDRFOSHIJKLTM][A-Z]{5}")
-_MIC: Final = re.compile(r"[A-Z0-9]{4}")
-_CURRENCY: Final = re.compile(r"[A-Z]{3}")
+_CFI_PATTERN: Final = re.compile(r"[ECDRFOSHIJKLTM][A-Z]{5}")
+_MIC_PATTERN: Final = re.compile(r"[A-Z0-9]{4}")
+_CURRENCY_PATTERN: Final = re.compile(r"[A-Z]{3}")
 
 
-class Nature(IntEnum):
+class HoldingNature(IntEnum):
     """The legal nature of a holding in this register."""
 
     NATIVE = 0
@@ -53,19 +50,19 @@ class InstrumentStatus(IntEnum):
     ACTIVE = 1
 
 
-def cfi_is_valid(text: str) -> bool:
+def is_valid_cfi(text: str) -> bool:
     """Check the format of ISO 10962: a category in use, a group, and four attributes, in capital letters."""
-    return _CFI.fullmatch(text) is not None
+    return _CFI_PATTERN.fullmatch(text) is not None
 
 
-def mic_is_valid(text: str) -> bool:
+def is_valid_mic(text: str) -> bool:
     """Check the format of ISO 10383: four capital letters or digits."""
-    return _MIC.fullmatch(text) is not None
+    return _MIC_PATTERN.fullmatch(text) is not None
 
 
-def currency_is_valid(text: str) -> bool:
+def is_valid_currency(text: str) -> bool:
     """Check the format of ISO 4217: three capital letters."""
-    return _CURRENCY.fullmatch(text) is not None
+    return _CURRENCY_PATTERN.fullmatch(text) is not None
 
 
 _Document: TypeAlias = Annotated[bytes, fields.Digest("document")]
@@ -82,13 +79,13 @@ class Describe(Operation):
 
     code: ClassVar[int] = 37
     rules_version: ClassVar[int] = 1
-    article = OWN_REGISTER
+    article = OWN_REGISTER_ARTICLE
     command = Command("asset describe", "Set an instrument's reference data.")
 
     by: Account
     """The depository of the asset's register."""
     asset: AssetName
-    nature: Nature
+    nature: HoldingNature
     """Whether this register carries title (native), or reflects an external register (mirror)."""
     cfi: Annotated[str, within(6, 6)]
     """The classification code (ISO 10962), such as ESVUFR."""
@@ -116,7 +113,7 @@ class SetStatus(Operation):
 
     code: ClassVar[int] = 38
     rules_version: ClassVar[int] = 1
-    article = OWN_REGISTER
+    article = OWN_REGISTER_ARTICLE
     command = Command("asset set-status", "Activate or suspend an instrument.")
     runs_in_stop = True
 
@@ -157,7 +154,7 @@ class SetVenue(Operation):
 
     code: ClassVar[int] = 40
     rules_version: ClassVar[int] = 1
-    article = OWN_REGISTER
+    article = OWN_REGISTER_ARTICLE
     command = Command("market venue enable", "Enable or disable a venue for an asset.", after="authorise")
     work = Work(800)
 
@@ -181,7 +178,7 @@ class SetHolderRules(Operation):
 
     code: ClassVar[int] = 41
     rules_version: ClassVar[int] = 1
-    article = OWN_REGISTER
+    article = OWN_REGISTER_ARTICLE
     command = Command("asset set-holder-rules", "Restrict who may hold an asset, and how much.")
 
     by: Account
@@ -201,3 +198,6 @@ class SetHolderRules(Operation):
 
 INSTRUMENT_OPERATIONS: Final = (Describe, SetStatus, Accredit, SetVenue, SetHolderRules)
 """The operations on instruments, with codes 37 to 41."""
+
+
+add_released_names(__name__)

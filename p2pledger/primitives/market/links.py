@@ -21,13 +21,19 @@ from p2pledger.primitives.schema.field_types import (
     Salt,
     TimeMs,
 )
-from p2pledger.primitives.schema.forms import Operation, counted, zero_is
-from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, OWN_REGISTER, ArticleTerms, Command, Work
+from p2pledger.primitives.schema.forms import Operation, in_smallest_units, zero_is
+from p2pledger.primitives.schema.properties import (
+    OWN_ACCOUNTS_ARTICLE,
+    OWN_REGISTER_ARTICLE,
+    ArticleTerms,
+    Command,
+    Work,
+)
 
 __all__ = ["LINK_OPERATIONS", "AgreeLink", "Cross", "EndLink", "Reconcile"]
 
 
-_LINKING: Final = ArticleTerms(15, "depositories link their own register only", keeper=True)
+_LINKING_ARTICLE: Final = ArticleTerms(15, "depositories link their own register only", keeper=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,7 +46,7 @@ class AgreeLink(Operation):
 
     code: ClassVar[int] = 72
     rules_version: ClassVar[int] = 1
-    article = _LINKING
+    article = _LINKING_ARTICLE
     command = Command("asset link agree", "Link two registers for an instrument.")
 
     source: RegisterCode
@@ -49,7 +55,7 @@ class AgreeLink(Operation):
     """The register that units enter."""
     instrument: Instrument
     """The security's ISIN."""
-    limit: Annotated[Amount, counted(of="instrument")]
+    limit: Annotated[Amount, in_smallest_units(of="instrument")]
     """The maximum amount held at ``target`` through the link."""
     until_ms: Annotated[TimeMs, zero_is("never")] = 0
     """The link's expiry."""
@@ -61,7 +67,7 @@ class EndLink(Operation):
 
     code: ClassVar[int] = 73
     rules_version: ClassVar[int] = 1
-    article = _LINKING
+    article = _LINKING_ARTICLE
     command = Command("asset link end", "Close a link to new transfers.")
     winds_down = True
 
@@ -81,7 +87,7 @@ class Cross(Operation):
 
     code: ClassVar[int] = 74
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("asset link cross", "Move units to another register.")
     work = Work(1_500)
     winds_down = True
@@ -115,7 +121,7 @@ class Reconcile(Operation):
 
     code: ClassVar[int] = 75
     rules_version: ClassVar[int] = 1
-    article = OWN_REGISTER
+    article = OWN_REGISTER_ARTICLE
     command = Command("asset link reconcile", "State an external register's end-of-day total.")
     work = Work(800)
     winds_down = True

@@ -24,12 +24,13 @@ from types import MappingProxyType
 from typing import Final
 from unicodedata import ucd_3_2_0 as unicode
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.hashing import LOOKALIKE_TAG, tagged_hash
 
-__all__ = ["LATIN", "name_is_clean", "name_keys", "skeleton", "skeleton_key", "spelling"]
+__all__ = ["name_keys", "skeleton", "skeleton_key"]
 
-_NEVER: Final = frozenset({"Cc", "Cf", "Cn", "Co", "Cs", "Zl", "Zp", "Zs"})
-_BLANK: Final = frozenset("\u115f\u1160\u17b4\u17b5\u2800\u3164\uffa0\U0001d159")
+_FORBIDDEN_CATEGORIES: Final = frozenset({"Cc", "Cf", "Cn", "Co", "Cs", "Zl", "Zp", "Zs"})
+_BLANK_CHARACTERS: Final = frozenset("\u115f\u1160\u17b4\u17b5\u2800\u3164\uffa0\U0001d159")
 """The filler letters and blank symbols that are invisible when displayed."""
 _SCRIPTS: Final = (
     *(range(start, start + 0x80) for start in range(0x0900, 0x0F00, 0x80)),  # Devanagari to Lao
@@ -40,10 +41,10 @@ _SCRIPTS: Final = (
 
 The last five are Tibetan, Myanmar, Philippine, Khmer and kana.
 """
-_NUKTA: Final = 7
+_NUKTA_COMBINING_CLASS: Final = 7
 """The Unicode combining class of the nukta, a dot below Indic letters that writers often omit."""
-_SPELLED: Final = 0x80
-LATIN: Final[Mapping[int, str]] = MappingProxyType(str.maketrans(
+_SPELLING_KEY_FLAG: Final = 0x80
+LATIN_CONFUSABLES: Final[Mapping[int, str]] = MappingProxyType(str.maketrans(
     {
         # digits and strokes
         "0": "o", "1": "l", "i": "l", "|": "l", "\N{DIVIDES}": "l", "\N{LATIN LETTER DENTAL CLICK}": "l",
@@ -98,23 +99,23 @@ LATIN: Final[Mapping[int, str]] = MappingProxyType(str.maketrans(
 """Maps each character that resembles a lower-case Latin letter to that letter."""
 
 
-def name_is_clean(text: str) -> bool:
+def is_valid_name(text: str) -> bool:
     """Return whether a text may be a name: only printable Unicode 3.2 characters, with at least one letter or digit."""
     return not any(_is_hidden(character) for character in text) and bool(skeleton(text))
 
 
 def _is_hidden(character: str) -> bool:
-    return character != " " and (character in _BLANK or unicode.category(character) in _NEVER)
+    return character != " " and (character in _BLANK_CHARACTERS or unicode.category(character) in _FORBIDDEN_CATEGORIES)
 
 
 def skeleton(text: str) -> str:
     """Return a name's skeleton: the name without case, accents, punctuation and look-alike letters. It may be empty."""
-    folded = _plain(_plain(text).casefold())
-    letters = folded.translate(LATIN)
+    folded = _strip_combining_marks(_strip_combining_marks(text).casefold())
+    letters = folded.translate(LATIN_CONFUSABLES)
     return "".join(character for character in letters if unicode.category(character)[0] in "LN")
 
 
-def spelling(text: str) -> str:
+def skeleton_with_marks(text: str) -> str:
     """Return a name's skeleton with the vowel and voicing marks of ``_SCRIPTS`` kept.
 
     Each letter keeps the marks of its own script, sorted and without duplicates.
@@ -125,7 +126,7 @@ def spelling(text: str) -> str:
         if unicode.category(character)[0] != "M":
             script = _script_of(character) if unicode.category(character)[0] == "L" else None
             letters.append((character, set()))
-        elif script is not None and ord(character) in script and unicode.combining(character) != _NUKTA:
+        elif script is not None and ord(character) in script and unicode.combining(character) != _NUKTA_COMBINING_CLASS:
             letters[-1][1].add(character)
     return "".join(skeleton(letter) + "".join(sorted(marks)) for letter, marks in letters)
 
@@ -134,7 +135,7 @@ def _script_of(character: str) -> range | None:
     return next((each for each in _SCRIPTS if ord(character) in each), None)
 
 
-def _plain(text: str) -> str:
+def _strip_combining_marks(text: str) -> str:
     """Return a text in compatibility decomposition, without combining marks."""
     decomposed = unicode.normalize("NFKD", text)
     return "".join(character for character in decomposed if unicode.category(character)[0] != "M")
@@ -149,10 +150,13 @@ def name_keys(kind: int, text: str) -> tuple[bytes, ...]:
     """Return the keys in table LOOKALIKES under which a name may be stored, in the order in which to try them.
 
     The first name with a given skeleton is stored under the skeleton's key. A later name that differs only in vowel or
-    voicing marks is stored under the key of its ``spelling``. That key comes first, if the name's script has such
-    marks.
+    voicing marks is stored under the key of its ``skeleton_with_marks``. That key comes first, if the name's script has
+    such marks.
     """
     key = skeleton_key(kind, text)
     if text.isascii() or not any(map(_script_of, skeleton(text))):
         return (key,)
-    return tagged_hash(LOOKALIKE_TAG, bytes((kind + _SPELLED,)) + spelling(text).encode()), key
+    return tagged_hash(LOOKALIKE_TAG, bytes((kind + _SPELLING_KEY_FLAG,)) + skeleton_with_marks(text).encode()), key
+
+
+add_released_names(__name__)

@@ -10,18 +10,18 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
-from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, ArticleTerms, Command, Role, Work
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, ArticleTerms, Command, Role, Work
 
 __all__ = [
     "MONEY_OPERATIONS",
     "Attest",
     "AuthoriseMoney",
     "CancelPayment",
-    "LockedTrades",
     "MoneyKind",
     "PayAcross",
     "Quarantine",
@@ -41,7 +41,7 @@ class MoneyKind(IntEnum):
     """
 
 
-_AUTHORISING: Final = ArticleTerms(32, "central banks authorise money", roles=(Role.CENTRAL_BANK,))
+_AUTHORISING_ARTICLE: Final = ArticleTerms(32, "central banks authorise money", roles=(Role.CENTRAL_BANK,))
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +54,7 @@ class AuthoriseMoney(Operation):
 
     code: ClassVar[int] = 65
     rules_version: ClassVar[int] = 1
-    article = _AUTHORISING
+    article = _AUTHORISING_ARTICLE
     command = Command("money authorise", "Admit an asset as money.")
 
     central_bank: Account
@@ -104,7 +104,7 @@ class PayAcross(Operation):
 
     code: ClassVar[int] = 67
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("money pay", "Pay a customer of another bank.")
     work = Work(1_500)
     retires_as = "payment"
@@ -129,7 +129,7 @@ class PayAcross(Operation):
         """The identifier of the payment that this operation creates."""
         return object_id(self.code, self.payer, self.salt)
 
-    def given_by(self) -> bytes | None:
+    def one_way_deliverer(self) -> bytes | None:
         return self.payer
 
 
@@ -139,7 +139,7 @@ class ReleasePayment(Operation):
 
     code: ClassVar[int] = 68
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("money release-payment", "Retry a queued payment now.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True
@@ -155,7 +155,7 @@ class CancelPayment(Operation):
 
     code: ClassVar[int] = 69
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("money cancel-payment", "Return a queued payment to its payer.")
     winds_down = True
 
@@ -164,7 +164,7 @@ class CancelPayment(Operation):
     payment: Reference
 
 
-class LockedTrades(IntEnum):
+class LockedTradePolicy(IntEnum):
     """How the quarantine of a bank's money treats irrevocable (locked) trades that are payable in that money."""
 
     SETTLE = 0
@@ -195,7 +195,7 @@ class Quarantine(Operation):
     """Whether the money is in quarantine."""
     document: Digest
     """The hash of the decision."""
-    locked_trades: Annotated[LockedTrades, since(4)] = LockedTrades.SETTLE
+    locked_trades: Annotated[LockedTradePolicy, since(4)] = LockedTradePolicy.SETTLE
     """Whether locked trades that are payable in the money still settle, or are held while the quarantine lasts."""
 
 
@@ -205,7 +205,7 @@ class SetPaymentPolicy(Operation):
 
     code: ClassVar[int] = 71
     rules_version: ClassVar[int] = 1
-    article = _AUTHORISING
+    article = _AUTHORISING_ARTICLE
     command = Command("money set-policy", "Restrict a currency to authorised money.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
 
@@ -227,3 +227,6 @@ MONEY_OPERATIONS: Final = (
     SetPaymentPolicy,
 )
 """The operations on money, with codes 65 to 71."""
+
+
+add_released_names(__name__)

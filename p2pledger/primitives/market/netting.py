@@ -11,7 +11,7 @@ from typing import Annotated, ClassVar, Final, TypeAlias
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, TimeOfDay
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, counted, within
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, in_smallest_units, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
 __all__ = [
@@ -37,7 +37,7 @@ class NettingMode(IntEnum):
     BOTH = 2
 
 
-_NETTING: Final = ArticleTerms(24, "markets set their netting, and members agree to it")
+_NETTING_ARTICLE: Final = ArticleTerms(24, "markets set their netting, and members agree to it")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +46,7 @@ class SetNetting(Operation):
 
     code: ClassVar[int] = 96
     rules_version: ClassVar[int] = 4
-    article = _NETTING
+    article = _NETTING_ARTICLE
     command = Command("netting set", "Set a market's settlement mode and cycles.")
 
     by: Account
@@ -77,7 +77,7 @@ class JoinMarket(Operation):
 
     code: ClassVar[int] = 97
     rules_version: ClassVar[int] = 4
-    article = _NETTING
+    article = _NETTING_ARTICLE
     command = Command("netting join", "Admit a member, or change its net debit cap.")
 
     account: Account
@@ -86,7 +86,7 @@ class JoinMarket(Operation):
     """The name of the market's calendar."""
     money: AssetName
     """The market's money."""
-    cap: Annotated[Amount, counted(of="money")] = 0
+    cap: Annotated[Amount, in_smallest_units(of="money")] = 0
     """The net debit cap: the most that the member may owe in a cash cycle or to a central counterparty. It must keep
     cover of this value."""
     terms: Annotated[int, within(1, 2**32 - 1)] = 1
@@ -99,7 +99,7 @@ class PostCover(Operation):
 
     code: ClassVar[int] = 98
     rules_version: ClassVar[int] = 4
-    article = _NETTING
+    article = _NETTING_ARTICLE
     command = Command("netting post-cover", "Pledge cash or securities as cover.", after="leave")
     winds_down = True
 
@@ -117,7 +117,7 @@ class WithdrawCover(Operation):
 
     code: ClassVar[int] = 99
     rules_version: ClassVar[int] = 4
-    article = _NETTING
+    article = _NETTING_ARTICLE
     command = Command("netting withdraw-cover", "Withdraw excess cover.")
     winds_down = True
 
@@ -135,7 +135,7 @@ class CloseCycle(Operation):
 
     code: ClassVar[int] = 100
     rules_version: ClassVar[int] = 4
-    article = _NETTING
+    article = _NETTING_ARTICLE
     command = Command("netting close-cycle", "Close the open cycle early.")
     winds_down = True
 
@@ -151,7 +151,7 @@ class DeclareDefault(Operation):
 
     code: ClassVar[int] = 101
     rules_version: ClassVar[int] = 4
-    article = _NETTING
+    article = _NETTING_ARTICLE
     command = Command("netting declare-default", "Declare a member in default.")
 
     account: Account
@@ -166,7 +166,7 @@ class LeaveMarket(Operation):
 
     code: ClassVar[int] = 102
     rules_version: ClassVar[int] = 4
-    article = _NETTING
+    article = _NETTING_ARTICLE
     command = Command("netting leave", "End a membership and return its cover.", after="join")
     winds_down = True
 

@@ -9,7 +9,7 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation
 from p2pledger.primitives.schema.properties import ArticleTerms, Command
 
-_DEBTS: Final = ArticleTerms(27, "parties pay, set off and write off their own debts")
+_DEBTS_ARTICLE: Final = ArticleTerms(27, "parties pay, set off and write off their own debts")
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,7 +18,7 @@ class PayObligation(Operation):
 
     code: ClassVar[int] = 132
     rules_version: ClassVar[int] = 5
-    article = _DEBTS
+    article = _DEBTS_ARTICLE
     command = Command("market obligation pay", "Pay an obligation, in full or in part.", after="list")
     winds_down = True
 
@@ -35,7 +35,7 @@ class SetOffObligations(Operation):
 
     code: ClassVar[int] = 133
     rules_version: ClassVar[int] = 5
-    article = _DEBTS
+    article = _DEBTS_ARTICLE
     command = Command("market obligation set-off", "Set off two mutual obligations.")
     winds_down = True
     refers_to: ClassVar = {"against": "obligation"}
@@ -55,7 +55,7 @@ class WriteOffObligation(Operation):
 
     code: ClassVar[int] = 134
     rules_version: ClassVar[int] = 5
-    article = _DEBTS
+    article = _DEBTS_ARTICLE
     command = Command("market obligation write-off", "Forgive an amount of an obligation.")
     winds_down = True
 

@@ -35,7 +35,7 @@ MAX_REPORTS: Final = 3
 """The maximum number of reports on one milestone. If the last one is rejected, the campaign stops."""
 
 
-class Method(IntEnum):
+class AllotmentMethod(IntEnum):
     """How an offering is allotted."""
 
     PRO_RATA = 0
@@ -47,15 +47,15 @@ class Method(IntEnum):
 
     @property
     def is_auction(self) -> bool:
-        return self >= Method.PRICE_AUCTION
+        return self >= AllotmentMethod.PRICE_AUCTION
 
     @property
     def is_by_rate(self) -> bool:
-        return self in (Method.YIELD_AUCTION, Method.DISCOUNT_AUCTION)
+        return self in (AllotmentMethod.YIELD_AUCTION, AllotmentMethod.DISCOUNT_AUCTION)
 
     @property
     def gives_one_lot_first(self) -> bool:
-        return self in (Method.LOT_THEN_PRO_RATA, Method.LOTTERY)
+        return self in (AllotmentMethod.LOT_THEN_PRO_RATA, AllotmentMethod.LOTTERY)
 
 
 class Verdict(IntEnum):
@@ -67,8 +67,8 @@ class Verdict(IntEnum):
     STOP = 3
 
 
-_RAISING: Final = ArticleTerms(46, "issuers raise money, and investors subscribe")
-_AS_AGREED: Final = ArticleTerms(47, "offerings and campaigns run as agreed", fixed=True)
+_FUNDRAISING_ARTICLE: Final = ArticleTerms(46, "issuers raise money, and investors subscribe")
+_AGREED_TERMS_ARTICLE: Final = ArticleTerms(47, "offerings and campaigns run as agreed", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +77,7 @@ class OpenOffering(Operation):
 
     code: ClassVar[int] = 178
     rules_version: ClassVar[int] = 5
-    article = _RAISING
+    article = _FUNDRAISING_ARTICLE
     command = Command("company offering open", "As an issuer, open an offering or an auction.", after="subscriptions")
     retires_as = "offering"
 
@@ -98,7 +98,7 @@ class OpenOffering(Operation):
     """The close of subscriptions, within 366 days."""
     registration: Annotated[str, within(1, 64)]
     """The reference under which the offering is registered with its supervisor."""
-    method: Method = Method.PRO_RATA
+    method: AllotmentMethod = AllotmentMethod.PRO_RATA
     """The method of allotment."""
     lot: Annotated[int, f.Amount("lot", of="security", zero="any")] = 0
     """Subscriptions are multiples of this quantity."""
@@ -165,7 +165,7 @@ class OpenCampaign(Operation):
 
     code: ClassVar[int] = 179
     rules_version: ClassVar[int] = 5
-    article = _RAISING
+    article = _FUNDRAISING_ARTICLE
     command = Command("company campaign open", "As an issuer, open a crowdfunding campaign.", after="show")
     retires_as = "offering"
 
@@ -228,7 +228,7 @@ class Subscribe(Operation):
 
     code: ClassVar[int] = 180
     rules_version: ClassVar[int] = 5
-    article = _RAISING
+    article = _FUNDRAISING_ARTICLE
     command = Command("tx raw offering subscribe", "See 'company offering subscribe'.")
 
     investor: Account
@@ -247,7 +247,7 @@ class BidRate(Operation):
 
     code: ClassVar[int] = 181
     rules_version: ClassVar[int] = 5
-    article = _RAISING
+    article = _FUNDRAISING_ARTICLE
     command = Command("tx raw offering bid-rate", "See 'company offering bid'.")
 
     investor: Account
@@ -269,7 +269,7 @@ class WithdrawSubscription(Operation):
 
     code: ClassVar[int] = 182
     rules_version: ClassVar[int] = 5
-    article = _AS_AGREED
+    article = _AGREED_TERMS_ARTICLE
     command = Command("tx raw offering withdraw-subscription", "See 'company offering withdraw'.")
     runs_in_stop = True
     winds_down = True
@@ -289,7 +289,7 @@ class CancelOffering(Operation):
 
     code: ClassVar[int] = 183
     rules_version: ClassVar[int] = 5
-    article = _RAISING
+    article = _FUNDRAISING_ARTICLE
     command = Command("company offering cancel", "Cancel an offering, or give up a campaign.", after="withdraw")
     winds_down = True
 
@@ -304,7 +304,7 @@ class RevealSecret(Operation):
 
     code: ClassVar[int] = 184
     rules_version: ClassVar[int] = 5
-    article = _AS_AGREED
+    article = _AGREED_TERMS_ARTICLE
     command = Command("tx raw offering reveal-secret", "See 'company offering reveal'.")
     winds_down = True
 
@@ -321,7 +321,7 @@ class ReportMilestone(Operation):
 
     code: ClassVar[int] = 185
     rules_version: ClassVar[int] = 5
-    article = _AS_AGREED
+    article = _AGREED_TERMS_ARTICLE
     command = Command("tx raw offering report-milestone", "See 'company campaign report'.")
     winds_down = True
 
@@ -340,7 +340,7 @@ class VoteInCampaign(Operation):
 
     code: ClassVar[int] = 186
     rules_version: ClassVar[int] = 5
-    article = _AS_AGREED
+    article = _AGREED_TERMS_ARTICLE
     command = Command("tx raw offering vote-in-campaign", "See 'company campaign vote'.")
     winds_down = True
 
@@ -361,7 +361,7 @@ class LeaveCampaign(Operation):
 
     code: ClassVar[int] = 187
     rules_version: ClassVar[int] = 5
-    article = _AS_AGREED
+    article = _AGREED_TERMS_ARTICLE
     command = Command("tx raw offering leave-campaign", "See 'company campaign leave'.")
     winds_down = True
 

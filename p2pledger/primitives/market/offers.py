@@ -9,7 +9,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Reference, Salt, TimeMs
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, within
-from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, Command, Work
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, Command, Work
 
 __all__ = ["OFFER_OPERATIONS", "PlaceOffer", "TakeOffer", "WithdrawOffer"]
 
@@ -20,7 +20,7 @@ class PlaceOffer(Operation):
 
     code: ClassVar[int] = 57
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("market offer place", "Offer lots of one asset for another.")
     work = Work(1_500)
 
@@ -58,7 +58,7 @@ class TakeOffer(Operation):
 
     code: ClassVar[int] = 58
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("market offer take", "Take lots of an offer.")
     work = Work(1_500)
 
@@ -83,7 +83,7 @@ class WithdrawOffer(Operation):
 
     code: ClassVar[int] = 59
     rules_version: ClassVar[int] = 1
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("market offer withdraw", "Withdraw the rest of an offer.")
     work = Work(1_500)
     runs_in_stop = True

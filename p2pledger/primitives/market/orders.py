@@ -11,6 +11,7 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
@@ -18,10 +19,10 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, up_to, within, zero_is
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
-__all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
+__all__ = ["ORDER_OPERATIONS", "Appeal", "Order"]
 
 
-class Power(IntEnum):
+class RegulatoryPower(IntEnum):
     """The effect of a regulatory order. The numbers are stored, and never change their meaning."""
 
     FREEZE = 0
@@ -59,7 +60,7 @@ class Order(Operation):
     approver: Account
     """A second regulator, of another party."""
     salt: Salt
-    power: Power
+    power: RegulatoryPower
     """The effect of the order. A release lifts an earlier order."""
     party: Annotated[Account, OPTIONAL] = b""
     """Covers all accounts of this party. Except for a release, a party, an account or an asset is required."""
@@ -146,3 +147,6 @@ class StopMarket(Operation):
 
 ORDER_OPERATIONS: Final = (Order, Appeal)
 """The operations that issue and appeal regulatory orders, with codes 80 and 81."""
+
+
+add_released_names(__name__)

@@ -14,6 +14,7 @@ import re
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import (
@@ -26,7 +27,15 @@ from p2pledger.primitives.schema.field_types import (
     TimeMs,
     Topic,
 )
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, beyond, counted, within, zero_is
+from p2pledger.primitives.schema.forms import (
+    ASCENDING,
+    OPTIONAL,
+    Operation,
+    in_smallest_units,
+    limit_raised,
+    within,
+    zero_is,
+)
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 __all__ = [
@@ -34,7 +43,6 @@ __all__ = [
     "AccountKind",
     "Allocate",
     "DropPermission",
-    "Effect",
     "IssueClaim",
     "RegisterAccount",
     "RegisterParty",
@@ -42,15 +50,12 @@ __all__ = [
     "Role",
     "RoleNumber",
     "SetPermission",
-    "Tier",
     "TrustIssuer",
-    "country_is_valid",
-    "lei_is_valid",
 ]
 
-_LEI: Final = re.compile(r"[0-9A-Z]{18}[0-9]{2}")
-_NEVER_CHECK_DIGITS: Final = ("00", "01", "99")
-_COUNTRY: Final = re.compile(r"[A-Z]{2}")
+_LEI_PATTERN: Final = re.compile(r"[0-9A-Z]{18}[0-9]{2}")
+_INVALID_CHECK_DIGITS: Final = ("00", "01", "99")
+_COUNTRY_PATTERN: Final = re.compile(r"[A-Z]{2}")
 
 
 class RoleNumber(IntEnum):
@@ -74,7 +79,7 @@ class RoleNumber(IntEnum):
         return Role(self.name.lower()) if self else None
 
 
-class Tier(IntEnum):
+class CustodyTier(IntEnum):
     """An account's level in the custody chain. A higher tier holds on behalf of a lower one."""
 
     INVESTOR = 0
@@ -93,36 +98,36 @@ class AccountKind(IntEnum):
     """The account holds units for its owner alone, who is a customer of the custodian."""
 
 
-class Effect(IntEnum):
+class PermissionEffect(IntEnum):
     """Whether a permission allows or denies."""
 
     ALLOW = 0
     DENY = 1
 
 
-def lei_is_valid(text: str, *, strict: bool = True) -> bool:
+def is_valid_lei(text: str, *, strict: bool = True) -> bool:
     """Check an LEI (ISO 17442): 18 letters and digits, then two check digits (ISO 7064 MOD 97-10).
 
     Valid check digits are 02 to 98. Without ``strict``, 00, 01 and 99 are accepted too, because they leave the same
     remainders as 97, 98 and 02.
     """
-    if not _LEI.fullmatch(text) or (strict and text.endswith(_NEVER_CHECK_DIGITS)):
+    if not _LEI_PATTERN.fullmatch(text) or (strict and text.endswith(_INVALID_CHECK_DIGITS)):
         return False
     return int("".join(str(int(character, 36)) for character in text)) % 97 == 1
 
 
-def country_is_valid(text: str) -> bool:
+def is_valid_country(text: str) -> bool:
     """Check the format of ISO 3166-1 alpha-2: two capital letters."""
-    return _COUNTRY.fullmatch(text) is not None
+    return _COUNTRY_PATTERN.fullmatch(text) is not None
 
 
 _Role: TypeAlias = Annotated[RoleNumber, fields.Choice("role", RoleNumber)]
 
 
-_PERMISSIONS: Final = ArticleTerms(
+_PERMISSIONS_ARTICLE: Final = ArticleTerms(
     19, "operators set permissions, depositories in their register", roles=(Role.OPERATOR,), keeper=True, fixed=True
 )
-_CLAIMS: Final = ArticleTerms(22, "parties state claims in their own name")
+_CLAIMS_ARTICLE: Final = ArticleTerms(22, "parties state claims in their own name")
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,7 +148,7 @@ class RegisterParty(Operation):
     """The operator or depository that registers the party."""
     party: Account
     """The account that becomes a party."""
-    name: Annotated[str, within(1, 200), beyond(64, 4)]
+    name: Annotated[str, within(1, 200), limit_raised(64, 4)]
     """The party's name, which must not resemble another party's."""
     lei: Annotated[str, fields.Lei("lei")]
     """The party's legal entity identifier (ISO 17442). Required unless its only role is investor."""
@@ -175,7 +180,7 @@ class RegisterAccount(Operation):
     """The party that owns the account."""
     custodian: Account
     """The depository, broker or bank that keeps the account."""
-    tier: Tier
+    tier: CustodyTier
     """The account's level in the custody chain."""
     kind: AccountKind
     """Whether the account holds the owner's own units, those of many customers, or those of one customer."""
@@ -207,7 +212,7 @@ class Allocate(Operation):
     asset: AssetName
     amount: Amount
 
-    def given_by(self) -> bytes | None:
+    def one_way_deliverer(self) -> bytes | None:
         return None if self.source else self.account
 
 
@@ -222,7 +227,7 @@ class SetPermission(Operation):
 
     code: ClassVar[int] = 35
     rules_version: ClassVar[int] = 1
-    article = _PERMISSIONS
+    article = _PERMISSIONS_ARTICLE
     command = Command("party permissions set", "Allow or deny operations.")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
@@ -231,7 +236,7 @@ class SetPermission(Operation):
     """An operator, or the depository of ``register``."""
     name: Annotated[str, within(1, 32)]
     """The permission's name. Using it again replaces the permission."""
-    effect: Effect
+    effect: PermissionEffect
     """Whether the operations are allowed or denied."""
     role: RoleNumber
     """The role to which the permission applies."""
@@ -243,7 +248,7 @@ class SetPermission(Operation):
     """Covers only assets whose CFI code has this prefix, such as ``D`` for debt."""
     register: Annotated[RegisterCode, OPTIONAL] = b""
     """Covers only assets of this register."""
-    most_amount: Annotated[Amount, counted(zero="any")] = 0
+    most_amount: Annotated[Amount, in_smallest_units(zero="any")] = 0
     """The largest amount allowed, or the amount above which operations are denied."""
     from_ms: TimeMs = 0
     """The start of the permission's validity. Omit it to start at once."""
@@ -257,7 +262,7 @@ class DropPermission(Operation):
 
     code: ClassVar[int] = 36
     rules_version: ClassVar[int] = 1
-    article = _PERMISSIONS
+    article = _PERMISSIONS_ARTICLE
     command = Command("party permissions drop", "Remove a permission.")
     work = Work(50_000, per_byte=3)
     runs_in_stop = True
@@ -300,7 +305,7 @@ class IssueClaim(Operation):
 
     code: ClassVar[int] = 43
     rules_version: ClassVar[int] = 1
-    article = _CLAIMS
+    article = _CLAIMS_ARTICLE
     command = Command("party claim issue", "Issue or renew a claim about a party.", after="")
     work = Work(800)
     runs_in_stop = True
@@ -323,7 +328,7 @@ class RevokeClaim(Operation):
 
     code: ClassVar[int] = 44
     rules_version: ClassVar[int] = 1
-    article = _CLAIMS
+    article = _CLAIMS_ARTICLE
     command = Command("party claim revoke", "Revoke a claim.")
     work = Work(800)
     runs_in_stop = True
@@ -348,3 +353,6 @@ PARTY_OPERATIONS: Final = (
     RevokeClaim,
 )
 """The operations on parties, with codes 32 to 36 and 42 to 44. Codes 37 to 41 are operations on instruments."""
+
+
+add_released_names(__name__)

@@ -11,7 +11,7 @@ from p2pledger.primitives.chain.parameters import WAKE_UP_GAS as WAKE_UP_GAS
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
 ADDRESS_BYTES: Final = 20
@@ -32,7 +32,7 @@ def address_of(account: bytes) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class Allowance(Formed):
+class Allowance(SchemaRecord):
     """The most that a program may take of one asset during one call."""
 
     asset: AssetName
@@ -43,7 +43,7 @@ Allowances: TypeAlias = Annotated[tuple[Allowance, ...], within(0, MAX_ALLOWANCE
 Slots: TypeAlias = Annotated[int, within(0, MAX_SLOTS)]
 
 
-_CALLING: Final = ArticleTerms(49, "owners call programs")
+_CALLING_ARTICLE: Final = ArticleTerms(49, "owners call programs")
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +92,7 @@ class CallProgram(Operation):
 
     code: ClassVar[int] = 218
     rules_version: ClassVar[int] = 5
-    article = _CALLING
+    article = _CALLING_ARTICLE
     command = Command("program raw call", "Call a program with encoded data.")
     work = Work(CALL_WORK)
 
@@ -107,7 +107,7 @@ class CallProgram(Operation):
     allowances: Allowances = ()
     """The most that the program may take from the caller."""
 
-    def winds_down_for(self, signer: bytes) -> bool:
+    def is_allowed_for_expelled(self, signer: bytes) -> bool:
         return not self.allowances  # It may collect what a program owes it, but pays nothing in.
 
 
@@ -117,7 +117,7 @@ class PublishProgramFile(Operation):
 
     code: ClassVar[int] = 219
     rules_version: ClassVar[int] = 5
-    article = _CALLING
+    article = _CALLING_ARTICLE
     command = Command("program raw publish", "Publish a program's source or ABI.")
     work = Work(1_500, per_byte=3)
     winds_down = True
@@ -136,7 +136,7 @@ class WakeProgram(Operation):
 
     code: ClassVar[int] = 220
     rules_version: ClassVar[int] = 5
-    article = _CALLING
+    article = _CALLING_ARTICLE
     command = Command("program raw wake", "Retry a program's failed wake-up.")
     work = Work(1_500)
     winds_down = True
@@ -155,7 +155,7 @@ class GrowProgram(Operation):
 
     code: ClassVar[int] = 221
     rules_version: ClassVar[int] = 5
-    article = _CALLING
+    article = _CALLING_ARTICLE
     command = Command("program raw grow", "Reserve more storage for a program.")
     winds_down = True
 
@@ -173,7 +173,7 @@ class SweepProgram(Operation):
 
     code: ClassVar[int] = 222
     rules_version: ClassVar[int] = 5
-    article = _CALLING
+    article = _CALLING_ARTICLE
     command = Command("program raw sweep", "Collect the units of a finished program.")
     winds_down = True
 
@@ -196,9 +196,9 @@ PROGRAM_OPERATIONS: Final[tuple[type[Operation], ...]] = (
 )
 RunningOperation: TypeAlias = DeployProgram | CallProgram | WakeProgram
 """The operations that run a program's code."""
-_RUNNING: Final = DeployProgram, CallProgram, WakeProgram
+_CODE_RUNNING_OPERATIONS: Final = DeployProgram, CallProgram, WakeProgram
 
 
 def gas_limit_of(operations: Iterable[Operation]) -> int:
     """Return the sum of the gas limits of a transaction's operations."""
-    return sum([each.gas for each in operations if isinstance(each, _RUNNING)])
+    return sum([each.gas for each in operations if isinstance(each, _CODE_RUNNING_OPERATIONS)])

@@ -15,12 +15,12 @@ from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role
 
 __all__ = ["RECOVERY_OPERATIONS", "CancelRecovery", "OrderRecovery", "SetRecovery", "StartRecovery"]
 
-_MOST_GUARDIANS: Final = 8
-_MOST_HOURS: Final = 90 * 24
-_LEAST_ORDER_HOURS: Final = 72
+_MAX_GUARDIANS: Final = 8
+_MAX_TIME_LOCK_HOURS: Final = 90 * 24
+_MIN_ORDER_HOURS: Final = 72
 
 
-_GUARDIANS: Final = ArticleTerms(57, "owners name guardians, who replace their keys", fixed=True)
+_GUARDIANS_ARTICLE: Final = ArticleTerms(57, "owners name guardians, who replace their keys", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -31,20 +31,20 @@ class SetRecovery(Operation):
 
     code: ClassVar[int] = 26
     rules_version: ClassVar[int] = 4
-    article = _GUARDIANS
+    article = _GUARDIANS_ARTICLE
     command = Command("tx raw set-recovery", "See 'account recovery set'.", after="issue-imported")
     runs_in_stop = True
     winds_down = True
 
     account: Account
     """The account to protect."""
-    guardians: Annotated[tuple[Account, ...], within(0, _MOST_GUARDIANS), ASCENDING]
+    guardians: Annotated[tuple[Account, ...], within(0, _MAX_GUARDIANS), ASCENDING]
     """The accounts that may replace the protected account's keys. Omit them, with threshold 0, to remove all
     guardians.
     """
-    threshold: Annotated[int, within(0, _MOST_GUARDIANS)]
+    threshold: Annotated[int, within(0, _MAX_GUARDIANS)]
     """The number of guardians that must sign a recovery."""
-    lock_hours: Annotated[int, within(1, _MOST_HOURS)] = 48
+    lock_hours: Annotated[int, within(1, _MAX_TIME_LOCK_HOURS)] = 48
     """The time lock: hours from the start of a recovery until the new keys apply."""
     may_suspend: bool = False
     """Whether the guardians may suspend the current keys during the time lock."""
@@ -56,13 +56,13 @@ class StartRecovery(Operation):
 
     code: ClassVar[int] = 27
     rules_version: ClassVar[int] = 4
-    article = _GUARDIANS
+    article = _GUARDIANS_ARTICLE
     command = Command("tx raw start-recovery", "See 'account recovery start'.")
     runs_in_stop = True
 
     account: Account
     """The account to recover."""
-    guardians: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
+    guardians: Annotated[tuple[Account, ...], within(1, _MAX_GUARDIANS), ASCENDING]
     """The guardians that sign."""
     policy: Policy
     """The new keys and threshold. Its version is ignored: the ledger assigns the next one."""
@@ -90,7 +90,7 @@ class OrderRecovery(Operation):
     """The new keys and threshold. Its version is ignored: the ledger assigns the next one."""
     document: Digest
     """The hash of the legal document that the order rests on."""
-    lock_hours: Annotated[int, within(_LEAST_ORDER_HOURS, _MOST_HOURS)] = _LEAST_ORDER_HOURS
+    lock_hours: Annotated[int, within(_MIN_ORDER_HOURS, _MAX_TIME_LOCK_HOURS)] = _MIN_ORDER_HOURS
     """The time lock: hours until the new keys apply."""
 
 
@@ -100,7 +100,7 @@ class CancelRecovery(Operation):
 
     code: ClassVar[int] = 29
     rules_version: ClassVar[int] = 4
-    article = _GUARDIANS
+    article = _GUARDIANS_ARTICLE
     command = Command("tx raw cancel-recovery", "See 'account recovery cancel'.")
     runs_in_stop = True
     winds_down = True
@@ -109,7 +109,7 @@ class CancelRecovery(Operation):
     """The account under recovery."""
     number: int
     """The recovery's number, so that signatures against one recovery cannot cancel a later one."""
-    by: Annotated[tuple[Account, ...], within(1, _MOST_GUARDIANS), ASCENDING]
+    by: Annotated[tuple[Account, ...], within(1, _MAX_GUARDIANS), ASCENDING]
     """The signers: two regulators, a threshold of the guardians, or the account with one guardian."""
 
 

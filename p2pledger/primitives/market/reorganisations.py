@@ -13,8 +13,8 @@ from p2pledger.primitives.market.actions import AnnounceAction
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Day, Price, Reference, Salt
-from p2pledger.primitives.schema.forms import OPTIONAL, Formed, Operation, within
-from p2pledger.primitives.schema.properties import OWN_ACCOUNTS, SERVICING, Command
+from p2pledger.primitives.schema.forms import OPTIONAL, Operation, SchemaRecord, within
+from p2pledger.primitives.schema.properties import OWN_ACCOUNTS_ARTICLE, SERVICING_ARTICLE, Command
 
 MAX_OPTIONS: Final = 3
 
@@ -41,7 +41,7 @@ class ReorganisationKind(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Outturn(Formed):
+class Outturn(SchemaRecord):
     """The proceeds of a reorganisation in one asset: ``new`` whole units for each ``old`` whole units held, rounded
     down.
     """
@@ -68,7 +68,7 @@ class AnnounceReorganisation(Operation):
 
     code: ClassVar[int] = 167
     rules_version: ClassVar[int] = 5
-    article = SERVICING
+    article = SERVICING_ARTICLE
     command = Command("asset action reorganise", "Announce a split, merger, tender or the like.", after="announce")
     winds_down = True
     retires_as = "action"
@@ -137,7 +137,7 @@ class Elect(Operation):
 
     code: ClassVar[int] = 168
     rules_version: ClassVar[int] = 5
-    article = OWN_ACCOUNTS
+    article = OWN_ACCOUNTS_ARTICLE
     command = Command("asset action elect", "Choose an option of a reorganisation.")
     runs_in_stop = True
     winds_down = True

@@ -10,24 +10,23 @@ import hashlib
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Day, Rate, Reference, Salt
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Formed, Operation, since, within, zero_is
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, SchemaRecord, since, within, zero_is
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
     "REPO_OPERATIONS",
-    "Adjusted",
     "AgreeRepoTerms",
     "ChangeRepoRate",
     "CloseOutRepos",
     "DeliverRepoPart",
     "EndRepo",
-    "IncomeTo",
     "MoveRepoMargin",
     "NovateRepo",
     "NovatedTerms",
@@ -53,14 +52,14 @@ class RepoKind(IntEnum):
     """Cash is lent against a transfer of title, and the buyer owes equivalent securities."""
 
 
-class IncomeTo(IntEnum):
+class IncomeRecipient(IntEnum):
     """Who ends up with the income of the collateral."""
 
     SELLER = 0
     BUYER = 1
 
 
-class Adjusted(IntEnum):
+class RepricingTarget(IntEnum):
     """Whether a repricing adjusts a repo's cash or its collateral."""
 
     CASH = 0
@@ -75,7 +74,7 @@ def agreement_id(one: bytes, other: bytes, money: bytes) -> bytes:
     return hashlib.sha256(b"p2pledger repo agreement" + min(one, other) + max(one, other) + money).digest()
 
 
-_REPOS: Final = ArticleTerms(7, "owners lend and borrow against collateral")
+_REPOS_ARTICLE: Final = ArticleTerms(7, "owners lend and borrow against collateral")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +83,7 @@ class AgreeRepoTerms(Operation):
 
     code: ClassVar[int] = 104
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo agree-terms", "Make or amend a master agreement; do this first.")
 
     by: Account
@@ -122,7 +121,7 @@ class OpenRepo(Operation):
 
     code: ClassVar[int] = 105
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo open", "Open a repo or a pledge.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     retires_as = "repo"
@@ -148,7 +147,7 @@ class OpenRepo(Operation):
     """The purchase date."""
     end_day: Annotated[Day, zero_is("open")] = 0
     """The repurchase date. An open repo runs until one side gives notice."""
-    income: IncomeTo = IncomeTo.SELLER
+    income: IncomeRecipient = IncomeRecipient.SELLER
     """The side that gets the collateral's income. It must be the seller under a transfer of title."""
     largest_piece: Annotated[int, fields.Amount("amount", of="asset", zero="all")] = 0
     """The shaping size: a larger quantity is split into repos that settle one by one."""
@@ -165,7 +164,7 @@ class MoveRepoMargin(Operation):
 
     code: ClassVar[int] = 106
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo margin", "Post or withdraw margin.")
     work = Work(50_000, per_byte=3)
     winds_down = True
@@ -189,13 +188,13 @@ class RepriceRepo(Operation):
 
     code: ClassVar[int] = 107
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo reprice", "Adjust cash or collateral to today's price.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True
 
     repo: Reference
-    adjust: Adjusted = Adjusted.CASH
+    adjust: RepricingTarget = RepricingTarget.CASH
     """Whether the cash or the collateral changes."""
 
 
@@ -205,7 +204,7 @@ class SubstituteRepo(Operation):
 
     code: ClassVar[int] = 108
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo substitute", "Substitute the collateral.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
     winds_down = True
@@ -223,7 +222,7 @@ class ChangeRepoRate(Operation):
 
     code: ClassVar[int] = 109
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo change-rate", "Change the repo rate from a given date.")
 
     repo: Reference
@@ -239,7 +238,7 @@ class RollRepo(Operation):
 
     code: ClassVar[int] = 110
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo roll", "Roll a repo over on the same terms.")
 
     repo: Reference
@@ -253,7 +252,7 @@ class EndRepo(Operation):
 
     code: ClassVar[int] = 111
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo end", "Terminate a repo early, or release a pledge.")
     runs_in_stop = True
     winds_down = True
@@ -266,7 +265,7 @@ class EndRepo(Operation):
     release: bool = False
     """Whether the buyer frees a plain pledge at once, without collecting anything."""
 
-    def is_open_in_stop(self) -> bool:
+    def is_allowed_in_market_stop(self) -> bool:
         return bool(self.by) and not self.release  # Only one side's notice is a right.
 
 
@@ -276,7 +275,7 @@ class DeliverRepoPart(Operation):
 
     code: ClassVar[int] = 112
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo deliver-part", "Settle a part of the opening or closing leg.")
     winds_down = True
 
@@ -299,7 +298,7 @@ class PairOffRepos(Operation):
 
     code: ClassVar[int] = 113
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo pair-off", "Settle two repos net.")
     winds_down = True
     refers_to: ClassVar = {"against": "repo"}
@@ -310,7 +309,7 @@ class PairOffRepos(Operation):
 
 
 @dataclass(frozen=True, slots=True)
-class NovatedTerms(Formed):
+class NovatedTerms(SchemaRecord):
     """The terms of a repo that its two sides can change without the central counterparty."""
 
     asset: AssetName
@@ -339,7 +338,7 @@ class NovateRepo(Operation):
 
     code: ClassVar[int] = 114
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo novate", "Novate a repo to a central counterparty.")
     work = Work(15_000, per_byte=3)  # It reads rows that its bytes do not show.
 
@@ -351,7 +350,7 @@ class NovateRepo(Operation):
 
 
 @dataclass(frozen=True, slots=True)
-class Obtained(Formed):
+class Obtained(SchemaRecord):
     """The price at which a security was sold or replaced: money for one unit, such as ``0.9925``."""
 
     asset: AssetName
@@ -365,7 +364,7 @@ class CloseOutRepos(Operation):
 
     code: ClassVar[int] = 115
     rules_version: ClassVar[int] = 4
-    article = _REPOS
+    article = _REPOS_ARTICLE
     command = Command("repo close-out", "Close out all repos with a defaulted counterparty.")
     work = Work(240_000)
     winds_down = True
@@ -397,3 +396,6 @@ REPO_OPERATIONS: Final = (
     CloseOutRepos,
 )
 """The operations of repos and pledges, with codes 104 to 115."""
+
+
+add_released_names(__name__)

@@ -26,8 +26,8 @@ _Representatives: TypeAlias = Annotated[tuple[Account, ...], within(0, MAX_REPRE
 _Days: TypeAlias = Annotated[int, within(1, MAX_PERIOD_DAYS)]
 
 
-_SELLING: Final = ArticleTerms(42, "companies restrict their shares, and holders sell them")
-_RIGHTS_IN_SALES: Final = ArticleTerms(43, "companies and holders exercise their rights in a sale", fixed=True)
+_SELLING_ARTICLE: Final = ArticleTerms(42, "companies restrict their shares, and holders sell them")
+_RIGHTS_IN_SALES_ARTICLE: Final = ArticleTerms(43, "companies and holders exercise their rights in a sale", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,7 +39,7 @@ class RestrictTransfers(Operation):
 
     code: ClassVar[int] = 190
     rules_version: ClassVar[int] = 5
-    article = _SELLING
+    article = _SELLING_ARTICLE
     command = Command("company restrictions set", "Restrict a share, or amend its terms.")
 
     by: Account
@@ -87,7 +87,7 @@ class LiftRestrictions(Operation):
 
     code: ClassVar[int] = 191
     rules_version: ClassVar[int] = 5
-    article = _SELLING
+    article = _SELLING_ARTICLE
     command = Command("company restrictions lift", "End the restrictions of a share.", after="show")
 
     by: Account
@@ -105,7 +105,7 @@ class OfferSale(Operation):
 
     code: ClassVar[int] = 192
     rules_version: ClassVar[int] = 5
-    article = _SELLING
+    article = _SELLING_ARTICLE
     command = Command("company sale offer", "Offer shares to a named buyer.", after="show")
     retires_as = "sale"
 
@@ -136,7 +136,7 @@ class AcceptSale(Operation):
 
     code: ClassVar[int] = 193
     rules_version: ClassVar[int] = 5
-    article = _SELLING
+    article = _SELLING_ARTICLE
     command = Command("company sale accept", "As the buyer, accept a sale and reserve its price.")
 
     by: Account
@@ -150,7 +150,7 @@ class ApproveSale(Operation):
 
     code: ClassVar[int] = 194
     rules_version: ClassVar[int] = 5
-    article = _RIGHTS_IN_SALES
+    article = _RIGHTS_IN_SALES_ARTICLE
     command = Command("company sale approve", "As the company, let a sale go ahead.")
     winds_down = True
 
@@ -165,7 +165,7 @@ class CancelSale(Operation):
 
     code: ClassVar[int] = 195
     rules_version: ClassVar[int] = 5
-    article = _RIGHTS_IN_SALES
+    article = _RIGHTS_IN_SALES_ARTICLE
     command = Command("company sale cancel", "Withdraw, decline or reject a sale.")
     winds_down = True
 
@@ -180,7 +180,7 @@ class ExerciseFirstRefusal(Operation):
 
     code: ClassVar[int] = 196
     rules_version: ClassVar[int] = 5
-    article = _RIGHTS_IN_SALES
+    article = _RIGHTS_IN_SALES_ARTICLE
     command = Command("company sale buy", "Exercise a right of first refusal.")
 
     by: Account
@@ -198,7 +198,7 @@ class TagAlong(Operation):
 
     code: ClassVar[int] = 197
     rules_version: ClassVar[int] = 5
-    article = _RIGHTS_IN_SALES
+    article = _RIGHTS_IN_SALES_ARTICLE
     command = Command("company sale tag", "Join a founder's sale as a seller.")
     winds_down = True
 
@@ -217,7 +217,7 @@ class ProposeDrag(Operation):
 
     code: ClassVar[int] = 198
     rules_version: ClassVar[int] = 5
-    article = _SELLING
+    article = _SELLING_ARTICLE
     command = Command("company sale drag", "Bid for all shares, as a drag-along.")
     retires_as = "sale"
 
@@ -242,7 +242,7 @@ class ConsentToDrag(Operation):
 
     code: ClassVar[int] = 199
     rules_version: ClassVar[int] = 5
-    article = _SELLING
+    article = _SELLING_ARTICLE
     command = Command("company sale consent", "Consent to a drag-along.")
 
     by: Account

@@ -41,8 +41,8 @@ SEAL: Final = b"s"
 _SCHEME_TAG: Final = b"p2pl.ns1"
 _ISSUE_TAG: Final = b"p2pl.ni1"
 _HEAD_TAG: Final = b"p2pl.nh1"
-_NOTE: Final = Struct(f">{NOTE_ID_BYTES}s32sQ32s")
-NOTE_BYTES: Final = _NOTE.size
+_NOTE_STRUCT: Final = Struct(f">{NOTE_ID_BYTES}s32sQ32s")
+NOTE_BYTES: Final = _NOTE_STRUCT.size
 
 NoteId: TypeAlias = Annotated[bytes, within(NOTE_ID_BYTES, NOTE_ID_BYTES)]
 MerklePath: TypeAlias = Annotated[tuple[Digest, ...], within(0, 40)]
@@ -77,12 +77,12 @@ class Note(NamedTuple):
         return self.account == ZERO_HASH
 
     def encode(self) -> bytes:
-        return _NOTE.pack(*self)
+        return _NOTE_STRUCT.pack(*self)
 
     @classmethod
     def decode_all(cls, data: bytes) -> list[Note]:
         """Return the notes of concatenated encodings. The caller has checked the length."""
-        return list(map(cls._make, _NOTE.iter_unpack(data)))
+        return list(map(cls._make, _NOTE_STRUCT.iter_unpack(data)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +155,7 @@ class Testimony:
     path: MerklePath
     """The Merkle path from the statement to the entry's root."""
 
-    def is_by(self, key: bytes) -> bool:
+    def is_signed_by(self, key: bytes) -> bool:
         head = self.head
         is_included = core.merkle_verify(head.root, self.statement, self.index, head.count, self.path)
         return is_included and verify(key, head.signature, head.message)
@@ -175,8 +175,8 @@ def offence_of(first: Testimony, second: Testimony) -> str:
     return ""
 
 
-_PERIODS: Final = ArticleTerms(34, "central banks open RSCoin periods", roles=(Role.CENTRAL_BANK,))
-_REDEEMING: Final = ArticleTerms(36, "holders redeem notes, and anybody reports a mintette", fixed=True)
+_PERIODS_ARTICLE: Final = ArticleTerms(34, "central banks open RSCoin periods", roles=(Role.CENTRAL_BANK,))
+_REDEEMING_ARTICLE: Final = ArticleTerms(36, "holders redeem notes, and anybody reports a mintette", fixed=True)
 
 
 @dataclass(frozen=True, slots=True)
@@ -185,7 +185,7 @@ class OpenRscoinPeriod(Operation):
 
     code: ClassVar[int] = 235
     rules_version: ClassVar[int] = 5
-    article = _PERIODS
+    article = _PERIODS_ARTICLE
     command = Command("money rscoin raw open-period", "See 'money rscoin close'.")
     work = Work(1_500, per_byte=1)
     winds_down = True
@@ -231,7 +231,7 @@ class RedeemRscoin(Operation):
 
     code: ClassVar[int] = 237
     rules_version: ClassVar[int] = 5
-    article = _REDEEMING
+    article = _REDEEMING_ARTICLE
     command = Command("money rscoin raw redeem", "See 'money rscoin collect'.")
     work = Work(1_500, per_byte=1)
     winds_down = True
@@ -256,7 +256,7 @@ class ExpelMintette(Operation):
 
     code: ClassVar[int] = 238
     rules_version: ClassVar[int] = 5
-    article = _REDEEMING
+    article = _REDEEMING_ARTICLE
     command = Command("money rscoin raw expel", "Submit evidence against a mintette.")
     work = Work(1_500, per_byte=1)
     runs_in_stop = True
@@ -283,7 +283,7 @@ class EndRscoin(Operation):
 
     code: ClassVar[int] = 239
     rules_version: ClassVar[int] = 5
-    article = _PERIODS
+    article = _PERIODS_ARTICLE
     command = Command("money rscoin raw end", "See 'money rscoin end'.")
     work = Work(1_500, per_byte=1)
     winds_down = True

@@ -14,7 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import Account, AssetName, Price, Rate, Reference, Salt, TimeOfDay
-from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Formed, Operation, within
+from p2pledger.primitives.schema.forms import ASCENDING, OPTIONAL, Operation, SchemaRecord, within
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 from p2pledger.primitives.text.rates import NO_RATE
 
@@ -98,7 +98,7 @@ def book_id(venue: bytes, symbol: str) -> bytes:
 
 
 @dataclass(frozen=True, slots=True)
-class PhaseChange(Formed):
+class PhaseChange(SchemaRecord):
     """An entry of a book's timetable."""
 
     minute: TimeOfDay
@@ -107,8 +107,8 @@ class PhaseChange(Formed):
     """The phase that begins then."""
 
 
-_RUNNING_BOOKS: Final = ArticleTerms(28, "venues run their order books", roles=(Role.VENUE,))
-_HALTING_BOOKS: Final = ArticleTerms(
+_RUNNING_BOOKS_ARTICLE: Final = ArticleTerms(28, "venues run their order books", roles=(Role.VENUE,))
+_HALTING_BOOKS_ARTICLE: Final = ArticleTerms(
     29, "venues and their successors halt and close books", roles=(Role.VENUE, Role.DEPOSITORY)
 )
 
@@ -119,7 +119,7 @@ class SetBook(Operation):
 
     code: ClassVar[int] = 161
     rules_version: ClassVar[int] = 5
-    article = _RUNNING_BOOKS
+    article = _RUNNING_BOOKS_ARTICLE
     command = Command("book set", "As a venue, list a security or change a book's terms.", after="trades")
 
     venue: Account
@@ -165,7 +165,7 @@ class SetBookPhase(Operation):
 
     code: ClassVar[int] = 162
     rules_version: ClassVar[int] = 5
-    article = _HALTING_BOOKS
+    article = _HALTING_BOOKS_ARTICLE
     command = Command("tx raw set-book-phase", "See 'book phase'.")
     work = Work(1_500)
     winds_down = True
@@ -184,7 +184,7 @@ class HaltBook(Operation):
 
     code: ClassVar[int] = 163
     rules_version: ClassVar[int] = 5
-    article = _HALTING_BOOKS
+    article = _HALTING_BOOKS_ARTICLE
     command = Command("tx raw halt-book", "See 'book halt'.")
     work = Work(1_500)
     runs_in_stop = True
@@ -206,7 +206,7 @@ class AdmitTrader(Operation):
 
     code: ClassVar[int] = 164
     rules_version: ClassVar[int] = 5
-    article = _RUNNING_BOOKS
+    article = _RUNNING_BOOKS_ARTICLE
     command = Command("book admit", "Admit a party to a venue's books, or end that.", after="resume")
     work = Work(1_500)
 

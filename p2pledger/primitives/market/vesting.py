@@ -117,7 +117,7 @@ class Step(NamedTuple):
     each: Fraction
 
 
-def monthly(months: int, cliff_months: int = 0, every_months: int = 1) -> tuple[VestingCondition, ...]:
+def monthly_conditions(months: int, cliff_months: int = 0, every_months: int = 1) -> tuple[VestingCondition, ...]:
     """Return the usual terms: equal instalments over ``months``, of which none vests before the cliff."""
     if cliff_months > months or months % every_months or cliff_months % every_months:
         raise ValueError("the months and the cliff must be whole periods, in order")
@@ -139,7 +139,7 @@ def check_conditions(conditions: Sequence[VestingCondition]) -> None:
         raise ValueError("two conditions have the same name")
     if sum(each.occurrences for each in conditions) > MAX_TRANCHES:
         raise ValueError(f"more than {MAX_TRANCHES} instalments")
-    if conditions and not _roots(conditions):
+    if conditions and not _root_conditions(conditions):
         raise ValueError("every condition follows another")
     for each in conditions:
         is_periodic = each.trigger in (Trigger.MONTHS, Trigger.DAYS)
@@ -157,12 +157,12 @@ def check_conditions(conditions: Sequence[VestingCondition]) -> None:
             raise ValueError(f"{field} of condition {each.name}")
 
 
-def _roots(conditions: Sequence[VestingCondition]) -> list[str]:
+def _root_conditions(conditions: Sequence[VestingCondition]) -> list[str]:
     following = {name for each in conditions for name in each.next}
     return [each.name for each in conditions if each.name not in following]
 
 
-def path_of(
+def vesting_steps(
     conditions: Sequence[VestingCondition], quantity: int, start_day: int, events: Mapping[str, int]
 ) -> Iterator[Step]:
     """Yield the conditions that are or will be met, unless further events happen. ``start_day`` is 0 if unknown.
@@ -170,7 +170,7 @@ def path_of(
     Raises ValueError for a day after the year 9999.
     """
     named, met = {each.name: each for each in conditions}, dict[str, int]()
-    candidates, today, left = tuple(_roots(conditions)), 0, Fraction(quantity)
+    candidates, today, left = tuple(_root_conditions(conditions)), 0, Fraction(quantity)
 
     def day_of(condition: VestingCondition, occurrence: int) -> int | None:
         if condition.trigger is Trigger.EVENT:
@@ -230,7 +230,9 @@ def instalments(path: Sequence[Step], quantity: int, allocation: Allocation, sha
     share = 1 if allocation is Allocation.FRACTIONAL else share
     by_day: dict[int, int] = {}
     vested = 0
-    for (day, _), total, shares in zip(tranches, totals[1:], _rounded(totals, scale * share, allocation), strict=True):
+    for (day, _), total, shares in zip(
+        tranches, totals[1:], _round_to_shares(totals, scale * share, allocation), strict=True
+    ):
         # A grant that is no whole number of shares still vests to its last unit.
         now = quantity if total == quantity * scale else min(shares * share, quantity)
         if now > vested:
@@ -257,7 +259,7 @@ def _periods_in_cliff(step: Step, following: Step) -> int:
     return periods if periods and not rest and step.each == periods * following.each else 1
 
 
-def _rounded(totals: Sequence[int], share: int, allocation: Allocation) -> list[int]:
+def _round_to_shares(totals: Sequence[int], share: int, allocation: Allocation) -> list[int]:
     """Return the whole shares vested after each tranche. ``totals`` are exact, and begin with 0."""
     if allocation is Allocation.CUMULATIVE_ROUNDING:
         return [(2 * total + share) // (2 * share) for total in totals[1:]]

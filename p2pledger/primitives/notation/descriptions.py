@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from typing import Any, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.forms import (
     Account,
@@ -17,7 +18,6 @@ from p2pledger.primitives.schema.forms import (
     Day,
     Digest,
     Field,
-    Form,
     Instrument,
     ListOf,
     Number,
@@ -31,6 +31,7 @@ from p2pledger.primitives.schema.forms import (
     RegisterCode,
     Row,
     Salt,
+    SchemaFields,
     Signature,
     SigningPolicy,
     Switch,
@@ -42,9 +43,9 @@ from p2pledger.primitives.schema.forms import (
 )
 from p2pledger.primitives.text.dates import WEEKDAYS
 
-__all__ = ["Plain", "defaults_of", "expected", "is_of_times", "meant", "wrong"]
+__all__ = ["defaults_of"]
 
-Plain: TypeAlias = Any
+PlainValue: TypeAlias = Any
 """A str, int, bool or bytes, a sequence of such values, or a mapping from field names to them."""
 
 _EXAMPLES: Final[Mapping[type[Field], str]] = {
@@ -55,12 +56,12 @@ _EXAMPLES: Final[Mapping[type[Field], str]] = {
 }
 
 
-def is_of_times(field: Field) -> bool:
+def is_time_record(field: Field) -> bool:
     """Return whether a field is a record of only dates and times, whose texts contain no spaces or commas."""
     return isinstance(field, Record | Row) and all(type(part) in _EXAMPLES for part in field.form)
 
 
-def _needed(field: Record | Row) -> Form:
+def _required_fields(field: Record | Row) -> SchemaFields:
     """Return the fields that have no default."""
     defaults = defaults_of(field.kind) if isinstance(field, Record) else {}
     return tuple([part for part in field.form if part.name not in defaults])
@@ -71,12 +72,12 @@ def defaults_of(kind: type[Any]) -> dict[str, Any]:
     return {field.name: field.default for field in dataclasses.fields(kind) if field.default is not dataclasses.MISSING}
 
 
-def expected(field: Field) -> str:
+def describe_expected(field: Field) -> str:
     """Describe the values that a field accepts, for help texts and errors."""
     if getattr(field, "optional", False):
-        return f"{expected(replace(field, optional=False))}, or nothing"  # type: ignore[call-arg]
+        return f"{describe_expected(replace(field, optional=False))}, or nothing"  # type: ignore[call-arg]
     if isinstance(field, Amount | TimeMs | Day) and field.zero:
-        return f"{expected(replace(field, zero=''))}, or {field.zero}"
+        return f"{describe_expected(replace(field, zero=''))}, or {field.zero}"
     match field:
         case Account():
             return "an account: a name, or 64 hexadecimal digits"
@@ -125,18 +126,22 @@ def expected(field: Field) -> str:
             return f"a text of {field.most if field.least == field.most else f'{field.least} to {field.most}'} bytes"
         case SigningPolicy():
             return "a policy such as '2 of KEY, KEY, KEY'"
-        case Record() | Row() if is_of_times(field):
-            return f"such as '{' '.join(_EXAMPLES[type(part)] for part in _needed(field))}'"
+        case Record() | Row() if is_time_record(field):
+            return f"such as '{' '.join(_EXAMPLES[type(part)] for part in _required_fields(field))}'"
         case Record() | Row():
             return f"a record of {', '.join(part.name for part in field.form)}"
         case ListOf():
-            apart = "semicolons" if isinstance(field.item, Record | Row) and not is_of_times(field.item) else "commas"
-            return f"a list of {field.least} to {field.most:,}, separated by {apart}, each {expected(field.item)}"
+            apart = (
+                "semicolons" if isinstance(field.item, Record | Row) and not is_time_record(field.item) else "commas"
+            )
+            return (
+                f"a list of {field.least} to {field.most:,}, separated by {apart}, each {describe_expected(field.item)}"
+            )
         case _:
             raise NotImplementedError(field)
 
 
-def meant(name: str, known: Sequence[str] | Mapping[str, Any]) -> str:
+def suggest_closest(name: str, known: Sequence[str] | Mapping[str, Any]) -> str:
     """Suggest the closest known name as a question, or return an empty string."""
     from difflib import get_close_matches
 
@@ -145,9 +150,14 @@ def meant(name: str, known: Sequence[str] | Mapping[str, Any]) -> str:
     return f"Did you mean {folded[near[0]]}?" if near else ""
 
 
-def wrong(field: Field, plain: Plain) -> InvalidInput:
+def invalid_value_error(field: Field, plain: PlainValue) -> InvalidInput:
     """Return the error for a value that a field does not accept."""
     shown = plain.hex() if isinstance(plain, bytes) else str(plain)
     return InvalidInput(
-        f"{shown[:80]!r} is not valid for field {field.name}", hint=f"Expected {expected(field)}", code="bad_field"
+        f"{shown[:80]!r} is not valid for field {field.name}",
+        hint=f"Expected {describe_expected(field)}",
+        code="bad_field",
     )
+
+
+add_released_names(__name__)

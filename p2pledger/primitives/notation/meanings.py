@@ -15,8 +15,8 @@ from functools import cache
 from itertools import pairwise
 from typing import Any, Final
 
-from p2pledger.primitives.notation.descriptions import Plain, defaults_of, expected, is_of_times
-from p2pledger.primitives.notation.operations import text_of
+from p2pledger.primitives.notation.descriptions import PlainValue, defaults_of, describe_expected, is_time_record
+from p2pledger.primitives.notation.operations import format_value
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema import forms as f
 
@@ -49,7 +49,7 @@ _UNLIMITED: Final = 2**32 - 1
 """A field's maximum at or above this value is only a limit of the encoding, so help texts omit it."""
 
 
-def meaning(kind: type[Any], name: str) -> str:
+def field_docstring(kind: type[Any], name: str) -> str:
     """Return the docstring of a dataclass's field as one line, or an empty string."""
     return _docstrings(kind.__module__).get((kind.__name__, name), "")
 
@@ -86,21 +86,21 @@ def default_text(kind: type[Any], field: f.Field) -> str:
     is_unset = isinstance(field, f.TimeMs | f.Day) and not value and not field.zero
     if value is None or is_unset or (isinstance(value, bytes) and not any(value)):
         return ""
-    return _joined(text_of(field, value, Names()))
+    return _join_values(format_value(field, value, Names()))
 
 
-def _joined(plain: Plain) -> str:
+def _join_values(plain: PlainValue) -> str:
     if isinstance(plain, Mapping):
-        return ",".join(map(_joined, plain.values()))
+        return ",".join(map(_join_values, plain.values()))
     if isinstance(plain, list):
-        return ("; " if plain and isinstance(plain[0], Mapping) else ",").join(map(_joined, plain))
+        return ("; " if plain and isinstance(plain[0], Mapping) else ",").join(map(_join_values, plain))
     return str(plain)
 
 
 def field_help(kind: type[Any], field: f.Field, form: str = "") -> str:
     """Return a field's meaning, format and default as sentences. ``form`` replaces the format."""
-    meant, default = meaning(kind, field.name), default_text(kind, field)
-    form = form or (_short_format(field) if meant else expected(field))
+    meant, default = field_docstring(kind, field.name), default_text(kind, field)
+    form = form or (_short_format(field) if meant else describe_expected(field))
     if form == f"may be '{default}'":
         form = ""
     sentences = (meant, form and f"{form[0].upper()}{form[1:]}.", default and f"Default: {default}.")
@@ -111,13 +111,13 @@ def _short_format(field: f.Field) -> str:
     """Return the part of a field's format that its placeholder does not convey."""
     match field:
         case f.ListOf(item=f.Record() | f.Row() as item):
-            if is_of_times(item):
-                return f"items {expected(item)}, separated by commas"
+            if is_time_record(item):
+                return f"items {describe_expected(item)}, separated by commas"
             return f"each is {','.join(part.name for part in item.form)}; separate them with semicolons"
         case f.ListOf():
             return f"each is {form}" if (form := _short_format(field.item)) else ""
         case f.Amount() if field.counted and not field.of:
-            return expected(field)
+            return describe_expected(field)
         case f.Amount() | f.TimeMs() | f.Day():
             return f"may be '{field.zero}'" if field.zero else ""
         case f.Account() | f.AssetName() | f.Instrument() | f.Lei() | f.Switch() | f.TimeOfDay() | f.Blob():
@@ -130,4 +130,4 @@ def _short_format(field: f.Field) -> str:
         case f.Text():
             return "" if field.least == field.most else f"at most {field.most:,} bytes"
         case _:
-            return expected(field).removesuffix(", or nothing")
+            return describe_expected(field).removesuffix(", or nothing")

@@ -30,20 +30,23 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.transactions import Stake
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.errors import InvalidInput, PeerFault
-from p2pledger.primitives.names import isin_is_valid
-from p2pledger.primitives.notation.descriptions import Plain, defaults_of, expected, is_of_times, meant, wrong
+from p2pledger.primitives.names import is_valid_isin
+from p2pledger.primitives.notation.descriptions import PlainValue as PlainValue
+from p2pledger.primitives.notation.descriptions import defaults_of, invalid_value_error, is_time_record, suggest_closest
+from p2pledger.primitives.notation.descriptions import describe_expected as describe_expected
 from p2pledger.primitives.notation.quoting import quote_names, split
-from p2pledger.primitives.notation.values import NAMES, Names, field_text, field_value, operation_kind, written
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME as OPERATIONS_BY_NAME
+from p2pledger.primitives.notation.values import Names, dates_to_iso_text, field_text, operation_kind, parse_scalar
 from p2pledger.primitives.schema.forms import (
     Amount,
     AssetName,
     Blob,
     Day,
     Field,
-    Form,
     Instrument,
     ListOf,
     Operation,
@@ -51,36 +54,24 @@ from p2pledger.primitives.schema.forms import (
     RegisterCode,
     Row,
     Salt,
+    SchemaFields,
     Text,
     operation_name,
 )
-from p2pledger.primitives.text.parsers import parse_json, unique_names
+from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 
-__all__ = [
-    "NAMES",
-    "Names",
-    "Plain",
-    "assets_named",
-    "expected",
-    "form_plain",
-    "may_be_left_out",
-    "operation_kind",
-    "operation_of",
-    "operation_plain",
-    "text_of",
-    "value_of",
-]
+__all__ = ["Names", "operation_kind"]
 
 # From texts -------------------------------------------------------------------------------------------------------
 
 
-def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: bytes = b"") -> Operation:
+def parse_operation(name: str, fields: Mapping[str, PlainValue], names: Names, salt: bytes = b"") -> Operation:
     """Build the named operation from these fields. ``salt`` (16 bytes) fills any salt field that is not given."""
     kind = operation_kind(name)
     try:
         if kind is Stake and isinstance(key := fields.get("key"), str) and (node := names.find_node(key)):
             fields = {**fields, "key": node}
-        operation: Operation = _built(kind, kind.form, fields, names, salt, b"")
+        operation: Operation = _parse_record(kind, kind.form, fields, names, salt, b"")
     except InvalidInput as error:
         error.where = operation_name(kind) if not error.where else f"{operation_name(kind)}, {error.where}"
         raise
@@ -95,51 +86,58 @@ def operation_of(name: str, fields: Mapping[str, Plain], names: Names, salt: byt
     return operation
 
 
-def may_be_left_out(kind: type[Operation], field: Field) -> bool:
-    """Return whether ``operation_of`` accepts an operation without this field."""
+def is_optional_field(kind: type[Operation], field: Field) -> bool:
+    """Return whether ``parse_operation`` accepts an operation without this field."""
     may_be_empty = isinstance(field, Text | ListOf | Blob) and field.least == 0
     return (
         field.name in defaults_of(kind) or isinstance(field, Salt) or getattr(field, "optional", False) or may_be_empty
     )
 
 
-def assets_named(name: str, fields: Mapping[str, Plain]) -> set[bytes]:
-    """Return the assets that the fields name, whose decimals must be looked up before ``operation_of``."""
+def referenced_assets(name: str, fields: Mapping[str, PlainValue]) -> set[bytes]:
+    """Return the assets that the fields name, whose decimals must be looked up before ``parse_operation``."""
     found: set[bytes] = set()
 
-    def gather(field: Field, plain: Plain) -> None:
+    def collect_assets(field: Field, plain: PlainValue) -> None:
         if isinstance(field, AssetName):
             if plain not in ("", b""):
-                found.add(_value(field, plain, Names(), b"", b""))
+                found.add(_parse_value(field, plain, Names(), b"", b""))
         elif isinstance(field, ListOf):
-            for item in _items(field, plain):
-                gather(field.item, item)
-        elif isinstance(field, Record | Row) and not is_of_times(field):
-            table = _table(field, plain)
+            for item in _split_items(field, plain):
+                collect_assets(field.item, item)
+        elif isinstance(field, Record | Row) and not is_time_record(field):
+            table = _split_record(field, plain)
             for part in field.form:
                 if part.name in table:
-                    gather(part, table[part.name])
+                    collect_assets(part, table[part.name])
 
     for field in operation_kind(name).form:
         if field.name in fields:
-            with suppress(InvalidInput):  # ``operation_of`` knows the names, and reports the fault if there is one.
-                gather(field, fields[field.name])
+            with suppress(InvalidInput):  # ``parse_operation`` knows the names, and reports the fault if there is one.
+                collect_assets(field, fields[field.name])
     return found
 
 
-def value_of(field: Field, plain: Plain, names: Names, *, asset: bytes = b"") -> Any:
+def parse_field(field: Field, plain: PlainValue, names: Names, *, asset: bytes = b"") -> Any:
     """Parse one field. An amount is in units of ``asset`` or, without one, in smallest units."""
-    return _value_or_quoted(field, plain, names, b"", asset)
+    return _parse_with_quote_fallback(field, plain, names, b"", asset)
 
 
-def _built(kind: type[Any], form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes) -> Any:
+def _parse_record(
+    kind: type[Any], form: SchemaFields, given: Mapping[str, PlainValue], names: Names, salt: bytes, around: bytes
+) -> Any:
     """Build a dataclass from its fields as a user wrote them. ``around`` is the asset of the enclosing record."""
-    values = _values(form, given, names, salt, around, defaults_of(kind))
+    values = _parse_fields(form, given, names, salt, around, defaults_of(kind))
     return kind(**values)
 
 
-def _values(
-    form: Form, given: Mapping[str, Plain], names: Names, salt: bytes, around: bytes, defaults: Mapping[str, Any]
+def _parse_fields(
+    form: SchemaFields,
+    given: Mapping[str, PlainValue],
+    names: Names,
+    salt: bytes,
+    around: bytes,
+    defaults: Mapping[str, Any],
 ) -> dict[str, Any]:
     """Parse the given fields of a schema, and return all values by name.
 
@@ -149,7 +147,8 @@ def _values(
         if name not in {field.name for field in form}:
             raise InvalidInput(
                 f"there is no field {name!r}",
-                hint=meant(name, [field.name for field in form]) or f"The fields are {', '.join(f.name for f in form)}",
+                hint=suggest_closest(name, [field.name for field in form])
+                or f"The fields are {', '.join(f.name for f in form)}",
                 code="unknown_field",
             )
     values: dict[str, Any] = {}
@@ -158,17 +157,17 @@ def _values(
             if isinstance(field, Salt) and salt:
                 values[field.name] = salt
             else:
-                values[field.name] = defaults[field.name] if field.name in defaults else _absent(field)
+                values[field.name] = defaults[field.name] if field.name in defaults else _value_if_omitted(field)
     for field in sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName)):
         if field.name in given:
-            asset = _asset_beside(form, field, values) or around
-            if names.whole_units and len({names.decimals.get(each) for each in _monies(field, values)}) > 1:
+            asset = _asset_of_amount(form, field, values) or around
+            if names.whole_units and len({names.decimals.get(each) for each in _cash_leg_assets(field, values)}) > 1:
                 asset = b""  # One count of smallest units applies to all of them.
-            values[field.name] = _value_or_quoted(field, given[field.name], names, salt, asset)
+            values[field.name] = _parse_with_quote_fallback(field, given[field.name], names, salt, asset)
     return values
 
 
-def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
+def _asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any]) -> bytes:
     """Return the asset that an amount field is counted in.
 
     It comes from the field named by ``field.of``, else from the nearest asset field before the amount, else from the
@@ -178,7 +177,7 @@ def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
     if isinstance(field, Amount) and field.of:
         match next(part for part in form if part.name == field.of):
             case ListOf():
-                return min(_monies(field, values), default=b"")
+                return min(_cash_leg_assets(field, values), default=b"")
             case Instrument():
                 register = next(part.name for part in form if isinstance(part, RegisterCode))
                 return bytes(values[field.of] + values[register])
@@ -189,99 +188,101 @@ def _asset_beside(form: Form, field: Field, values: Mapping[str, Any]) -> bytes:
     return bytes(values[before[-1] if before else after[0]]) if before or after else b""
 
 
-def _monies(field: Field, values: Mapping[str, Any]) -> set[bytes]:
+def _cash_leg_assets(field: Field, values: Mapping[str, Any]) -> set[bytes]:
     """Return the assets of the cash legs, for an amount that refers to legs."""
     legs = values[field.of] if isinstance(field, Amount) and field.of else None
     assets = {leg.asset for leg in legs} if isinstance(legs, tuple) else set()
-    return {asset for asset in assets if not isin_is_valid(asset[:12].decode("latin-1"))}
+    return {asset for asset in assets if not is_valid_isin(asset[:12].decode("latin-1"))}
 
 
-def _absent(field: Field) -> Any:
+def _value_if_omitted(field: Field) -> Any:
     if getattr(field, "optional", False):
         return b""
     if isinstance(field, Text | ListOf | Blob) and field.least == 0:
         return "" if isinstance(field, Text) else b"" if isinstance(field, Blob) else ()
-    raise InvalidInput(f"field {field.name} is missing", hint=f"Expected {expected(field)}", code="missing_field")
+    raise InvalidInput(
+        f"field {field.name} is missing", hint=f"Expected {describe_expected(field)}", code="missing_field"
+    )
 
 
-def _value_or_quoted(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
+def _parse_with_quote_fallback(field: Field, plain: PlainValue, names: Names, salt: bytes, asset: bytes) -> Any:
     """Parse a field. If that fails, put known party names in quotes and try again.
 
     The order matters: nobody can change the meaning of a valid text by registering a name with separators.
     """
     try:
-        return _value(field, plain, names, salt, asset)
+        return _parse_value(field, plain, names, salt, asset)
     except InvalidInput:
         if not isinstance(field, ListOf | Record | Row):
             raise
         if isinstance(plain, str):
-            again: Plain = quote_names(plain, names.accounts)
+            again: PlainValue = quote_names(plain, names.accounts)
         elif isinstance(plain, list) and isinstance(field, ListOf) and isinstance(field.item, Record | Row):
             again = [quote_names(item, names.accounts) if isinstance(item, str) else item for item in plain]
         else:
             raise
         if again == plain:
             raise
-    return _value(field, again, names, salt, asset)
+    return _parse_value(field, again, names, salt, asset)
 
 
-def _value(field: Field, plain: Plain, names: Names, salt: bytes, asset: bytes) -> Any:
+def _parse_value(field: Field, plain: PlainValue, names: Names, salt: bytes, asset: bytes) -> Any:
     """Parse the value of a field of any kind: a record, a list or a single value."""
     match field:
         case Record() | Row():
             defaults = defaults_of(field.kind) if isinstance(field, Record) else {}
-            if is_of_times(field):
-                plain = _times(field, plain)
-            values = _values(field.form, _table(field, plain), names, salt, asset, defaults)
+            if is_time_record(field):
+                plain = _split_time_record(field, plain)
+            values = _parse_fields(field.form, _split_record(field, plain), names, salt, asset, defaults)
             return (
                 field.kind(**values) if isinstance(field, Record) else tuple(values[part.name] for part in field.form)
             )
         case ListOf():
-            return _list(field, plain, names, salt, asset)
+            return _parse_list(field, plain, names, salt, asset)
         case _:
-            return field_value(field, plain, names, asset)
+            return parse_scalar(field, plain, names, asset)
 
 
-def _json(name: str, text: str) -> Plain:
+def _parse_json_field(name: str, text: str) -> PlainValue:
     try:
-        return parse_json(text, make_object=unique_names)
+        return parse_json(text, make_object=reject_duplicate_keys)
     except ValueError as error:
         raise InvalidInput(f"field {name} is not JSON", why=str(error), code="bad_field") from None
 
 
-def list_items(field: ListOf, plain: Plain, names: Names) -> Sequence[Plain]:
+def list_items(field: ListOf, plain: PlainValue, names: Names) -> Sequence[PlainValue]:
     """Return the items of a list as they are written. A party's name may contain the separator."""
     is_split = isinstance(plain, str) and not plain.lstrip().startswith("[")
-    return _items(field, quote_names(plain, names.accounts) if is_split else plain)
+    return _split_items(field, quote_names(plain, names.accounts) if is_split else plain)
 
 
-def joined_lists(field: ListOf, texts: Sequence[str]) -> Plain:
+def merge_lists(field: ListOf, texts: Sequence[str]) -> PlainValue:
     """Merge several texts of a list field into one list.
 
     The result stays an unsplit text where possible, because names may contain the separator.
     """
     if len(texts) == 1:
         return texts[0]
-    if is_of_times(field.item) or any(text.lstrip().startswith("[") for text in texts):
-        return [item for text in texts for item in _items(field, text)]
+    if is_time_record(field.item) or any(text.lstrip().startswith("[") for text in texts):
+        return [item for text in texts for item in _split_items(field, text)]
     return (";" if isinstance(field.item, Record | Row) else ",").join(filter(str.strip, texts))
 
 
-def _items(field: ListOf, plain: Plain) -> Sequence[Plain]:
+def _split_items(field: ListOf, plain: PlainValue) -> Sequence[PlainValue]:
     if isinstance(plain, str):
         if plain.lstrip().startswith("["):
-            plain = _json(field.name, plain)
+            plain = _parse_json_field(field.name, plain)
         else:
             apart = ";" if isinstance(field.item, Record | Row) else ","
-            if is_of_times(field.item) and all(" " in part.strip() for part in plain.split(",")):
+            if is_time_record(field.item) and all(" " in part.strip() for part in plain.split(",")):
                 apart = "," if ";" not in plain else ";"
             plain = split(plain, apart) if plain.strip() else []
     if not isinstance(plain, Sequence) or isinstance(plain, bytes | str):
-        raise wrong(field, plain)
+        raise invalid_value_error(field, plain)
     return plain
 
 
-def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
+def _split_record(field: Record | Row, plain: PlainValue) -> Mapping[str, PlainValue]:
     """Split a record's text or list into its parts by name.
 
     If its class has ``min_parts``, parts beyond that number may be missing or empty.
@@ -290,12 +291,14 @@ def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
     least = getattr(field.kind, "min_parts", len(form)) if isinstance(field, Record) else len(form)
     if isinstance(plain, str):
         if plain.lstrip().startswith(("{", "[")):
-            plain = _json(name, plain)
+            plain = _parse_json_field(name, plain)
         else:
             plain = split(plain, ",")
             if all("=" in part.partition('"')[0] for part in plain):
                 try:
-                    plain = unique_names([(key, text) for key, _, text in (part.partition("=") for part in plain)])
+                    plain = reject_duplicate_keys(
+                        [(key, text) for key, _, text in (part.partition("=") for part in plain)]
+                    )
                 except ValueError as error:
                     raise InvalidInput(f"field {name} is not valid", why=str(error), code="bad_field") from None
     if isinstance(plain, Mapping):
@@ -310,22 +313,22 @@ def _table(field: Record | Row, plain: Plain) -> Mapping[str, Plain]:
     return {part.name: value for at, (part, value) in parts if at < least or value != ""}
 
 
-def _times(field: Record | Row, plain: Plain) -> Plain:
+def _split_time_record(field: Record | Row, plain: PlainValue) -> PlainValue:
     """Split a record of dates and times into its named parts, given a blank-separated text or a file's timestamp."""
-    plain = plain.isoformat(" ") if hasattr(plain, "hour") else written(plain)
+    plain = plain.isoformat(" ") if hasattr(plain, "hour") else dates_to_iso_text(plain)
     if not isinstance(plain, str) or "," in plain or "=" in plain or plain.lstrip().startswith("{"):
         return plain
     parts = plain.replace("T", " ").split() if type(field.form[0]) is Day else plain.split()
     if len(parts) > len(field.form):
-        raise wrong(field, plain)
+        raise invalid_value_error(field, plain)
     return {part.name: text for part, text in zip(field.form, parts, strict=False)}
 
 
-def _list(field: ListOf, plain: Plain, names: Names, salt: bytes, asset: bytes) -> tuple[Any, ...]:
+def _parse_list(field: ListOf, plain: PlainValue, names: Names, salt: bytes, asset: bytes) -> tuple[Any, ...]:
     items = []
-    for number, item in enumerate(_items(field, plain), start=1):
+    for number, item in enumerate(_split_items(field, plain), start=1):
         try:
-            items.append(_value(field.item, item, names, salt, asset))
+            items.append(_parse_value(field.item, item, names, salt, asset))
         except InvalidInput as error:
             error.where = f"{field.name} {number}" + (f", {error.where}" if error.where else "")
             raise
@@ -334,14 +337,14 @@ def _list(field: ListOf, plain: Plain, names: Names, salt: bytes, asset: bytes) 
             f"field {field.name} has {len(items):,} items, not {field.least} to {field.most:,}", code="bad_field"
         )
     if field.ascending:
-        items.sort(key=lambda item: _order(field.item.encode(item)))
-        keys = [_order(field.item.encode(item)) for item in items]
+        items.sort(key=lambda item: _sort_key(field.item.encode(item)))
+        keys = [_sort_key(field.item.encode(item)) for item in items]
         if len(set(keys)) != len(keys):
             raise InvalidInput(f"field {field.name} contains a duplicate", code="bad_field")
     return tuple(items)
 
 
-def _order(value: Any) -> Any:
+def _sort_key(value: Any) -> Any:
     while isinstance(value, tuple):
         value = value[0]
     return value
@@ -350,33 +353,42 @@ def _order(value: Any) -> Any:
 # To texts ---------------------------------------------------------------------------------------------------------
 
 
-def operation_plain(operation: Operation, names: Names) -> dict[str, Plain]:
-    """Return an operation's fields as texts, lists and tables, which ``operation_of`` reads back."""
-    return form_plain(operation.form, {field.name: getattr(operation, field.name) for field in operation.form}, names)
+def format_operation_fields(operation: Operation, names: Names) -> dict[str, PlainValue]:
+    """Return an operation's fields as texts, lists and tables, which ``parse_operation`` reads back."""
+    return format_fields(
+        operation.form, {field.name: getattr(operation, field.name) for field in operation.form}, names
+    )
 
 
-def form_plain(form: Form, values: Mapping[str, Any], names: Names, around: bytes = b"") -> dict[str, Plain]:
-    """Like ``operation_plain``, for any schema. ``around`` is the asset of amounts without an asset field."""
+def format_fields(
+    form: SchemaFields, values: Mapping[str, Any], names: Names, around: bytes = b""
+) -> dict[str, PlainValue]:
+    """Like ``format_operation_fields``, for any schema. ``around`` is the asset of amounts without an asset field."""
     return {
-        field.name: text_of(field, values[field.name], names, asset=_asset_beside(form, field, values) or around)
+        field.name: format_value(
+            field, values[field.name], names, asset=_asset_of_amount(form, field, values) or around
+        )
         for field in form
     }
 
 
-def text_of(field: Field, value: Any, names: Names, *, asset: bytes = b"") -> Plain:
+def format_value(field: Field, value: Any, names: Names, *, asset: bytes = b"") -> PlainValue:
     """Format a value for people: a single value as a text, a list as a list, and a record as a table."""
     match field:
         case ListOf():
-            return [text_of(field.item, item, names, asset=asset) for item in value]
-        case Record() if is_of_times(field):
+            return [format_value(field.item, item, names, asset=asset) for item in value]
+        case Record() if is_time_record(field):
             defaults = defaults_of(field.kind)
             told = [part for part in field.form if getattr(value, part.name) != defaults.get(part.name)]
-            return " ".join([str(text_of(part, getattr(value, part.name), names)) for part in told])
+            return " ".join([str(format_value(part, getattr(value, part.name), names)) for part in told])
         case Record():
             parts = {part.name: getattr(value, part.name) for part in field.form}
-            return form_plain(field.form, parts, names, asset)
+            return format_fields(field.form, parts, names, asset)
         case Row():
             parts = {part.name: item for part, item in zip(field.form, value, strict=True)}
-            return form_plain(field.form, parts, names, asset)
+            return format_fields(field.form, parts, names, asset)
         case _:
             return field_text(field, value, names, asset)
+
+
+add_released_names(__name__)

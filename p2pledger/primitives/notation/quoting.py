@@ -9,34 +9,36 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-_QUOTED: Final = r'"(?:[^"]|"")*"'
-_BEFORE: Final = r"(?:^|(?<=[,;=]))\s*"
-_AFTER: Final = r"\s*(?=[,;]|$)"
-_WEIGHT: Final = r"(?::[0-9]*)?"
-_TOKEN: Final = re.compile(rf"{_BEFORE}{_QUOTED}{_WEIGHT}{_AFTER}|(?P<separator>[,;])")
-_NEEDS_QUOTES: Final = re.compile(r'[,;=]|^\s*["\[{]')
+_QUOTED_PATTERN: Final = r'"(?:[^"]|"")*"'
+_FIELD_START_PATTERN: Final = r"(?:^|(?<=[,;=]))\s*"
+_FIELD_END_PATTERN: Final = r"\s*(?=[,;]|$)"
+_WEIGHT_PATTERN: Final = r"(?::[0-9]*)?"
+_TOKEN_PATTERN: Final = re.compile(
+    rf"{_FIELD_START_PATTERN}{_QUOTED_PATTERN}{_WEIGHT_PATTERN}{_FIELD_END_PATTERN}|(?P<separator>[,;])"
+)
+_NEEDS_QUOTES_PATTERN: Final = re.compile(r'[,;=]|^\s*["\[{]')
 
 
-def quoted(name: str) -> str:
+def quote_name(name: str) -> str:
     return '"' + name.replace('"', '""') + '"'
 
 
-def unquoted(text: str) -> str:
+def unquote_name(text: str) -> str:
     """Return the name inside the quotes, or the text itself if it is not quoted."""
-    return text[1:-1].replace('""', '"') if re.fullmatch(_QUOTED, text) else text
+    return text[1:-1].replace('""', '"') if re.fullmatch(_QUOTED_PATTERN, text) else text
 
 
 def split(text: str, separator: str) -> list[str]:
     """Split at a comma or a semicolon outside quotes. The parts are stripped, and keep their quotes."""
-    cuts = [token.start() for token in _TOKEN.finditer(text) if token["separator"] == separator]
+    cuts = [token.start() for token in _TOKEN_PATTERN.finditer(text) if token["separator"] == separator]
     return [text[start + 1 : end].strip() for start, end in zip([-1, *cuts], [*cuts, len(text)], strict=True)]
 
 
 def quote_names(text: str, names: Iterable[str]) -> str:
     """Put quotes around each of ``names`` that needs them, wherever it is a whole field of ``text``."""
-    found = {name.strip() for name in names if _NEEDS_QUOTES.search(name) and name.strip() in text}
+    found = {name.strip() for name in names if _NEEDS_QUOTES_PATTERN.search(name) and name.strip() in text}
     if not found:
         return text
     choices = "|".join(map(re.escape, sorted(found, key=len, reverse=True)))
-    pattern = rf"{_BEFORE}(?:(?P<name>{choices})|{_QUOTED}){_AFTER}"
-    return re.sub(pattern, lambda field: quoted(field["name"]) if field["name"] else field[0], text)
+    pattern = rf"{_FIELD_START_PATTERN}(?:(?P<name>{choices})|{_QUOTED_PATTERN}){_FIELD_END_PATTERN}"
+    return re.sub(pattern, lambda field: quote_name(field["name"]) if field["name"] else field[0], text)

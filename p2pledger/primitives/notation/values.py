@@ -8,20 +8,26 @@ from collections.abc import Callable, Collection, Iterator, Mapping
 from functools import cached_property
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.transactions import CORE_OPERATIONS, all_operations, operation_with_code
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.names import (
-    account_named,
     account_of_key,
-    as_known,
     asset_id,
     asset_text,
+    genesis_account_id,
+    match_known_name,
     register_code,
-    suggestion,
+    suggest_name,
 )
-from p2pledger.primitives.notation.descriptions import Plain, expected, meant, wrong
-from p2pledger.primitives.notation.quoting import quoted, split, unquoted
+from p2pledger.primitives.notation.descriptions import (
+    PlainValue,
+    describe_expected,
+    invalid_value_error,
+    suggest_closest,
+)
+from p2pledger.primitives.notation.quoting import quote_name, split, unquote_name
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import (
     Account,
@@ -56,15 +62,15 @@ from p2pledger.primitives.schema.forms import (
 )
 from p2pledger.primitives.text.amounts import (
     amount_text,
-    smallest_units,
-    units_of,
-    units_or_amount,
+    parse_amount,
+    parse_smallest_units,
+    parse_units_or_amount,
     units_without_asset,
 )
 from p2pledger.primitives.text.dates import WEEKDAYS, day_text, offset_text, time_of_day_text, time_text
 from p2pledger.primitives.text.prices import price_text, read_price
 from p2pledger.primitives.text.rates import rate_text, read_rate
-from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
+from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters, normalise_number
 from p2pledger.primitives.text.typed_times import (
     read_day,
     read_time,
@@ -73,9 +79,9 @@ from p2pledger.primitives.text.typed_times import (
     read_weekday,
 )
 
-__all__ = ["NAMES", "Names", "field_text", "field_value", "operation_kind", "written"]
+__all__ = ["Names", "field_text", "operation_kind"]
 
-_CORE_NAMES: Final = {operation_name(kind): kind for kind in CORE_OPERATIONS}
+_CORE_OPERATIONS_BY_NAME: Final = {operation_name(kind): kind for kind in CORE_OPERATIONS}
 
 
 class _OperationsByName(Mapping[str, type[Operation]]):
@@ -86,7 +92,7 @@ class _OperationsByName(Mapping[str, type[Operation]]):
         return {operation_name(kind): kind for kind in all_operations().values()}
 
     def __getitem__(self, name: str) -> type[Operation]:
-        return _CORE_NAMES.get(name) or self._all[name]
+        return _CORE_OPERATIONS_BY_NAME.get(name) or self._all[name]
 
     def __iter__(self) -> Iterator[str]:
         return iter(self._all)
@@ -95,18 +101,18 @@ class _OperationsByName(Mapping[str, type[Operation]]):
         return len(self._all)
 
 
-NAMES: Final[Mapping[str, type[Operation]]] = _OperationsByName()
+OPERATIONS_BY_NAME: Final[Mapping[str, type[Operation]]] = _OperationsByName()
 """The operations by the names that people use."""
 
-_INSTRUMENT: Final = re.compile(r"[A-Z0-9]{1,12}")
-_HEX_32: Final = re.compile(r"[0-9a-fA-F]{64}")
-_CODE: Final = re.compile(rb"[A-Z0-9]+\0*")
-_SWITCH: Final = {"on": True, "off": False, "true": True, "false": False, "yes": True, "no": False}
-_UNSEEN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
-_UNITS: Final = " units"
-_MOST_DIGITS: Final = 30
+_INSTRUMENT_PATTERN: Final = re.compile(r"[A-Z0-9]{1,12}")
+_HEX_32_PATTERN: Final = re.compile(r"[0-9a-fA-F]{64}")
+_CODE_PATTERN: Final = re.compile(rb"[A-Z0-9]+\0*")
+_BOOLEAN_WORDS: Final = {"on": True, "off": False, "true": True, "false": False, "yes": True, "no": False}
+_INVISIBLE_PATTERN: Final = re.compile(r"[\x00-\x08\x0b-\x1f\x7f]")
+_UNITS_SUFFIX: Final = " units"
+_MAX_DIGITS: Final = 30
 """The maximum length of a number, including thousands separators."""
-_POLICY: Final = re.compile(r"(\d{1,20}) of (.+?)(?: version (\d{1,20}))?", re.ASCII | re.IGNORECASE)
+_POLICY_PATTERN: Final = re.compile(r"(\d{1,20}) of (.+?)(?: version (\d{1,20}))?", re.ASCII | re.IGNORECASE)
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,7 +135,7 @@ class Names:
 
     accounts: Mapping[str, bytes] = dataclasses.field(default_factory=dict)
     decimals: Mapping[bytes, int] = dataclasses.field(default_factory=dict)
-    say: Say = dataclasses.field(default=silent, repr=False, compare=False)
+    say: NoteCallback = dataclasses.field(default=ignore_note, repr=False, compare=False)
     """A callback that receives a note on how an ambiguous value was read."""
     nodes: Mapping[bytes, str] = dataclasses.field(default_factory=dict, kw_only=True)
     """Node names by key. If a name has several keys, the last is its current one."""
@@ -155,7 +161,7 @@ class Names:
     def name_of(self, account: bytes) -> str | None:
         """Return the name of a party or of a node's account, as ``find_account`` reads it back."""
         if name := self.party_name(account):
-            return name if self._reserved(name.strip()) in (None, account) else quoted(name)
+            return name if self._reserved_account(name.strip()) in (None, account) else quote_name(name)
         return next((f"node {name}" for key, name in self.nodes.items() if account_of_key(key) == account), None)
 
     def party_name(self, account: bytes) -> str | None:
@@ -170,25 +176,27 @@ class Names:
         name = text.strip()
         if begun := self.prefixes.get(name.lower()):
             # A party may have named itself after the digits of another's account.
-            return _only(name, "accounts", {*begun, self.accounts.get(as_known(name, self.accounts), begun[0])})
-        if account := self._reserved(name):
+            return _require_unique(
+                name, "accounts", {*begun, self.accounts.get(match_known_name(name, self.accounts), begun[0])}
+            )
+        if account := self._reserved_account(name):
             return account
-        if _HEX_32.fullmatch(name):
+        if _HEX_32_PATTERN.fullmatch(name):
             return self.accounts.get(text) or bytes.fromhex(name)
-        if (known := _spelled(text, self.accounts)) is not None:
+        if (known := _match_name(text, self.accounts)) is not None:
             return self.accounts[known]
-        if name.isprintable() and self.party_name(account_named(name)) is not None:
-            return account_named(name)
+        if name.isprintable() and self.party_name(genesis_account_id(name)) is not None:
+            return genesis_account_id(name)
         return account_of_key(key) if (key := self.find_node(name)) else None
 
-    def _reserved(self, name: str) -> bytes | None:
+    def _reserved_account(self, name: str) -> bytes | None:
         """Return the account for ``node NAME`` or an existing account's hexadecimal digits; otherwise None.
 
         These spellings take precedence over a party with the same name.
         """
         if name.startswith("node ") and (key := self.find_node(name[5:])):
             return account_of_key(key)
-        if _HEX_32.fullmatch(name) and self.has_account(account := bytes.fromhex(name)):
+        if _HEX_32_PATTERN.fullmatch(name) and self.has_account(account := bytes.fromhex(name)):
             return account
         return None
 
@@ -201,22 +209,22 @@ class Names:
 
     def find_key(self, text: str) -> bytes | None:
         """Return the public key that a text gives as 64 hexadecimal digits or as a local key file's name; else None."""
-        if _HEX_32.fullmatch(text):
+        if _HEX_32_PATTERN.fullmatch(text):
             return bytes.fromhex(text)
-        return None if (known := _spelled(text, self.keys)) is None else self.keys[known]
+        return None if (known := _match_name(text, self.keys)) is None else self.keys[known]
 
     def find_node(self, name: str) -> bytes | None:
         """Return the present key of the node of this name."""
         keys = {known: key for key, known in self.nodes.items() if known}
-        return keys.get(as_known(name, keys))
+        return keys.get(match_known_name(name, keys))
 
     def node_key(self, text: str) -> bytes:
         """Return the key of a node, given its name or at least 8 hexadecimal digits. InvalidInput ``unknown_node``."""
         if 8 <= len(text) < 64 and (begun := [key for key in self.nodes if key.hex().startswith(text.lower())]):
-            return _only(text, "keys", {*begun, self.find_node(text) or begun[0]})
-        if key := bytes.fromhex(text) if _HEX_32.fullmatch(text) else self.find_node(text):
+            return _require_unique(text, "keys", {*begun, self.find_node(text) or begun[0]})
+        if key := bytes.fromhex(text) if _HEX_32_PATTERN.fullmatch(text) else self.find_node(text):
             return key
-        hint = suggestion(text, list(dict.fromkeys(self.nodes.values())))
+        hint = suggest_name(text, list(dict.fromkeys(self.nodes.values())))
         raise InvalidInput(f"there is no node {text!r}", hint=hint, code="unknown_node")
 
     def node_name(self, key: bytes) -> str:
@@ -224,23 +232,23 @@ class Names:
         return self.nodes.get(key) or key.hex()
 
 
-def _only(text: str, kinds: str, found: set[bytes]) -> bytes:
+def _require_unique(text: str, kinds: str, found: set[bytes]) -> bytes:
     if len(found) > 1:
         why = ", ".join(sorted(each.hex() for each in found))
         raise InvalidInput(f"{text} matches several {kinds}", why=why, hint="Give all digits", code="ambiguous")
     return found.pop()
 
 
-def _spelled(text: str, known: Mapping[str, bytes]) -> str | None:
+def _match_name(text: str, known: Mapping[str, bytes]) -> str | None:
     """Return the known name that a text spells, bare or in quotes."""
-    spellings = dict.fromkeys((text, unquoted(text.strip())))
+    spellings = dict.fromkeys((text, unquote_name(text.strip())))
     exact = next((name for name in spellings if name in known), None)
-    return exact or next((name for each in spellings if (name := as_known(each, known)) in known), None)
+    return exact or next((name for each in spellings if (name := match_known_name(each, known)) in known), None)
 
 
 def is_core_operation(name: str) -> bool:
     """Return whether an operation of this name exists without the market. Dashes are read as underscores."""
-    return name.replace("-", "_") in _CORE_NAMES
+    return name.replace("-", "_") in _CORE_OPERATIONS_BY_NAME
 
 
 def operation_kind(name: str) -> type[Operation]:
@@ -248,17 +256,19 @@ def operation_kind(name: str) -> type[Operation]:
 
     Raises InvalidInput ``unknown_operation``.
     """
-    found = NAMES.get(name.replace("-", "_"))
+    found = OPERATIONS_BY_NAME.get(name.replace("-", "_"))
     if found is None:
-        hint = meant(name.replace("-", "_"), NAMES) or "'p2pledger docs operations' lists them all"
+        hint = (
+            suggest_closest(name.replace("-", "_"), OPERATIONS_BY_NAME) or "'p2pledger docs operations' lists them all"
+        )
         raise InvalidInput(f"{name!r} is not an operation", hint=hint, code="unknown_operation")
     return found
 
 
-def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") -> Any:
+def parse_scalar(field: Field, plain: PlainValue, names: Names, asset: bytes = b"") -> Any:
     """Parse a field that is neither a list nor a record. ``asset`` gives an amount its decimals."""
     if isinstance(field, Amount | TimeMs | Day) and field.zero:
-        given = narrow(plain).lower() if isinstance(plain, str) else plain
+        given = normalise_characters(plain).lower() if isinstance(plain, str) else plain
         if given == field.zero:
             return 0
         if given == "0" or (type(given) is int and not given):
@@ -269,76 +279,82 @@ def field_value(field: Field, plain: Plain, names: Names, asset: bytes = b"") ->
             if isinstance(plain, str) and plain:
                 if account := names.find_account(plain):
                     return account
-                hint = suggestion(plain, list(names.accounts)) or f"Expected {expected(field)}"
+                hint = suggest_name(plain, list(names.accounts)) or f"Expected {describe_expected(field)}"
                 raise InvalidInput(f"there is no account {plain!r}", hint=hint, code="unknown_account")
-            return _bytes(field, plain, field.width, lambda text: None)
+            return _parse_bytes(field, plain, field.width, lambda text: None)
         case AssetName():
-            return _bytes(field, plain, field.width, asset_id)
+            return _parse_bytes(field, plain, field.width, asset_id)
         case RegisterCode():
-            return _bytes(field, plain, field.width, register_code)
+            return _parse_bytes(field, plain, field.width, register_code)
         case Instrument():
-            return _bytes(field, plain, field.width, _instrument)
+            return _parse_bytes(field, plain, field.width, _parse_instrument)
         case Salt() | Reference() | Digest() | PublicKey() | Signature():
-            return _bytes(field, plain, field.width, lambda text: None)
+            return _parse_bytes(field, plain, field.width, lambda text: None)
         case Blob():
-            data = _bytes(field, plain, None, lambda text: None)
+            data = _parse_bytes(field, plain, None, lambda text: None)
             if not field.least <= len(data) <= field.most:
-                raise wrong(field, plain)
+                raise invalid_value_error(field, plain)
             return data
         case OperationCode() if isinstance(plain, str) and not plain.isdecimal():
             return operation_kind(plain).code
         case Weekday():
-            return _integer(field, _typed(field, plain, read_weekday, names), field.least, field.most)
+            return _parse_integer(
+                field, _parse_date_or_time(field, plain, read_weekday, names), field.least, field.most
+            )
         case TimeOfDay():
-            return _integer(field, _typed(field, plain, read_time_of_day, names), field.least, field.most)
+            return _parse_integer(
+                field, _parse_date_or_time(field, plain, read_time_of_day, names), field.least, field.most
+            )
         case UtcOffset():
-            return _integer(field, _typed(field, plain, read_utc_offset, names), field.least, field.most)
+            return _parse_integer(
+                field, _parse_date_or_time(field, plain, read_utc_offset, names), field.least, field.most
+            )
         case Rate():
-            return _integer(field, _typed(field, plain, read_rate, names), field.least, field.most)
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_rate, names), field.least, field.most)
         case Price():
             given = repr(plain) if type(plain) is float else plain  # Files have numbers with decimals of their own.
-            return _integer(field, _typed(field, given, read_price, names), field.least, field.most)
+            return _parse_integer(field, _parse_date_or_time(field, given, read_price, names), field.least, field.most)
         case Quantity() if isinstance(plain, str):
-            return _integer(field, plain.removesuffix(_UNITS), field.least, field.most)
+            return _parse_integer(field, plain.removesuffix(_UNITS_SUFFIX), field.least, field.most)
         case Number():
-            return _integer(field, plain, field.least, field.most)
+            return _parse_integer(field, plain, field.least, field.most)
         case Amount():
-            return _integer(field, _amount(field, plain, names, asset), 0, 2**64 - 1)
+            return _parse_integer(field, _parse_amount(field, plain, names, asset), 0, 2**64 - 1)
         case TimeMs():
-            return _integer(field, _typed(field, plain, read_time, names), 0, 2**64 - 1)
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_time, names), 0, 2**64 - 1)
         case Day():
-            return _integer(field, _typed(field, plain, read_day, names), 0, 2**32 - 1)
+            return _parse_integer(field, _parse_date_or_time(field, plain, read_day, names), 0, 2**32 - 1)
         case Choice():
             if isinstance(plain, str) and not plain.isdecimal():
                 found = {member.name.lower(): member for member in field.members}.get(plain.lower().replace("-", "_"))
                 if found is None:
-                    raise wrong(field, plain)
+                    raise invalid_value_error(field, plain)
                 return found
-            return field.kind(_integer(field, plain, 0, len(field.members) - 1))
+            return field.kind(_parse_integer(field, plain, 0, len(field.members) - 1))
         case Switch():
             if type(plain) is bool:
                 return plain
-            if not isinstance(plain, str) or plain.lower() not in _SWITCH:
-                raise wrong(field, plain)
-            return _SWITCH[plain.lower()]
+            if not isinstance(plain, str) or plain.lower() not in _BOOLEAN_WORDS:
+                raise invalid_value_error(field, plain)
+            return _BOOLEAN_WORDS[plain.lower()]
         case Lei() if isinstance(plain, str) and len(plain) == field.most and plain.endswith(("00", "01", "99")):
             why = f"it ends in {plain[-2:]}, and the check digits of an LEI are 02 to 98"
             hint = "Check it: no such LEI can have been issued"
             raise InvalidInput(f"{plain!r} is not an LEI", why=why, hint=hint, code="bad_field")
         case Text():
-            if not isinstance(plain, str) or not _encodes(plain, field.least, field.most):
-                raise wrong(field, plain)
-            if unseen := _UNSEEN.search(plain):
+            if not isinstance(plain, str) or not _has_utf8_length(plain, field.least, field.most):
+                raise invalid_value_error(field, plain)
+            if unseen := _INVISIBLE_PATTERN.search(plain):
                 what = f"field {field.name} holds {unseen[0]!r}, an invisible character"
                 raise InvalidInput(what, hint="Type it again instead of pasting it", code="bad_field")
             return plain
         case SigningPolicy():
-            return plain if isinstance(plain, Policy) else _policy(field, plain, names)
+            return plain if isinstance(plain, Policy) else _parse_policy(field, plain, names)
         case _:
             raise NotImplementedError(field)
 
 
-def _bytes(field: Field, plain: Plain, width: int | None, named: Callable[[str], bytes | None]) -> bytes:
+def _parse_bytes(field: Field, plain: PlainValue, width: int | None, named: Callable[[str], bytes | None]) -> bytes:
     """Parse bytes, hexadecimal digits or a name. The result has ``width`` bytes, or none if the field is optional."""
     given = plain
     if isinstance(plain, str):
@@ -351,30 +367,30 @@ def _bytes(field: Field, plain: Plain, width: int | None, named: Callable[[str],
     if not isinstance(plain, bytes) or (width is not None and len(plain) != width):
         if plain == b"" and getattr(field, "optional", False):
             return b""
-        raise wrong(field, given)
+        raise invalid_value_error(field, given)
     return plain
 
 
-def _instrument(text: str) -> bytes | None:
-    return text.encode().ljust(12, b"\0") if _INSTRUMENT.fullmatch(text) else None
+def _parse_instrument(text: str) -> bytes | None:
+    return text.encode().ljust(12, b"\0") if _INSTRUMENT_PATTERN.fullmatch(text) else None
 
 
-def _integer(field: Field, plain: Plain, least: int, most: int) -> int:
+def _parse_integer(field: Field, plain: PlainValue, minimum: int, maximum: int) -> int:
     number = plain
     if type(plain) is float and plain.is_integer():
         number = int(plain)  # some tools write 3 as 3.0
-    elif isinstance(plain, str) and len(plain) <= _MOST_DIGITS:
+    elif isinstance(plain, str) and len(plain) <= _MAX_DIGITS:
         try:
-            whole, _, fraction = plain_number(plain).partition(".")
+            whole, _, fraction = normalise_number(plain).partition(".")
         except ValueError:
-            raise wrong(field, plain) from None
+            raise invalid_value_error(field, plain) from None
         number = int(whole) if fraction in ("", "0") else plain
-    if type(number) is not int or not least <= number <= most:
-        raise wrong(field, plain)
+    if type(number) is not int or not minimum <= number <= maximum:
+        raise invalid_value_error(field, plain)
     return number
 
 
-def _amount(field: Amount, plain: Plain, names: Names, asset: bytes) -> Plain:
+def _parse_amount(field: Amount, plain: PlainValue, names: Names, asset: bytes) -> PlainValue:
     """Return the smallest units of an amount in any notation. A value that is not text is validated later."""
     if type(plain) is float:
         # Files have numbers with decimals of their own. 15 digits of them come through unharmed.
@@ -389,72 +405,74 @@ def _amount(field: Amount, plain: Plain, names: Names, asset: bytes) -> Plain:
     if type(plain) is not int and not isinstance(plain, str):
         return plain
 
-    def say(sentence: str) -> None:
-        names.say(f"{field.name}: {sentence}")
+    def report_note(message: str) -> None:
+        names.say(f"{field.name}: {message}")
 
     try:
-        return _units(field, plain, names, asset, say)
+        return _parse_units(field, plain, names, asset, report_note)
     except InvalidInput as error:
         error.where = field.name
         raise
 
 
-def _units(field: Amount, plain: str | int, names: Names, asset: bytes, say: Say) -> int:
+def _parse_units(field: Amount, plain: str | int, names: Names, asset: bytes, on_note: NoteCallback) -> int:
     if field.counted and asset not in names.decimals:
-        return units_without_asset(plain, say, refuse_plain=names.whole_units)
+        return units_without_asset(plain, on_note, refuse_plain=names.whole_units)
     if field.counted and names.whole_units:
-        return units_of(str(plain), names.decimals[asset], asset_text(asset))
+        return parse_amount(str(plain), names.decimals[asset], asset_text(asset))
     if asset in names.decimals and (field.counted or type(plain) is int):
-        return units_or_amount(plain, names.decimals[asset], asset_text(asset), say)
+        return parse_units_or_amount(plain, names.decimals[asset], asset_text(asset), on_note)
     if not isinstance(plain, str):
         return plain
-    if not asset or plain.endswith(_UNITS):
-        return smallest_units(plain.removesuffix(_UNITS))
+    if not asset or plain.endswith(_UNITS_SUFFIX):
+        return parse_smallest_units(plain.removesuffix(_UNITS_SUFFIX))
     if asset not in names.decimals:
         what = f"the decimals of {asset_text(asset)} are not known, so {field.name} cannot be read"
         raise InvalidInput(
             what, hint="Check the asset's name, or write smallest units, as in '150 units'", code="unknown_asset"
         )
-    return units_of(plain, names.decimals[asset], asset_text(asset))
+    return parse_amount(plain, names.decimals[asset], asset_text(asset))
 
 
-def _typed(field: Field, plain: Plain, read: Callable[[str | int, Say], int], names: Names) -> int:
+def _parse_date_or_time(
+    field: Field, plain: PlainValue, read: Callable[[str | int, NoteCallback], int], names: Names
+) -> int:
     """Parse a date, time, weekday or UTC offset, as people or files write it."""
-    plain = written(plain)
+    plain = dates_to_iso_text(plain)
     if type(plain) is not int and not isinstance(plain, str):
-        raise wrong(field, plain)
+        raise invalid_value_error(field, plain)
     try:
         return read(plain, lambda sentence: names.say(f"{field.name}: {sentence}"))
     except ValueError as error:
         raise InvalidInput(
             f"{str(plain)[:80]!r} is not valid for field {field.name}",
             why=str(error)[:200],
-            hint=f"Expected {expected(field)}",
+            hint=f"Expected {describe_expected(field)}",
             code="bad_field",
         ) from None
 
 
-def written(plain: Plain) -> Plain:
+def dates_to_iso_text(plain: PlainValue) -> PlainValue:
     """Convert TOML's own dates and timestamps to ISO 8601 text, and return other values unchanged."""
     return plain.isoformat() if hasattr(plain, "isoformat") else plain
 
 
-def _encodes(text: str, least: int, most: int) -> bool:
+def _has_utf8_length(text: str, minimum: int, maximum: int) -> bool:
     try:
-        return least <= len(text.encode()) <= most
+        return minimum <= len(text.encode()) <= maximum
     except UnicodeEncodeError:
         return False
 
 
-def _policy(field: Field, plain: Plain, names: Names) -> Policy:
-    found = _POLICY.fullmatch(plain.strip()) if isinstance(plain, str) else None
+def _parse_policy(field: Field, plain: PlainValue, names: Names) -> Policy:
+    found = _POLICY_PATTERN.fullmatch(plain.strip()) if isinstance(plain, str) else None
     if found is None:
-        raise wrong(field, plain)
+        raise invalid_value_error(field, plain)
     keys = []
     for part in [found[2]] if names.find_key(found[2]) else split(found[2], ","):
         name, _, weight = (part, "", "") if names.find_key(part) or ":" not in part else part.rpartition(":")
         if (key := names.find_key(name)) is None or not re.fullmatch(r"[0-9]{0,10}", weight):
-            error = wrong(field, plain)
+            error = invalid_value_error(field, plain)
             if key is None and names.keys:
                 error.why = f"{name[:80]!r} is neither a public key nor the name of a key file here"
             raise error
@@ -466,7 +484,7 @@ def _policy(field: Field, plain: Plain, names: Names) -> Policy:
 
 
 def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> str:
-    """Format a single value for display, in a form that ``field_value`` reads back."""
+    """Format a single value for display, in a form that ``parse_scalar`` reads back."""
     if isinstance(field, Amount | TimeMs | Day) and field.zero and not value:
         return field.zero
     match field:
@@ -475,7 +493,7 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
         case AssetName():
             return asset_text(value) if value else ""
         case RegisterCode() | Instrument():
-            return bytes.decode(value.rstrip(b"\0")) if _CODE.fullmatch(value) else bytes.hex(value)
+            return bytes.decode(value.rstrip(b"\0")) if _CODE_PATTERN.fullmatch(value) else bytes.hex(value)
         case OperationCode():
             return operation_name(kind) if (kind := operation_with_code(value)) else str(value)
         case Weekday():
@@ -489,11 +507,11 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
         case Price():
             return price_text(value)
         case Quantity():
-            return f"{value:,}{_UNITS}"
+            return f"{value:,}{_UNITS_SUFFIX}"
         case Amount():
             if asset in names.decimals:
                 return amount_text(value, names.decimals[asset])
-            return f"{value:,}{_UNITS if asset else ''}"
+            return f"{value:,}{_UNITS_SUFFIX if asset else ''}"
         case TimeMs():
             return time_text(value)
         case Day():
@@ -507,3 +525,6 @@ def field_text(field: Field, value: Any, names: Names, asset: bytes = b"") -> st
             return f"{value.threshold} of {keys} version {value.version}"
         case _:
             return value.hex() if isinstance(value, bytes) else str(value)
+
+
+add_released_names(__name__)

@@ -7,11 +7,11 @@ from typing import Annotated, Final, TypeAlias
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.trading import MAX_REFERENCE_BYTES, MAX_SYMBOL_BYTES, Side, TimeInForce
-from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import AssetName, Digest
 from p2pledger.primitives.schema.forms import within
 
-_Optional: TypeAlias = Annotated[bytes, within(0, 32)]
+_OptionalId: TypeAlias = Annotated[bytes, within(0, 32)]
 _OwnReference: TypeAlias = Annotated[str, within(0, MAX_REFERENCE_BYTES)]
 
 
@@ -64,11 +64,11 @@ class ExecutionEntry:
     fill_price: int = 0
     fill_value: int = 0
     liquidity: Liquidity = Liquidity.NONE
-    counterparty: _Optional = b""
-    replaces: _Optional = b""
+    counterparty: _OptionalId = b""
+    replaces: _OptionalId = b""
     replaced_reference: _OwnReference = ""
     reason: int = 0
-    rule: Annotated[str, within(0, MOST_RULE_BYTES)] = ""
+    rule: Annotated[str, within(0, MAX_RULE_BYTES)] = ""
 
     @property
     def remaining(self) -> int:
@@ -101,7 +101,7 @@ class BookLabel:
     quoted_per: int
 
 
-LABEL_FIELDS: Final = 6
+LABEL_FIELD_COUNT: Final = 6
 MAX_INTERVAL_S: Final = 366 * 86_400
 
 

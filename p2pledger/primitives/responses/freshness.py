@@ -7,12 +7,12 @@ from typing import Final
 from p2pledger.primitives.deferred import dataclass
 
 STALE: Final = "stale"
-OF_THE_PRESENT: Final = frozenset(
+CURRENT_STATE_QUERIES: Final = frozenset(
     {"current", "holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"}
     | {"simulate", "check", "row", "proofs", "several", "recent", "log"}
 )
 """The queries whose answers a later block can outdate. The others are about the past, or about the node itself."""
-_SENTENCES: Final = {
+_REASON_MESSAGES: Final = {
     "cut_off": "hears no quorum",
     "unseated": "has no seat and hears no quorum",
     "behind": "is behind the network",
@@ -38,4 +38,4 @@ class Staleness:
     def __str__(self) -> str:
         who = f"node {self.node}" if self.node else "this node"
         age = "" if self.age_ms is None else f", last confirmed {self.age_ms / 1_000:,.0f} s ago"
-        return f"{who} {_SENTENCES.get(self.reason, 'is not current')} (height {self.height:,}{age})"
+        return f"{who} {_REASON_MESSAGES.get(self.reason, 'is not current')} (height {self.height:,}{age})"

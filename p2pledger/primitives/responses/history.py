@@ -11,18 +11,17 @@ from dataclasses import field, replace
 from enum import IntEnum
 from typing import Annotated, Final, TypeAlias
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.codec import Value, decode, encode
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.responses.queries import IndexAnswer, Reply
 from p2pledger.primitives.schema.field_types import AssetName, Digest
 from p2pledger.primitives.schema.forms import within
 
 __all__ = [
     "ENTRY_KINDS",
-    "MOST_EVENTS",
-    "MOST_OUTCOMES",
     "BlockEntries",
     "CauseEntry",
     "DealingEntry",
@@ -40,9 +39,9 @@ __all__ = [
     "RowVersion",
 ]
 
-MOST_EVENTS: Final = 1_000
+MAX_EVENTS: Final = 1_000
 """The maximum number of entries in one answer."""
-MOST_OUTCOMES: Final = 4_096
+MAX_OUTCOMES: Final = 4_096
 """The maximum number of transactions in one query."""
 MAX_CAUSE_CHARACTERS: Final = 100
 """The number of characters to which the index truncates the reference and detail of a movement's business cause."""
@@ -53,7 +52,7 @@ VIEW_INDEX_KINDS: Final = range(80, 83)
 """The kinds of row in ``VIEW_INDEX_TABLE`` that are secondary indexes for views. A node's history index keeps them for
 recent heights only.
 """
-UNKNOWN_RECORDS: Final = frozenset(
+UNKNOWN_RECORD_CODES: Final = frozenset(
     {
         "retired",
         *(f"unknown_{kind}" for kind in ("instruction", "contract", "repo", "draft", "proposal", "cycle", "vote")),
@@ -62,13 +61,13 @@ UNKNOWN_RECORDS: Final = frozenset(
 )
 """The error codes by which a view reports a missing record that retention may have removed from the state."""
 UNKNOWN_TRADING_ORDER: Final = "unknown_trading_order"
-INDEXED_RECORDS: Final = UNKNOWN_RECORDS | {UNKNOWN_TRADING_ORDER}
+INDEX_FALLBACK_CODES: Final = UNKNOWN_RECORD_CODES | {UNKNOWN_TRADING_ORDER}
 """The "not found" error codes after which a node's history index may still have the record. They include trading
 orders, which leave the state even without retention.
 """
 
 _MAX_HEADER_BYTES: Final = 1_024
-_Word: TypeAlias = Annotated[str, within(0, 64)]
+_ShortText: TypeAlias = Annotated[str, within(0, 64)]
 _Reference: TypeAlias = Annotated[bytes, within(0, 32)]
 MAX_BUCKET: Final = 7
 """The highest number of a holding's bucket (``market/buckets.py``)."""
@@ -101,7 +100,7 @@ class MovementEntry:
     target: _Reference
     target_bucket: _BucketNumber
     target_reference: _Reference
-    cause: _Word
+    cause: _ShortText
     operation: int
 
 
@@ -112,8 +111,8 @@ class DealingEntry:
     kind: DealingKind
     identifier: Digest
     reference: Annotated[str, within(0, 1_024)]
-    before: _Word
-    after: _Word
+    before: _ShortText
+    after: _ShortText
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,15 +122,15 @@ class CauseEntry:
     An entry with causes has these fields after the movement's own.
     """
 
-    cause: _Word = ""
+    cause: _ShortText = ""
     own_reference: Annotated[str, within(0, 4 * MAX_CAUSE_CHARACTERS)] = ""
     detail: Annotated[str, within(0, 4 * MAX_CAUSE_CHARACTERS)] = ""
     subject: _Reference = b""
     counterparty: _Reference = b""
 
 
-CAUSE_FIELDS: Final = 5
-MOVEMENT_FIELDS: Final = 10
+CAUSE_FIELD_COUNT: Final = 5
+MOVEMENT_FIELD_COUNT: Final = 10
 
 Entry: TypeAlias = MovementEntry | DealingEntry
 ENTRY_KINDS: Final[tuple[type[MovementEntry], type[DealingEntry]]] = (MovementEntry, DealingEntry)
@@ -230,8 +229,8 @@ class BlockEntries:
     height: int
     block: Digest
     time_ms: int
-    entries: Annotated[tuple[tuple[Value, ...], ...], within(0, MOST_EVENTS)]
-    ids: Annotated[tuple[tuple[int, Digest], ...], within(0, MOST_EVENTS)]
+    entries: Annotated[tuple[tuple[Value, ...], ...], within(0, MAX_EVENTS)]
+    ids: Annotated[tuple[tuple[int, Digest], ...], within(0, MAX_EVENTS)]
 
 
 def without_cause_details(block: BlockEntries) -> BlockEntries:
@@ -239,7 +238,9 @@ def without_cause_details(block: BlockEntries) -> BlockEntries:
 
     It is for a reader who may see the asset but not the account.
     """
-    entries = [(*entry[: 1 - CAUSE_FIELDS], "", "", b"", b"") if entry[2] == 0 else entry for entry in block.entries]
+    entries = [
+        (*entry[: 1 - CAUSE_FIELD_COUNT], "", "", b"", b"") if entry[2] == 0 else entry for entry in block.entries
+    ]
     return replace(block, entries=tuple(entries))
 
 
@@ -258,7 +259,7 @@ class OutcomeLine:
     time_ms: int
     code: int
     operation: int
-    rule: Annotated[str, within(0, MOST_RULE_BYTES)] = ""
+    rule: Annotated[str, within(0, MAX_RULE_BYTES)] = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -293,7 +294,7 @@ class RetiredPart(Reply):
     next: int
 
 
-def turns_needed(parts: Sequence[RetiredPart]) -> int:
+def validator_proofs_needed(parts: Sequence[RetiredPart]) -> int:
     """Return how many validator-set proofs, from epoch 2 on, these parts need."""
     headers = [Header.of(decode(part.headers[-1], limit_bytes=_MAX_HEADER_BYTES, what="header")) for part in parts]
     return max(0, *(header.epoch - 1 for header in headers))
@@ -304,4 +305,7 @@ def encode_record_proof(
 ) -> bytes:
     """Return the file that proves a retired record. Unneeded validator-set proofs are omitted."""
     values = tuple((part.commitment, part.headers, part.certificate, part.rows) for part in parts)
-    return encode((1, "record", identifier, genesis, tuple(turns[: turns_needed(parts)]), values))
+    return encode((1, "record", identifier, genesis, tuple(turns[: validator_proofs_needed(parts)]), values))
+
+
+add_released_names(__name__)

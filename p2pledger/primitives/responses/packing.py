@@ -8,7 +8,7 @@ from typing import Any, Final, TypeVar
 
 from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.schema.forms import form_of, function_of, reader_of
+from p2pledger.primitives.schema.forms import generate_function, reader_of, schema_of
 
 MAX_RESPONSE_BYTES: Final = 1_048_576
 _T = TypeVar("_T")
@@ -22,7 +22,7 @@ def pack(statement: object) -> bytes:
 
 @cache
 def _packer(kind: Any) -> Callable[[object], bytes]:
-    packer: Callable[[object], bytes] = function_of(kind, "lambda self: _encode((1, {written}))", _encode=encode)
+    packer: Callable[[object], bytes] = generate_function(kind, "lambda self: _encode((1, {written}))", _encode=encode)
     return packer
 
 
@@ -31,5 +31,5 @@ def unpack(kind: type[_T], data: bytes) -> _T:
     values = decode(data, limit_bytes=MAX_RESPONSE_BYTES, what=kind.__name__)
     if type(values) is not tuple or not values or values[0] != 1:
         raise PeerFault(f"{kind.__name__} is not an array of version 1", code="malformed")
-    read: _T = reader_of(kind)(Fields(values[1:], what=kind.__name__, count=len(form_of(kind))))
+    read: _T = reader_of(kind)(Fields(values[1:], what=kind.__name__, count=len(schema_of(kind))))
     return read

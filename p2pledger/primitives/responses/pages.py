@@ -19,7 +19,7 @@ from p2pledger.primitives.responses.views import (
     ShareLine,
     TaskLine,
 )
-from p2pledger.primitives.schema.forms import form_of
+from p2pledger.primitives.schema.forms import schema_of
 
 _T = TypeVar("_T")
 
@@ -103,7 +103,7 @@ class LossesPage:
     next: bytes
 
 
-def joined(kind: type[_T], pages: Sequence[Any]) -> _T:
+def merge_pages(kind: type[_T], pages: Sequence[Any]) -> _T:
     """Merge pages into one unpaged response of type ``kind``, with all lines and the last page's other fields."""
-    values = {each.name: getattr(pages[-1], each.name) for each in form_of(kind)}
+    values = {each.name: getattr(pages[-1], each.name) for each in schema_of(kind)}
     return kind(**{**values, "lines": tuple([line for page in pages for line in page.lines])})

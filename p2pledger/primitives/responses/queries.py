@@ -11,9 +11,9 @@ from typing import Annotated, Any, Final, Self, TypeAlias
 
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.reasons import MOST_RULE_BYTES
+from p2pledger.primitives.reasons import MAX_RULE_BYTES
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest, Weight
-from p2pledger.primitives.schema.forms import Formed, function_of, reader_of, within
+from p2pledger.primitives.schema.forms import SchemaRecord, generate_function, reader_of, within
 from p2pledger.primitives.text.display import html_of
 
 __all__ = [
@@ -47,29 +47,29 @@ __all__ = [
     "ViewAnswer",
 ]
 
-MAX_SEVERAL: Final = 256
+MAX_BATCHED_QUERIES: Final = 256
 """The maximum number of queries that one ``several`` query may bundle."""
 SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order")
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 
 _Name: TypeAlias = Annotated[str, within(0, 64)]
-_Word: TypeAlias = Annotated[str, within(0, 32)]
-_Sentence: TypeAlias = Annotated[str, within(0, 1_024)]
-_Rule: TypeAlias = Annotated[str, within(0, MOST_RULE_BYTES)]
+_ShortText: TypeAlias = Annotated[str, within(0, 32)]
+_MessageText: TypeAlias = Annotated[str, within(0, 1_024)]
+_RuleName: TypeAlias = Annotated[str, within(0, MAX_RULE_BYTES)]
 
 
-class Reply(Formed):
+class Reply(SchemaRecord):
     """Base class of the answers. ``values`` encodes one for sending, and ``read`` decodes a received one."""
 
     __slots__ = ()
 
     @classmethod
-    def _made_names(cls) -> tuple[str, ...]:
+    def _generated_names(cls) -> tuple[str, ...]:
         return ("values", "read")
 
     @classmethod
-    def methods(cls) -> Mapping[str, Any]:
-        return {"values": function_of(cls, "lambda self: ({written})"), "read": staticmethod(reader_of(cls))}
+    def generate_methods(cls) -> Mapping[str, Any]:
+        return {"values": generate_function(cls, "lambda self: ({written})"), "read": staticmethod(reader_of(cls))}
 
     def values(self) -> tuple[Value, ...]:
         """Return the answer as the array that is sent."""
@@ -96,10 +96,10 @@ class NodeStatus(Reply):
     held_batches: int
     peers: int
     catching_up: bool
-    core: _Sentence
+    core: _MessageText
     transactions_final: int
-    engine: _Word
-    profile: _Word
+    engine: _ShortText
+    profile: _ShortText
     head_height: int
     head: Digest
     head_weight: Weight
@@ -127,7 +127,7 @@ class HeadAnswer(Reply):
     weight: Weight
     final_height: int
     final_block: Digest
-    reason: _Sentence
+    reason: _MessageText
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,7 +141,7 @@ class ForkLine(Reply):
     old: Digest
     new: Digest
     ancestor: Digest
-    reason: _Sentence
+    reason: _MessageText
     reverted: Annotated[tuple[Digest, ...], within(0, 4_096)]
     depth: int
 
@@ -182,7 +182,7 @@ class AssetLine:
     issuer: Account
     issued: int
     redeemed: int
-    name: _Sentence
+    name: _MessageText
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,7 +210,7 @@ class PartyAnswer(Reply):
     """A party's account. ``policy`` is [threshold, [[key, weight], ...], version]."""
 
     height: int
-    name: _Sentence
+    name: _MessageText
     roles: Annotated[tuple[str, ...], within(0, 64)]
     policy: Annotated[tuple[Value, ...], within(0, 3)]
 
@@ -283,7 +283,7 @@ class LookupLine:
     height: int
     code: int
     operation: int
-    rule: _Rule = ""
+    rule: _RuleName = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -307,7 +307,7 @@ class SimulationAnswer(Reply):
     time_ms: int
     state_height: int
     state_root: Digest
-    rule: _Rule = ""
+    rule: _RuleName = ""
     """The name of the market rule that would refuse the transaction, if any."""
 
 

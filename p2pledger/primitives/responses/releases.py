@@ -6,13 +6,14 @@ import re
 from typing import Final
 
 from p2pledger import __version__
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 
-RELEASE: Final = "release"
-_VERSION: Final = re.compile(r"[0-9A-Za-z.+!_-]{1,64}")
+RELEASE_QUERY: Final = "release"
+_VERSION_PATTERN: Final = re.compile(r"[0-9A-Za-z.+!_-]{1,64}")
 _MAX_TIME_MS: Final = 2**62
 
 
@@ -25,11 +26,11 @@ class NodeRelease:
     time_ms: int | None = None
 
     @classmethod
-    def own(cls, time_ms: int) -> NodeRelease:
+    def of_this_node(cls, time_ms: int) -> NodeRelease:
         return cls(__version__, NEWEST_RULES, max(0, time_ms))
 
     @classmethod
-    def older(cls, wire_version: int) -> NodeRelease:
+    def from_wire_version(cls, wire_version: int) -> NodeRelease:
         """Return the release to assume for a node that does not know the ``release`` query: the last such release with
         this wire version.
         """
@@ -41,7 +42,10 @@ class NodeRelease:
     @classmethod
     def decode(cls, values: tuple[Value, ...]) -> NodeRelease:
         """Decode the response, or raise PeerFault. Later releases may append fields."""
-        fields = Fields(values[:3], what=RELEASE, count=3)
-        if not _VERSION.fullmatch(version := fields.text("version", most=64)):
+        fields = Fields(values[:3], what=RELEASE_QUERY, count=3)
+        if not _VERSION_PATTERN.fullmatch(version := fields.text("version", most=64)):
             raise PeerFault("field version of release is not a version number", code="malformed")
         return cls(version, fields.integer("rules", most=2**32), fields.integer("time_ms", most=_MAX_TIME_MS))
+
+
+add_released_names(__name__)

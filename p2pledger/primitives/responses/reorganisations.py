@@ -6,15 +6,15 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 
-LAPSED: Final = "lapsed: "
-WAITS: Final = "; it waits for "
+LAPSED_PREFIX: Final = "lapsed: "
+WAITING_MARKER: Final = "; it waits for "
 
 
 def status_text(status: str, next_step: str) -> str:
     """Return a corporate action's status for display: ``lapsed`` or ``waiting`` if ``next_step`` says so, else
     ``status``. The released values of ``status`` do not include these two.
     """
-    return "lapsed" if f"; {LAPSED}" in next_step else "waiting" if WAITS in next_step else status
+    return "lapsed" if f"; {LAPSED_PREFIX}" in next_step else "waiting" if WAITING_MARKER in next_step else status
 
 
 @dataclass(frozen=True, slots=True)

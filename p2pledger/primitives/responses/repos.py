@@ -9,7 +9,7 @@ from p2pledger.primitives.deferred import dataclass
 
 __all__ = ["AgreementLine", "DebtLine", "MarginLine", "RepoLine", "Repos"]
 
-MORE_COLLATERAL = "; the collateral includes "
+EXTRA_COLLATERAL_MARKER = "; the collateral includes "
 """The phrase in ``RepoLine.next`` that introduces the additional collateral which a reorganisation has given a repo."""
 
 

@@ -4,15 +4,16 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.queries import Reply
 from p2pledger.primitives.schema.forms import within
 
-__all__ = ["MOST_SNAPSHOTS", "MOST_TURNS", "ChunkAnswer", "Pruned", "StorageAnswer", "TurnsAnswer"]
+__all__ = ["ChunkAnswer", "Pruned", "StorageAnswer", "TurnsAnswer"]
 
-MOST_SNAPSHOTS: Final = 4
-MOST_TURNS: Final = 64
+MAX_SNAPSHOTS: Final = 4
+MAX_VALIDATOR_PROOFS: Final = 64
 """The maximum number of validator-set proofs in one answer."""
 
 
@@ -39,14 +40,14 @@ class StorageAnswer(Reply):
 
     first_height: int
     final_height: int
-    snapshots: Annotated[tuple[tuple[int, int], ...], within(0, MOST_SNAPSHOTS)]
+    snapshots: Annotated[tuple[tuple[int, int], ...], within(0, MAX_SNAPSHOTS)]
 
 
 @dataclass(frozen=True, slots=True)
 class TurnsAnswer(Reply):
     """Encoded validator-set proofs (``ledger/finality.py``) of consecutive epochs, from the requested one on."""
 
-    turns: Annotated[tuple[bytes, ...], within(1, MOST_TURNS)]
+    turns: Annotated[tuple[bytes, ...], within(1, MAX_VALIDATOR_PROOFS)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,3 +56,6 @@ class ChunkAnswer(Reply):
 
     chunk: bytes
     cursor: int
+
+
+add_released_names(__name__)

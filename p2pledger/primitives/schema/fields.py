@@ -13,6 +13,7 @@ from functools import cache
 from types import MappingProxyType
 from typing import Any, ClassVar, Final, TypeAlias, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.codec import U64_MAX, Fields, Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
@@ -56,7 +57,7 @@ __all__ = [
 U32_MAX: Final = 2**32 - 1
 ANY_SIZE: Final = U32_MAX
 """The maximum length of a field that is limited only by the size of the whole message."""
-_MOST_DIGITS: Final = 128
+_MAX_DIGITS: Final = 128
 _ADDED_MEMBERS: Final[dict[type[Enum], dict[str, int]]] = {}
 _Enumeration = TypeVar("_Enumeration", bound=type[Enum])
 
@@ -86,7 +87,7 @@ class Field:
         raise NotImplementedError
 
     @property
-    def first_shape(self) -> Shape:
+    def original_shape(self) -> Shape:
         """The field's shape with its original limits, before any rules version raised them."""
         return self.shape_in(1)
 
@@ -104,7 +105,7 @@ class Field:
         limits = [limit for limit, version in self.former_limits if rules_version < version]
         return (*shape[:2], min(shape[2], *limits), *shape[3:]) if limits else shape
 
-    def needed_rules(self, value: Any) -> int:
+    def min_rules_version(self, value: Any) -> int:
         """Return the first rules version whose limits admit this value."""
         if not (limits := self.former_limits):
             return 1
@@ -112,12 +113,12 @@ class Field:
         return max([version for limit, version in limits if size > limit], default=1)
 
     @property
-    def reading(self) -> tuple[str, Mapping[str, int]]:
+    def reader_spec(self) -> tuple[str, Mapping[str, int]]:
         """The name of the ``Fields`` method that reads this field, and the limits to pass to it as keyword
         arguments.
         """
         kind, *limits = self.shape
-        method, names, without = _READINGS[kind]
+        method, names, without = _READERS_BY_SHAPE[kind]
         if kind == "bytes" and limits[0] == limits[1]:
             return method, {"width": limits[0]}
         return method, {name: limit for name, limit in zip(names, limits, strict=True) if limit not in (0, without)}
@@ -128,11 +129,11 @@ class Field:
 
     def read(self, fields: Fields) -> Any:
         """Read the next field as its attribute's value. Raises PeerFault ``malformed`` unless it matches."""
-        method, limits = self.reading
+        method, limits = self.reader_spec
         return getattr(fields, method)(self.name, **limits)
 
 
-_READINGS: Final[Mapping[str, tuple[str, tuple[str, ...], int]]] = MappingProxyType(
+_READERS_BY_SHAPE: Final[Mapping[str, tuple[str, tuple[str, ...], int]]] = MappingProxyType(
     {
         "bytes": ("binary", ("least", "most"), ANY_SIZE),
         "bytes or nothing": ("binary_or_nothing", ("width",), 0),
@@ -470,7 +471,7 @@ class Weight(Field):
         return str(value)
 
     def read(self, fields: Fields) -> int:
-        text = fields.text(self.name, most=_MOST_DIGITS)
+        text = fields.text(self.name, most=_MAX_DIGITS)
         if not text.isdecimal():
             raise PeerFault(f"field {self.name} is not a number", code="malformed")
         return int(text)
@@ -482,3 +483,6 @@ class Anything(Field):
 
     def read(self, fields: Fields) -> Value:
         return fields.value()
+
+
+add_released_names(__name__)

@@ -18,9 +18,9 @@ messages, rows of the state, responses. The schema gives the encoder and decoder
 the schema check of both cores (``native/generated/operation_schemas.h`` and ``_reference/operation_schemas.py``,
 written by ``make generate``), texts for people (``notation/operations.py``) and docs/reference/operations.md.
 
-There are two decoders. ``reader_of`` validates untrusted input. ``restorer_of`` reads data that this node wrote or that
-a certified root proves, and checks only the number of fields. Both are generated once for each record, as straight-line
-source without a loop over the fields.
+There are two decoders. ``reader_of`` validates untrusted input. ``trusted_decoder_of`` reads data that this node wrote
+or that a certified root proves, and checks only the number of fields. Both are generated once for each record, as
+straight-line source without a loop over the fields.
 
 A record may *grow* in any number of later rules versions, and keeps the bytes that it had:
 
@@ -56,11 +56,12 @@ from typing import (
     get_type_hints,
 )
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import Fields, Value
 from p2pledger.primitives.deferred import dataclass, defer
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.frozen_records import function_that_makes, once
+from p2pledger.primitives.frozen_records import cache_per_class, generate_constructor
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import (
     ANY_SIZE,
@@ -96,12 +97,11 @@ from p2pledger.primitives.schema.fields import (
     Weight,
     Word,
 )
-from p2pledger.primitives.schema.growth import Growth
+from p2pledger.primitives.schema.growth import SchemaHistory
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Work
 
 __all__ = [
     "ASCENDING",
-    "MOST_DEPTH",
     "OPTIONAL",
     "Account",
     "Amount",
@@ -111,8 +111,6 @@ __all__ = [
     "Day",
     "Digest",
     "Field",
-    "Form",
-    "Formed",
     "Instrument",
     "Lei",
     "ListOf",
@@ -138,16 +136,9 @@ __all__ = [
     "TimeOfDay",
     "UtcOffset",
     "Weekday",
-    "beyond",
-    "counted",
-    "fields_within",
-    "first_form_of",
-    "form_of",
-    "function_of",
     "operation_name",
     "read_fields",
     "reader_of",
-    "restorer_of",
     "since",
     "up_to",
     "values_of",
@@ -155,7 +146,7 @@ __all__ = [
     "zero_is",
 ]
 
-MOST_DEPTH: Final = 4
+MAX_DEPTH: Final = 4
 
 # Fields that hold fields ----------------------------------------------------------------------------------------------
 
@@ -167,29 +158,29 @@ class Record(Field):
     kind: type[Any]
 
     @property
-    def form(self) -> Form:
-        return form_of(self.kind)
+    def form(self) -> SchemaFields:
+        return schema_of(self.kind)
 
     @property
     def shape(self) -> Shape:
         return ("record", *[field.shape for field in self.form])
 
     def shape_in(self, rules_version: int) -> Shape:
-        if growth_of(self.kind).defaults:
+        if schema_history_of(self.kind).defaults:
             raise TypeError(f"{self.kind.__name__} is nested in an operation, so it cannot gain fields")
         return ("record", *[field.shape_in(rules_version) for field in self.form])
 
-    def needed_rules(self, value: Any) -> int:
-        return needed_rules_of(value)
+    def min_rules_version(self, value: Any) -> int:
+        return min_rules_version_of(value)
 
     def encode(self, value: Any) -> Value:
-        return growth_of(self.kind).shortened(values_of(self.form, value))
+        return schema_history_of(self.kind).strip_defaults(values_of(self.form, value))
 
     def read(self, fields: Fields) -> Any:
         count = len(self.form)
         values = fields.array(self.name, most=count)
-        if (growth := growth_of(self.kind)).defaults:
-            values = growth.completed(values, self.name)
+        if (growth := schema_history_of(self.kind)).defaults:
+            values = growth.fill_defaults(values, self.name)
         return reader_of(self.kind)(Fields(values, what=self.name, count=count))
 
 
@@ -206,8 +197,8 @@ class Row(Field):
     def shape_in(self, rules_version: int) -> Shape:
         return ("record", *[field.shape_in(rules_version) for field in self.form])
 
-    def needed_rules(self, value: Any) -> int:
-        return max([field.needed_rules(item) for field, item in zip(self.form, value, strict=True)])
+    def min_rules_version(self, value: Any) -> int:
+        return max([field.min_rules_version(item) for field, item in zip(self.form, value, strict=True)])
 
     def encode(self, value: Any) -> Value:
         return tuple([field.encode(item) for field, item in zip(self.form, value, strict=True)])
@@ -242,9 +233,9 @@ class ListOf(Field):
     def shape_in(self, rules_version: int) -> Shape:
         return (*Field.shape_in(self, rules_version)[:-1], self.item.shape_in(rules_version))
 
-    def needed_rules(self, value: Any) -> int:
-        items = map(self.item.needed_rules, value) if versions_within((self.item,)) != {1} else ()
-        return max([Field.needed_rules(self, value), *items])
+    def min_rules_version(self, value: Any) -> int:
+        items = map(self.item.min_rules_version, value) if schema_versions((self.item,)) != {1} else ()
+        return max([Field.min_rules_version(self, value), *items])
 
     def encode(self, value: Any) -> Value:
         return tuple([self.item.encode(item) for item in value])
@@ -254,17 +245,17 @@ class ListOf(Field):
         if len(rows) < self.least:
             raise PeerFault(f"field {self.name} has fewer than {self.least} items", code="malformed")
         items = rows
-        if not _are_plain(self.item, rows):
+        if not _are_valid_scalars(self.item, rows):
             within = Fields(rows, what=self.name, count=len(rows))
             items = tuple([self.item.read(within) for _ in rows])
         if self.ascending:
-            keys = [_first(row) for row in rows]
+            keys = [_sort_key(row) for row in rows]
             if any(one >= other for one, other in pairwise(keys)):
                 raise PeerFault(f"field {self.name} is not in ascending order", code="malformed")
         return items
 
 
-def _are_plain(item: Field, values: tuple[Value, ...]) -> bool:
+def _are_valid_scalars(item: Field, values: tuple[Value, ...]) -> bool:
     """Check a list of bytes or numbers in one fast pass. Return True if all are valid and need no conversion.
 
     Otherwise the caller reads each value separately, so that an error names the invalid one.
@@ -281,7 +272,7 @@ def _are_plain(item: Field, values: tuple[Value, ...]) -> bool:
     return not sizes or (limits[0] <= min(sizes) and max(sizes) <= limits[1])
 
 
-def _first(value: Value) -> Value:
+def _sort_key(value: Value) -> Value:
     """Return an item's sort key: the item itself, or its first field."""
     while type(value) is tuple:
         value = value[0]
@@ -302,61 +293,61 @@ class Maybe(Field):
         return None if value is None else self.item.read(Fields((value,), what=self.name, count=1))
 
 
-Form: TypeAlias = tuple[Field, ...]
+SchemaFields: TypeAlias = tuple[Field, ...]
 
 
-def values_of(form: Form, record: Any) -> tuple[Value, ...]:
+def values_of(form: SchemaFields, record: Any) -> tuple[Value, ...]:
     """Return a record's attributes as the array that is encoded."""
     return tuple([field.encode(getattr(record, field.name)) for field in form])
 
 
-def read_fields(form: Form, fields: Fields) -> list[Any]:
+def read_fields(form: SchemaFields, fields: Fields) -> list[Any]:
     """Read the values of all fields of a schema, in order."""
     return [field.read(fields) for field in form]
 
 
-def plain_shapes(form: Form) -> tuple[Shape, ...] | None:
+def plain_shapes(form: SchemaFields) -> tuple[Shape, ...] | None:
     """Return the shapes for ``core.has_shape`` if all fields are numbers, bytes or lists of these; otherwise None."""
-    for field, _ in fields_within(form):
+    for field, _ in walk_fields(form):
         is_scalar = type(field).read is Field.read and field.shape[0] in ("number", "bytes")
         if not is_scalar and type(field) is not ListOf:
             return None
     return tuple([field.shape for field in form])
 
 
-def fields_within(form: Form, depth: int = 0) -> Iterator[tuple[Field, int]]:
+def walk_fields(form: SchemaFields, depth: int = 0) -> Iterator[tuple[Field, int]]:
     """Yield all fields of a schema, including nested ones, each with its nesting depth."""
     for field in form:
         yield field, depth
         if isinstance(field, ListOf | Maybe):
-            yield from fields_within((field.item,), depth + 1)
+            yield from walk_fields((field.item,), depth + 1)
         if isinstance(field, Record | Row):
-            yield from fields_within(field.form, depth + 1)
+            yield from walk_fields(field.form, depth + 1)
 
 
-def versions_within(form: Form) -> set[int]:
+def schema_versions(form: SchemaFields) -> set[int]:
     """Return version 1 and the rules versions that added a field or raised a limit, at any depth of a schema."""
-    inside = [field for field, _ in fields_within(form)]
+    inside = [field for field, _ in walk_fields(form)]
     return {1, *[field.since for field in inside], *[version for one in inside for _, version in one.former_limits]}
 
 
-@once
-def growth_of(kind: type[Any]) -> Growth:
+@cache_per_class
+def schema_history_of(kind: type[Any]) -> SchemaHistory:
     """Return the successive schemas of a record type. Raises TypeError if an added field would change old encodings."""
-    return Growth.of(kind, form_of(kind), kind.rules_version if issubclass(kind, Operation) else 1)
+    return SchemaHistory.of(kind, schema_of(kind), kind.rules_version if issubclass(kind, Operation) else 1)
 
 
-@once
-def _changed_fields(kind: type[Any]) -> Form:
-    return tuple([field for field in form_of(kind) if versions_within((field,)) != {1}])
+@cache_per_class
+def _changed_fields(kind: type[Any]) -> SchemaFields:
+    return tuple([field for field in schema_of(kind) if schema_versions((field,)) != {1}])
 
 
-def needed_rules_of(record: Any) -> int:
+def min_rules_version_of(record: Any) -> int:
     """Return the first rules version whose fields and limits hold the values of a record."""
     needed = 1
     for field in _changed_fields(type(record)):
         value = getattr(record, field.name)
-        needed = max(needed, field.since if value else 1, field.needed_rules(value))
+        needed = max(needed, field.since if value else 1, field.min_rules_version(value))
     return needed
 
 
@@ -364,66 +355,66 @@ def needed_rules_of(record: Any) -> int:
 
 
 @dataclass(frozen=True, slots=True)
-class _Mark:
+class _FieldOptions:
     """Extra attributes that an annotation sets on its field, with their values."""
 
-    said: tuple[tuple[str, Any], ...]
+    attributes: tuple[tuple[str, Any], ...]
 
 
-OPTIONAL: Final = _Mark((("optional", True),))
+OPTIONAL: Final = _FieldOptions((("optional", True),))
 """Marks a bytes field that may be empty, which means absent."""
-ASCENDING: Final = _Mark((("ascending", True),))
+ASCENDING: Final = _FieldOptions((("ascending", True),))
 """Marks a list whose items must be in strictly ascending order."""
 
 
-def within(least: int, most: int) -> _Mark:
+def within(least: int, most: int) -> _FieldOptions:
     """Limit a number, the length of a text or bytes, or the items of a list, to the range ``least`` to ``most``."""
-    return _Mark((("least", least), ("most", most)))
+    return _FieldOptions((("least", least), ("most", most)))
 
 
-def since(rules_version: int) -> _Mark:
+def since(rules_version: int) -> _FieldOptions:
     """Mark a field as added to its record by this rules version. The field needs a default that is zero or empty."""
-    return _Mark((("since", rules_version),))
+    return _FieldOptions((("since", rules_version),))
 
 
-def beyond(first_most: int, rules_version: int) -> _Mark:
+def limit_raised(first_most: int, rules_version: int) -> _FieldOptions:
     """Mark a raised limit: a value or length above ``first_most`` needs this rules version.
 
     A field may have several such marks.
     """
-    return _Mark((("raised", (first_most, rules_version)),))
+    return _FieldOptions((("raised", (first_most, rules_version)),))
 
 
-def up_to(last: IntEnum) -> _Mark:
+def up_to(last: IntEnum) -> _FieldOptions:
     """Allow only an enumeration's members up to this one."""
-    return _Mark((("last", int(last)),))
+    return _FieldOptions((("last", int(last)),))
 
 
-def counted(*, of: str = "", zero: str = "") -> _Mark:
+def in_smallest_units(*, of: str = "", zero: str = "") -> _FieldOptions:
     """Mark an amount in which a plain integer means smallest units.
 
     ``of`` names the field that gives its asset, and ``zero`` is the word that users write for 0 (see
     ``fields.Amount``).
     """
-    return _Mark((("of", of), ("counted", True), ("zero", zero)))
+    return _FieldOptions((("of", of), ("counted", True), ("zero", zero)))
 
 
-def zero_is(word: str) -> _Mark:
+def zero_is(word: str) -> _FieldOptions:
     """Name the word that users write for 0 in an amount, date or time, such as `never`."""
-    return _Mark((("zero", word),))
+    return _FieldOptions((("zero", word),))
 
 
-@once
-def form_of(kind: type[Any]) -> Form:
+@cache_per_class
+def schema_of(kind: type[Any]) -> SchemaFields:
     """Return the schema of a dataclass: its declared ``form``, or otherwise the one in its annotations."""
     declared = vars(kind).get("form")
     if isinstance(declared, tuple):
         return declared
     hints = get_type_hints(kind, include_extras=True)
-    return tuple([_field(hints[one.name], one.name) for one in fields(kind) if one.init])
+    return tuple([_field_from_annotation(hints[one.name], one.name) for one in fields(kind) if one.init])
 
 
-def _field(hint: Any, name: str, *, is_item: bool = False) -> Field:
+def _field_from_annotation(hint: Any, name: str, *, is_item: bool = False) -> Field:
     """Return the field that an annotation declares. List items are named after their kind, if it has a name."""
     marks: list[Any] = []
     if get_origin(hint) is Annotated:
@@ -433,7 +424,7 @@ def _field(hint: Any, name: str, *, is_item: bool = False) -> Field:
         field = _plain_field(hint, _item_name(hint) if is_item else name)
     else:
         field = replace(given, name=given.name if is_item else name)
-    said = [pair for mark in marks if isinstance(mark, _Mark) for pair in mark.said]
+    said = [pair for mark in marks if isinstance(mark, _FieldOptions) for pair in mark.attributes]
     attributes = dict(said)
     if raised := sorted([value for name, value in said if name == "raised"]):
         attributes["raised"] = (*field.raised, *raised)
@@ -451,11 +442,11 @@ def _plain_field(hint: Any, name: str) -> Field:
     """Return the schema field for a plain Python type, with no limits of its own."""
     origin, inside = get_origin(hint), get_args(hint)
     if origin is tuple and inside[-1] is Ellipsis:
-        return ListOf(name, _field(inside[0], name, is_item=True), 0, ANY_SIZE)
+        return ListOf(name, _field_from_annotation(inside[0], name, is_item=True), 0, ANY_SIZE)
     if origin is tuple:
-        return Row(name, tuple([_field(part, name, is_item=True) for part in inside]))
+        return Row(name, tuple([_field_from_annotation(part, name, is_item=True) for part in inside]))
     if origin in (Union, types.UnionType) and inside[1:] == (types.NoneType,):
-        return Maybe(name, _field(inside[0], name))
+        return Maybe(name, _field_from_annotation(inside[0], name))
     if hint is Any:
         return Anything(name)
     if hint is Policy:
@@ -466,12 +457,12 @@ def _plain_field(hint: Any, name: str) -> Field:
         return Choice(name, hint)
     if isinstance(hint, type) and issubclass(hint, StrEnum):
         return Word(name, hint)
-    if hint not in _PLAIN:
+    if hint not in _FIELDS_BY_TYPE:
         raise TypeError(f"field {name}: no encoding is known for {hint}")
-    return _PLAIN[hint](name)
+    return _FIELDS_BY_TYPE[hint](name)
 
 
-_PLAIN: Final[dict[type, Callable[[str], Field]]] = {
+_FIELDS_BY_TYPE: Final[dict[type, Callable[[str], Field]]] = {
     bool: Switch,
     int: Number,
     bytes: lambda name: Blob(name, 0, ANY_SIZE),
@@ -482,7 +473,7 @@ _PLAIN: Final[dict[type, Callable[[str], Field]]] = {
 # Functions made for a record ------------------------------------------------------------------------------------------
 
 
-def function_of(kind: type[Any], source: str, **names: Any) -> Any:
+def generate_function(kind: type[Any], source: str, **names: Any) -> Any:
     """Generate a function for the records of a kind from one Python expression, ``source``.
 
     It may use three placeholders. `{written}` is the encoded fields of the record `self`, each followed by a comma.
@@ -490,64 +481,66 @@ def function_of(kind: type[Any], source: str, **names: Any) -> Any:
     that holds the record: its number, counted from 1, and its fields. ``names`` are the other names that ``source``
     uses.
     """
-    form = form_of(kind)
+    form = schema_of(kind)
     if "{numbered}" in source:
-        counts = growth_of(kind).counts
-        array = f"(1, {_all_written(form[: counts[0]], 'self', names)})"
+        counts = schema_history_of(kind).counts
+        array = f"(1, {_encode_fields_source(form[: counts[0]], 'self', names)})"
         for number, (start, end) in enumerate(pairwise(counts), 2):
             is_set = [f"self.{one.name}{' is not None' * isinstance(one, Maybe)}" for one in form[start:end]]
-            array = f"({number}, {_all_written(form[:end], 'self', names)}) if {' or '.join(is_set)} else {array}"
+            array = (
+                f"({number}, {_encode_fields_source(form[:end], 'self', names)}) if {' or '.join(is_set)} else {array}"
+            )
         source = source.replace("{numbered}", array)
     if "{first}" in source:
         first = tuple([part for part in form if part.since == 1])
-        source = source.replace("{first}", _all_written(first, "self", names))
+        source = source.replace("{first}", _encode_fields_source(first, "self", names))
     if "{written}" in source:
-        source = source.replace("{written}", _all_written(form, "self", names))
+        source = source.replace("{written}", _encode_fields_source(form, "self", names))
     return eval(source, names)
 
 
-@once
+@cache_per_class
 def reader_of(kind: type[Any]) -> Callable[[Fields], Any]:
     """Return a reader of untrusted records, which raises PeerFault ``malformed`` unless they match the schema.
 
     It also calls the record's ``check`` method, if there is one, for conditions that span fields.
     """
     names: dict[str, Any] = {}
-    read = function_that_makes(kind, ["fields"], [_read(part, names) for part in form_of(kind)], names)
-    return partial(_read_and_checked, read) if hasattr(kind, "check") else read
+    read = generate_constructor(kind, ["fields"], [_read_source(part, names) for part in schema_of(kind)], names)
+    return partial(_read_and_check, read) if hasattr(kind, "check") else read
 
 
-def _read_and_checked(read: Callable[[Fields], Any], fields: Fields) -> Any:
+def _read_and_check(read: Callable[[Fields], Any], fields: Fields) -> Any:
     record = read(fields)
     record.check()
     return record
 
 
-@once
-def restorer_of(kind: type[Any]) -> Callable[..., Any]:
+@cache_per_class
+def trusted_decoder_of(kind: type[Any]) -> Callable[..., Any]:
     """Return a function that builds a record from trusted encoded values, in any of its schemas."""
     names: dict[str, Any] = {}
-    form = form_of(kind)
+    form = schema_of(kind)
     given = [f"_{at}" for at in range(len(form))]
-    values = [_restored(field, name, names) for field, name in zip(form, given, strict=True)]
-    for at, default in enumerate(growth_of(kind).defaults, growth_of(kind).counts[0]):
+    values = [_decode_source(field, name, names) for field, name in zip(form, given, strict=True)]
+    for at, default in enumerate(schema_history_of(kind).defaults, schema_history_of(kind).counts[0]):
         given[at] += f"={default!r}"
-    return function_that_makes(kind, given, values, names)
+    return generate_constructor(kind, given, values, names)
 
 
-def _named(thing: Any, names: dict[str, Any]) -> str:
+def _bind_name(thing: Any, names: dict[str, Any]) -> str:
     """Add an object to ``names``, and return the name by which generated source refers to it."""
     name = f"_given{len(names)}"
     names[name] = thing
     return name
 
 
-def _all_written(form: Form, of: str, names: dict[str, Any]) -> str:
+def _encode_fields_source(form: SchemaFields, of: str, names: dict[str, Any]) -> str:
     """Return source code that encodes the fields of the record ``of``, each followed by a comma."""
-    return "".join([_written(part, f"{of}.{part.name}", names) + ", " for part in form])
+    return "".join([_encode_source(part, f"{of}.{part.name}", names) + ", " for part in form])
 
 
-def _written(field: Field, of: str, names: dict[str, Any]) -> str:
+def _encode_source(field: Field, of: str, names: dict[str, Any]) -> str:
     """Return source code that encodes the value ``of``; just ``of`` if it needs no conversion."""
     match field:
         # The plain number or text of a member of an enumeration, in a third of the time that int and str take.
@@ -556,48 +549,48 @@ def _written(field: Field, of: str, names: dict[str, Any]) -> str:
         case Word():
             return f"'' + {of}"
         case Record():
-            whole, growth = f"({_all_written(field.form, of, names)})", growth_of(field.kind)
-            return f"{_named(growth.shortened, names)}({whole})" if growth.defaults else whole
+            whole, growth = f"({_encode_fields_source(field.form, of, names)})", schema_history_of(field.kind)
+            return f"{_bind_name(growth.strip_defaults, names)}({whole})" if growth.defaults else whole
         case ListOf():
-            item = _written(field.item, "item", names)
+            item = _encode_source(field.item, "item", names)
             return of if item == "item" else f"tuple([{item} for item in {of}])"
         case Row():
-            parts = [_written(part, f"{of}[{at}]", names) for at, part in enumerate(field.form)]
+            parts = [_encode_source(part, f"{of}[{at}]", names) for at, part in enumerate(field.form)]
             return of if parts == [f"{of}[{at}]" for at in range(len(parts))] else f"({', '.join(parts)},)"
-    return of if type(field).encode is Field.encode else f"{_named(field.encode, names)}({of})"
+    return of if type(field).encode is Field.encode else f"{_bind_name(field.encode, names)}({of})"
 
 
-def _read(field: Field, names: dict[str, Any]) -> str:
+def _read_source(field: Field, names: dict[str, Any]) -> str:
     """Return source code that reads the next field of ``fields``."""
     if type(field).read is not Field.read:
-        return f"{_named(field.read, names)}(fields)"
-    method, limits = field.reading
+        return f"{_bind_name(field.read, names)}(fields)"
+    method, limits = field.reader_spec
     return f"fields.{method}({', '.join([repr(field.name), *[f'{name}={limit}' for name, limit in limits.items()]])})"
 
 
-def _restored(field: Field, of: str, names: dict[str, Any]) -> str:
+def _decode_source(field: Field, of: str, names: dict[str, Any]) -> str:
     """Return source code that decodes the encoded value ``of``; just ``of`` if it needs no conversion."""
     match field:
         case Choice() | Word():
-            return f"{_named(_Members(field.kind), names)}[{of}]"
+            return f"{_bind_name(_EnumLookup(field.kind), names)}[{of}]"
         case Record():
-            return f"{_named(restorer_of(field.kind), names)}(*{of})"
+            return f"{_bind_name(trusted_decoder_of(field.kind), names)}(*{of})"
         case ListOf():
-            item = _restored(field.item, "item", names)
+            item = _decode_source(field.item, "item", names)
             return of if item == "item" else f"tuple([{item} for item in {of}])"
         case Row():
-            parts = [_restored(part, f"{of}[{at}]", names) for at, part in enumerate(field.form)]
+            parts = [_decode_source(part, f"{of}[{at}]", names) for at, part in enumerate(field.form)]
             return of if parts == [f"{of}[{at}]" for at in range(len(parts))] else f"({', '.join(parts)},)"
         case Maybe():
-            return f"(None if {of} is None else {_restored(field.item, of, names)})"
+            return f"(None if {of} is None else {_decode_source(field.item, of, names)})"
         case SigningPolicy():
-            return f"{_named(Policy, names)}(*{of})"
+            return f"{_bind_name(Policy, names)}(*{of})"
         case Weight():
             return f"int({of})"
     return of
 
 
-class _Members(dict[Any, Enum]):
+class _EnumLookup(dict[Any, Enum]):
     """An enumeration's members by value. This lookup is four times as fast as calling the enumeration."""
 
     def __init__(self, kind: type[Enum]) -> None:
@@ -608,47 +601,47 @@ class _Members(dict[Any, Enum]):
         raise AssertionError(f"the state is broken: {value!r} is not a valid {self.kind.__name__}")
 
 
-@once
-def _methods_of(kind: type[Formed]) -> Mapping[str, Any]:
-    return kind.methods()
+@cache_per_class
+def _methods_of(kind: type[SchemaRecord]) -> Mapping[str, Any]:
+    return kind.generate_methods()
 
 
-def _method_of(name: str, kind: type[Formed]) -> Any:
+def _method_of(name: str, kind: type[SchemaRecord]) -> Any:
     return _methods_of(kind)[name]
 
 
-class Formed:
+class SchemaRecord:
     """Base of frozen slotted dataclasses with methods that are generated from their ``form``."""
 
     __slots__ = ()
-    form: ClassVar[Form]
+    form: ClassVar[SchemaFields]
 
     def __init_subclass__(cls) -> None:
         # ``dataclass(slots=True)`` makes each class twice. The second one has its fields, and is the one that stays.
         if "__dataclass_fields__" not in vars(cls):
             return
         if "form" not in vars(cls):
-            defer(cls, "form", form_of)
+            defer(cls, "form", schema_of)
         # A process uses few of its classes, so each gets its methods at their first use.
-        for name in cls._made_names():
+        for name in cls._generated_names():
             defer(cls, name, partial(_method_of, name))
 
     @classmethod
-    def _made_names(cls) -> Iterable[str]:
-        """Return the names of the methods that ``methods`` generates.
+    def _generated_names(cls) -> Iterable[str]:
+        """Return the names of the methods that ``generate_methods`` generates.
 
         A subclass may list them, to save work at import.
         """
         return _methods_of(cls).keys()
 
     @classmethod
-    def methods(cls) -> Mapping[str, Any]:
+    def generate_methods(cls) -> Mapping[str, Any]:
         """Generate the methods of one class, by name. It is called once for each class."""
         return {}
 
 
 @dataclass(frozen=True, slots=True)
-class Operation(Formed):
+class Operation(SchemaRecord):
     """Base of the operations. ``code`` is the first field of the encoded array, and ``form`` describes the others.
 
     ``rules_version`` is the first version of the rules that has the operation, and ``grown`` the version that last
@@ -688,15 +681,15 @@ class Operation(Formed):
     retention has removed it from the state.
     """
 
-    def is_open_in_stop(self) -> bool:
+    def is_allowed_in_market_stop(self) -> bool:
         """Return whether this operation is accepted during a market-wide stop. The default is ``runs_in_stop``."""
         return self.runs_in_stop
 
-    def winds_down_for(self, signer: bytes) -> bool:
+    def is_allowed_for_expelled(self, signer: bytes) -> bool:
         """Return whether ``signer`` may sign this operation although it is expelled. The default is ``winds_down``."""
         return self.winds_down
 
-    def given_by(self) -> bytes | None:
+    def one_way_deliverer(self) -> bytes | None:
         """Return the account that gives its own units away, if the operation is a one-way delivery or payment.
 
         An expelled member may sign such an operation, but not as a leg of a trade.
@@ -704,20 +697,20 @@ class Operation(Formed):
         return None
 
     @classmethod
-    def _made_names(cls) -> Iterable[str]:
+    def _generated_names(cls) -> Iterable[str]:
         return ("values", "read", "complete", "grown") if hasattr(cls, "code") else ()
 
     @classmethod
-    def methods(cls) -> Mapping[str, Any]:
+    def generate_methods(cls) -> Mapping[str, Any]:
         if not hasattr(cls, "code"):
             return {}
-        write = function_of(cls, "lambda self: (_code, {written})", _code=cls.code)
+        write = generate_function(cls, "lambda self: (_code, {written})", _code=cls.code)
         said = {"values": write, "read": staticmethod(reader_of(cls)), "complete": staticmethod(Operation.complete)}
-        growth = growth_of(cls)
+        growth = schema_history_of(cls)
         if growth.defaults:
-            said["values"] = lambda self: growth.shortened(write(self))
-            said["complete"] = staticmethod(partial(growth.completed, what=operation_name(cls), skip=1))
-        return {**said, "grown": max(cls.rules_version, *versions_within(cls.form))}
+            said["values"] = lambda self: growth.strip_defaults(write(self))
+            said["complete"] = staticmethod(partial(growth.fill_defaults, what=operation_name(cls), skip=1))
+        return {**said, "grown": max(cls.rules_version, *schema_versions(cls.form))}
 
     def values(self) -> tuple[Value, ...]:
         """Return the operation as the array that is encoded: its code, then its fields."""
@@ -733,11 +726,11 @@ class Operation(Formed):
         """Return whether this rules version has the operation, at least with its first schema."""
         return cls.rules_version <= rules_version
 
-    def needed_rules(self) -> int:
+    def min_rules_version(self) -> int:
         """Return the lowest rules version under which a block may contain this operation with these values."""
         if self.grown == self.rules_version:
             return self.rules_version
-        return max(self.rules_version, needed_rules_of(self))
+        return max(self.rules_version, min_rules_version_of(self))
 
     @classmethod
     def read(cls, fields: Fields) -> Self:
@@ -745,13 +738,13 @@ class Operation(Formed):
         return cls(*read_fields(cls.form, fields))
 
 
-def first_form_of(kind: type[Operation]) -> tuple[Shape, ...]:
+def original_shapes_of(kind: type[Operation]) -> tuple[Shape, ...]:
     """Return the shapes of an operation in the rules version that introduced it."""
-    return schemas_of(kind)[0].shapes
+    return encodings_of(kind)[0].shapes
 
 
 @dataclass(frozen=True, slots=True)
-class Schema:
+class OperationEncoding:
     """One valid encoding of an operation, from ``rules_version`` on.
 
     Its last ``added`` fields were added together by a later rules version. At least one of them must be nonzero or
@@ -763,21 +756,24 @@ class Schema:
     added: int
 
 
-def schemas_of(kind: type[Operation]) -> tuple[Schema, ...]:
+def encodings_of(kind: type[Operation]) -> tuple[OperationEncoding, ...]:
     """Return all valid encodings of an operation, for the batch scanners.
 
     The first schema that fits an encoded operation gives the rules version that it needs.
     """
-    form, counts = form_of(kind), growth_of(kind).counts
-    found: dict[tuple[Shape, ...], Schema] = {}
-    for version in sorted({max(version, kind.rules_version) for version in versions_within(form)}):
+    form, counts = schema_of(kind), schema_history_of(kind).counts
+    found: dict[tuple[Shape, ...], OperationEncoding] = {}
+    for version in sorted({max(version, kind.rules_version) for version in schema_versions(form)}):
         for before, count in pairwise((counts[0], *counts)):
             if all(field.since <= version for field in form[:count]):
                 shapes = tuple([field.shape_in(version) for field in form[:count]])
-                found.setdefault(shapes, Schema(version, shapes, count - before))
+                found.setdefault(shapes, OperationEncoding(version, shapes, count - before))
     return tuple(found.values())
 
 
 def operation_name(kind: type[Operation]) -> str:
     """Return an operation's name in snake case, such as ``set_hold``."""
     return re.sub(r"(?<=[a-z])(?=[A-Z])", "_", kind.__name__).lower()
+
+
+add_released_names(__name__)

@@ -24,7 +24,7 @@ from p2pledger.primitives.schema.fields import Field
 
 
 @dataclass(frozen=True, slots=True)
-class Growth:
+class SchemaHistory:
     """The successive schemas of a record type that may have gained fields in later rules versions.
 
     ``counts``: the number of fields in each schema of a record, ascending. ``defaults``: the encoded defaults of all
@@ -35,7 +35,7 @@ class Growth:
     defaults: tuple[Value, ...]
 
     @classmethod
-    def of(cls, kind: type[Any], form: Sequence[Field], first_version: int) -> Growth:
+    def of(cls, kind: type[Any], form: Sequence[Field], first_version: int) -> SchemaHistory:
         """Return the successive schemas of a dataclass.
 
         Raises TypeError unless its added fields come last, in the order of their versions, and default to zero or
@@ -52,7 +52,7 @@ class Growth:
                 raise TypeError(f"{kind.__name__}.{field.name} was added, so its default must be zero or empty")
         return cls(counts, tuple([field.encode(given[field.name]) for field in added]))
 
-    def shortened(self, values: tuple[Value, ...]) -> tuple[Value, ...]:
+    def strip_defaults(self, values: tuple[Value, ...]) -> tuple[Value, ...]:
         """Drop the trailing defaults from a full array, down to the earliest schema that holds its values."""
         for count in self.counts[:-1]:
             omitted = self.counts[-1] - count
@@ -60,7 +60,7 @@ class Growth:
                 return values[:-omitted]
         return values
 
-    def completed(self, values: tuple[Value, ...], what: str, skip: int = 0) -> tuple[Value, ...]:
+    def fill_defaults(self, values: tuple[Value, ...], what: str, skip: int = 0) -> tuple[Value, ...]:
         """Append the omitted defaults to an array whose fields follow ``skip`` other items.
 
         Raises PeerFault ``malformed`` if a shorter schema could hold the same values. An array whose length fits no
@@ -70,6 +70,6 @@ class Growth:
         if count not in self.counts:
             return values
         whole = values + self.defaults[count - self.counts[0] :]
-        if len(self.shortened(whole)) != len(values):
+        if len(self.strip_defaults(whole)) != len(values):
             raise PeerFault(f"{what} is not encoded in the earliest schema that can hold it", code="malformed")
         return whole

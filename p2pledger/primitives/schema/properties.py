@@ -39,10 +39,10 @@ class ArticleTerms(NamedTuple):
 
 
 # The articles that operations of several modules share. Any other stands beside its operations.
-OWN_ACCOUNTS: Final = ArticleTerms(1, "owners dispose of their own accounts")
-SERVICING: Final = ArticleTerms(5, "issuers serve what they have issued")
-VALIDATION: Final = ArticleTerms(8, "validators keep the ledger")
-OWN_REGISTER: Final = ArticleTerms(14, "depositories write in their own register only", keeper=True)
+OWN_ACCOUNTS_ARTICLE: Final = ArticleTerms(1, "owners dispose of their own accounts")
+SERVICING_ARTICLE: Final = ArticleTerms(5, "issuers serve what they have issued")
+VALIDATION_ARTICLE: Final = ArticleTerms(8, "validators keep the ledger")
+OWN_REGISTER_ARTICLE: Final = ArticleTerms(14, "depositories write in their own register only", keeper=True)
 
 
 class Command(NamedTuple):

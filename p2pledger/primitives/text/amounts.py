@@ -11,32 +11,24 @@ from decimal import Decimal
 from fractions import Fraction
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.typed_text import Say, narrow, plain_number, silent
+from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters, normalise_number
 
-__all__ = [
-    "IN_SMALLEST_UNITS",
-    "amount_of",
-    "amount_text",
-    "decimal_text",
-    "smallest_units",
-    "units_of",
-    "units_or_amount",
-    "units_without_asset",
-]
+__all__ = ["amount_of", "amount_text", "decimal_text", "units_without_asset"]
 
-IN_SMALLEST_UNITS: Final = "counted in smallest units"
+SMALLEST_UNITS_NOTE: Final = "counted in smallest units"
 """The phrase in every note that tells a user that a plain integer was read as smallest units."""
 
-_MOST_UNITS: Final = 2**64 - 1
-_UNITS: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
+_MAX_UNITS: Final = 2**64 - 1
+_UNITS_PATTERN: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
 
 
-def units_of(text: str, decimals: int, asset: str) -> int:
+def parse_amount(text: str, decimals: int, asset: str) -> int:
     """Parse a decimal number into smallest units. Raises InvalidInput if it has more decimals than the asset."""
-    if found := _UNITS.fullmatch(narrow(text)):
-        return smallest_units(found[1])
-    whole, _, fraction = _number(text).partition(".")
+    if found := _UNITS_PATTERN.fullmatch(normalise_characters(text)):
+        return parse_smallest_units(found[1])
+    whole, _, fraction = _normalise_number(text).partition(".")
     if len(fraction) > decimals:
         if len(fraction) == 3 and whole != "0":
             why = f"{asset} has {decimals} decimals, but {text} has 3, unless its point separates thousands"
@@ -47,7 +39,7 @@ def units_of(text: str, decimals: int, asset: str) -> int:
             raise InvalidInput(
                 f"{asset} has {decimals} decimals, but the amount {text} has {len(fraction)}", code="bad_amount"
             )
-    return _counted(whole + fraction[:decimals].ljust(decimals, "0"), text)
+    return _parse_unit_count(whole + fraction[:decimals].ljust(decimals, "0"), text)
 
 
 def exact_text(number: Fraction) -> str:
@@ -56,39 +48,39 @@ def exact_text(number: Fraction) -> str:
     return f"{whole}.{fraction:018}".rstrip("0").rstrip(".")
 
 
-def smallest_units(text: str) -> int:
+def parse_smallest_units(text: str) -> int:
     """Parse a count of smallest units. Raises InvalidInput unless it is an integer."""
-    whole, _, fraction = _number(text).partition(".")
+    whole, _, fraction = _normalise_number(text).partition(".")
     if fraction:
         why = "this value counts smallest units, which have no fractions"
         hint = "For money with two decimals, 1.50 is 150 units"
         raise InvalidInput(f"{text!r} must be a whole number", why=why, hint=hint, code="bad_amount")
-    return _counted(whole, text)
+    return _parse_unit_count(whole, text)
 
 
-def units_or_amount(given: str | int, decimals: int, asset: str, say: Say = silent) -> int:
+def parse_units_or_amount(given: str | int, decimals: int, asset: str, say: NoteCallback = ignore_note) -> int:
     """Parse an amount in a field where, as in earlier releases, a plain integer counts smallest units.
 
     If the asset has decimals, ``say`` is told how such an integer was read, since few users expect that.
     """
-    if isinstance(given, str) and not re.fullmatch(r"[\d,' ]+", narrow(given), re.ASCII):
-        return units_of(given, decimals, asset)
-    units = smallest_units(given) if isinstance(given, str) else given
+    if isinstance(given, str) and not re.fullmatch(r"[\d,' ]+", normalise_characters(given), re.ASCII):
+        return parse_amount(given, decimals, asset)
+    units = parse_smallest_units(given) if isinstance(given, str) else given
     if decimals and units > 0:
-        taken = f"{given} was taken as {amount_text(units, decimals)} {asset}, {IN_SMALLEST_UNITS}"
+        taken = f"{given} was taken as {amount_text(units, decimals)} {asset}, {SMALLEST_UNITS_NOTE}"
         say(f"{taken}; for {given} {asset} write {given}.{'0' * decimals}")
     return units
 
 
-def units_without_asset(given: str | int, say: Say = silent, *, refuse_plain: bool = False) -> int:
+def units_without_asset(given: str | int, say: NoteCallback = ignore_note, *, refuse_plain: bool = False) -> int:
     """Parse an amount whose asset is unknown, so that it can only be a count of smallest units.
 
     ``150 units`` is explicit. A plain nonzero integer is reported to ``say``, or raises InvalidInput if
     ``refuse_plain`` is set.
     """
-    if isinstance(given, str) and (found := _UNITS.fullmatch(narrow(given))):
-        return smallest_units(found[1])
-    units = smallest_units(given) if isinstance(given, str) else given
+    if isinstance(given, str) and (found := _UNITS_PATTERN.fullmatch(normalise_characters(given))):
+        return parse_smallest_units(found[1])
+    units = parse_smallest_units(given) if isinstance(given, str) else given
     if units > 0 and refuse_plain:
         raise InvalidInput(
             f"{given} is an ambiguous amount",
@@ -98,17 +90,17 @@ def units_without_asset(given: str | int, say: Say = silent, *, refuse_plain: bo
             code="bad_amount",
         )
     if units > 0:
-        say(f"{given} was {IN_SMALLEST_UNITS}: it is {amount_text(units, 2)} of money with two decimals")
+        say(f"{given} was {SMALLEST_UNITS_NOTE}: it is {amount_text(units, 2)} of money with two decimals")
     return units
 
 
-def _number(text: str) -> str:
+def _normalise_number(text: str) -> str:
     """Return a number without thousands separators. Raises InvalidInput if it is not an amount."""
     try:
-        number = plain_number(text)
+        number = normalise_number(text)
     except ValueError:
         hint = "For example 100 or 1050.25"
-        if re.fullmatch(r"[\d. ]+,\d*", narrow(text), re.ASCII):
+        if re.fullmatch(r"[\d. ]+,\d*", normalise_characters(text), re.ASCII):
             hint = "Write a point before the decimals, as in 1050.25; a comma separates thousands"
         raise InvalidInput(f"{text!r} is not an amount", hint=hint, code="bad_amount") from None
     if number.startswith("-"):
@@ -116,9 +108,9 @@ def _number(text: str) -> str:
     return number
 
 
-def _counted(digits: str, text: str) -> int:
+def _parse_unit_count(digits: str, text: str) -> int:
     digits = digits.lstrip("0") or "0"
-    if len(digits) > len(str(_MOST_UNITS)) or (units := int(digits)) > _MOST_UNITS:
+    if len(digits) > len(str(_MAX_UNITS)) or (units := int(digits)) > _MAX_UNITS:
         raise InvalidInput(
             f"{text} is too large: in smallest units, it is more than 64 bits can hold", code="bad_amount"
         )
@@ -144,3 +136,6 @@ def amount_text(units: int, decimals: int) -> str:
         return f"{units:,}"
     whole, fraction = divmod(units, 10**decimals)
     return f"{whole:,}.{fraction:0{decimals}d}"
+
+
+add_released_names(__name__)

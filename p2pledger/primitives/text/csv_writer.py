@@ -12,17 +12,17 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from decimal import Decimal
 from typing import Any, Final
 
-_NO_TEXT: Final = re.compile(
+_NEEDS_ESCAPE_PATTERN: Final = re.compile(
     r"[\t\r]|\s*(?:['=+\-@＝＋－＠]|[\d.][\d.,:/%\- ]*(?:e[+-]?\d+)?\Z|(?:true|false)\Z)", re.I
 )
 """Matches text that a spreadsheet would compute or convert.
 
 A leading apostrophe matches too, so that escaping is reversible.
 """
-_DATE: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
-_INTEGER: Final = re.compile(r"0|[1-9][0-9]{0,14}")
+_DATE_PATTERN: Final = re.compile(r"\d{4}-\d\d-\d\d( \d\d:\d\d:\d\d)?")
+_INTEGER_PATTERN: Final = re.compile(r"0|[1-9][0-9]{0,14}")
 """The integers that need no escaping: a spreadsheet converts them, but saves the same digits."""
-_WORDS: Final = re.compile(r"\w[\w.@ /:-]*")
+_WORDS_PATTERN: Final = re.compile(r"\w[\w.@ /:-]*")
 
 
 def csv_lines(
@@ -36,7 +36,7 @@ def csv_lines(
     if titles:
         yield "\ufeff" + ",".join([each if each.isidentifier() else text_cell(each) for each in titles]) + "\r\n"
     for row in rows:
-        pairs = zip(cells or [_cell] * len(row), row, strict=True)
+        pairs = zip(cells or [_format_cell] * len(row), row, strict=True)
         yield ",".join(["" if value is None else cell(value) for cell, value in pairs]) + "\r\n"
 
 
@@ -54,19 +54,19 @@ def text_cell(value: Any) -> str:
     It is always quoted, because some spreadsheets also split at semicolons and tabs, and a formula could follow one.
     """
     text = value if isinstance(value, str) else json.dumps(value, ensure_ascii=False)
-    return ("\"'" if _NO_TEXT.match(text) else '"') + text.replace('"', '""') + '"'
+    return ("\"'" if _NEEDS_ESCAPE_PATTERN.match(text) else '"') + text.replace('"', '""') + '"'
 
 
-def original_text(cell: str) -> str:
+def unescape_cell(cell: str) -> str:
     """Return a parsed cell without the apostrophe that this writer has added, if any."""
-    return cell[1:] if cell.startswith("'") and _NO_TEXT.match(cell, 1) else cell
+    return cell[1:] if cell.startswith("'") and _NEEDS_ESCAPE_PATTERN.match(cell, 1) else cell
 
 
-def _cell(value: object) -> str:
+def _format_cell(value: object) -> str:
     if isinstance(value, Decimal):
         return f"{value:f}"
     if isinstance(value, str):
-        return value if not value or _DATE.fullmatch(value) else text_cell(value)
+        return value if not value or _DATE_PATTERN.fullmatch(value) else text_cell(value)
     return json.dumps(value) if isinstance(value, int | float) else text_cell(str(value))
 
 
@@ -76,7 +76,8 @@ def _compact_cell(value: object) -> str:
     if isinstance(value, int | float):
         return str(value)
     if isinstance(value, str) and (
-        _INTEGER.fullmatch(value) or (_WORDS.fullmatch(value) and not _NO_TEXT.match(value))
+        _INTEGER_PATTERN.fullmatch(value)
+        or (_WORDS_PATTERN.fullmatch(value) and not _NEEDS_ESCAPE_PATTERN.match(value))
     ):
         return value
-    return _cell(value)
+    return _format_cell(value)

@@ -28,8 +28,8 @@ NO_OFFSET: Final = 1_440
 WEEKDAYS: Final = ("mon", "tue", "wed", "thu", "fri", "sat", "sun")
 """The names of the weekdays, in the order of their numbers."""
 _LAST_DAY: Final = 2_932_896  # 9999-12-31
-_DAY: Final = re.compile(r"(\d{4})-(\d{2})-(\d{2})", re.ASCII)
-_TIME: Final = re.compile(
+_DAY_PATTERN: Final = re.compile(r"(\d{4})-(\d{2})-(\d{2})", re.ASCII)
+_TIME_PATTERN: Final = re.compile(
     r"(\d{4}-\d{2}-\d{2})[T ](\d{2}):(\d{2})(?::(\d{2})(?:\.(\d{1,3})0*)?)?(?:(Z)|([+-])(\d{2}):(\d{2}))", re.ASCII
 )
 
@@ -42,7 +42,7 @@ def _days_in_month(year: int, month: int) -> int:
 
 def day_of_text(text: str) -> int:
     """Parse a date such as ``2026-03-02`` into days since 1970-01-01. Raises ValueError if it is invalid or earlier."""
-    found = _DAY.fullmatch(text)
+    found = _DAY_PATTERN.fullmatch(text)
     if found is None:
         raise ValueError(f"{text!r} is not a day")
     year, month, day = map(int, found.groups())
@@ -71,7 +71,7 @@ def time_of_text(text: str) -> int:
 
     Raises ValueError for any other text. The offset from UTC is required, because a time is ambiguous without it.
     """
-    found = _TIME.fullmatch(text)
+    found = _TIME_PATTERN.fullmatch(text)
     if found is None:
         raise ValueError(f"{text!r} is not a time")
     hours, minutes, seconds = int(found[2]), int(found[3]), int(found[4] or 0)

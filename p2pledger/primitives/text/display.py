@@ -10,26 +10,27 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import fields, is_dataclass
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
 
-__all__ = ["html_of", "html_table", "plain_of", "visible"]
+__all__ = ["html_of", "html_table"]
 
-_DECIMALS: Final = "decimals"
+_DECIMALS_FIELD: Final = "decimals"
 """The suffix of fields that give the decimals of the amounts after them. These fields are not shown."""
-_COUNTS: Final = frozenset({"holders"})
+_COUNT_FIELDS: Final = frozenset({"holders"})
 """The names of integer fields that are counts, and so are not formatted with the decimals of their record's amounts."""
 
 
-def plain_of(item: Any) -> Any:
+def to_json_value(item: Any) -> Any:
     """Convert a record for JSON: fields by name, bytes in hexadecimal, and assets by their names."""
     if is_dataclass(item):
-        return {field.name: plain_of(getattr(item, field.name)) for field in fields(item)}
+        return {field.name: to_json_value(getattr(item, field.name)) for field in fields(item)}
     if isinstance(item, Mapping):
-        return {name: plain_of(value) for name, value in item.items()}
+        return {name: to_json_value(value) for name, value in item.items()}
     if isinstance(item, tuple):
-        return [plain_of(entry) for entry in item]
+        return [to_json_value(entry) for entry in item]
     if isinstance(item, bytes):
         if len(item) == 16:
             return asset_text(item)
@@ -43,56 +44,64 @@ def html_of(item: Any) -> str:
 
     Amounts are in units of their asset if an earlier field of the record gives its decimals.
     """
-    return _html(plain_of(item), "", None)
+    return _value_html(to_json_value(item), "", None)
 
 
 def html_table(rows: Iterable[Sequence[str]]) -> str:
     """Return an HTML table of rows of texts. The first text of each row is its heading."""
-    return _table(
-        [f"<th>{_text(title)}</th>{''.join(f'<td>{_text(cell)}</td>' for cell in cells)}" for title, *cells in rows]
+    return _wrap_in_table(
+        [
+            f"<th>{_escape_html(title)}</th>{''.join(f'<td>{_escape_html(cell)}</td>' for cell in cells)}"
+            for title, *cells in rows
+        ]
     )
 
 
-def _html(plain: Any, name: str, decimals: int | None) -> str:
+def _value_html(plain: Any, name: str, decimals: int | None) -> str:
     """Format one value as HTML. The field's ``name`` says whether a number is a time, a date, a count or an amount.
 
     ``decimals`` applies to amounts.
     """
     if isinstance(plain, Mapping):
-        return _table([f"<th>{_text(field)}</th><td>{cell}</td>" for field, cell in _cells(plain, decimals)])
+        return _wrap_in_table(
+            [f"<th>{_escape_html(field)}</th><td>{cell}</td>" for field, cell in _record_cells(plain, decimals)]
+        )
     if isinstance(plain, list) and plain and isinstance(plain[0], Mapping):
-        head = "".join(f"<th>{_text(field)}</th>" for field in plain[0] if not field.endswith(_DECIMALS))
-        lines = ["".join(f"<td>{cell}</td>" for _, cell in _cells(line, decimals)) for line in plain]
-        return _table([head, *lines])
+        head = "".join(f"<th>{_escape_html(field)}</th>" for field in plain[0] if not field.endswith(_DECIMALS_FIELD))
+        lines = ["".join(f"<td>{cell}</td>" for _, cell in _record_cells(line, decimals)) for line in plain]
+        return _wrap_in_table([head, *lines])
     if isinstance(plain, list):
-        return "<br>".join(_html(one, name, decimals) for one in plain)
+        return "<br>".join(_value_html(one, name, decimals) for one in plain)
     if type(plain) is int:
         if name.endswith(("_ms", "day")):
             return "" if not plain else time_text(plain) if name.endswith("_ms") else day_text(plain)
-        return amount_text(plain, 0 if name in _COUNTS else decimals or 0)
-    return _text(str(plain))
+        return amount_text(plain, 0 if name in _COUNT_FIELDS else decimals or 0)
+    return _escape_html(str(plain))
 
 
-def _cells(record: Mapping[str, Any], decimals: int | None) -> list[tuple[str, str]]:
+def _record_cells(record: Mapping[str, Any], decimals: int | None) -> list[tuple[str, str]]:
     cells = []
     for field, value in record.items():
-        if field.endswith(_DECIMALS):
+        if field.endswith(_DECIMALS_FIELD):
             decimals = value
         else:
-            cells.append((field, _html(value, field, decimals)))
+            cells.append((field, _value_html(value, field, decimals)))
     return cells
 
 
-def _table(lines: Iterable[str]) -> str:
+def _wrap_in_table(lines: Iterable[str]) -> str:
     return f"<table>{''.join(f'<tr>{line}</tr>' for line in lines)}</table>"
 
 
-def _text(text: str) -> str:
+def _escape_html(text: str) -> str:
     from html import escape  # Only notebooks and reports need it.
 
-    return escape(visible(text))
+    return escape(escape_invisible(text))
 
 
-def visible(text: str) -> str:
+def escape_invisible(text: str) -> str:
     """Escape invisible characters, such as line ends and marks that change the text direction."""
     return text if text.isprintable() else "".join(one if one.isprintable() else ascii(one)[1:-1] for one in text)
+
+
+add_released_names(__name__)

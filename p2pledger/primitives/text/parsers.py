@@ -24,15 +24,15 @@ MAX_JSON_VALUES: Final = 4_000_000
 MAX_TOML_TOKENS: Final = 1_000_000
 MAX_ROW_LENGTH: Final = 262_144
 
-_TOO_DEEP: Final = f"it is nested more than {MAX_DEPTH} levels deep"
-_STEPS: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
-_ONLY_BRACKETS: Final = bytes(byte for byte in range(256) if chr(byte) not in _STEPS)
-_TOML_TOKEN: Final = re.compile(
+_TOO_DEEP_MESSAGE: Final = f"it is nested more than {MAX_DEPTH} levels deep"
+_DEPTH_CHANGES: Final = {"[": 1, "{": 1, "]": -1, "}": -1}
+_NON_BRACKET_BYTES: Final = bytes(byte for byte in range(256) if chr(byte) not in _DEPTH_CHANGES)
+_TOML_TOKEN_PATTERN: Final = re.compile(
     r"""#[^\n]*|"{3}.*?(?:"{3,5}|\Z)|'{3}.*?(?:'{3,5}|\Z)|"[^"\n]*"?|'[^'\n]*'?|[\w-]+|\n\s*|\S""", re.DOTALL
 )
 
 
-def unique_names(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+def reject_duplicate_keys(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     """Build a JSON object from its pairs.
 
     Raises ValueError for a repeated name, since parsers differ in which value they take.
@@ -57,24 +57,24 @@ def parse_json(
     if len(text) > MAX_JSON_VALUES or text.count("[") + text.count("{") > MAX_DEPTH:
         _check_json_structure(text)
 
-    def checked(pairs: list[tuple[str, Any]]) -> Any:
+    def check_object(pairs: list[tuple[str, Any]]) -> Any:
         _check_names(name for name, _ in pairs)
         return make_object(pairs)
 
-    return json.loads(text, object_pairs_hook=checked, parse_float=decimal)
+    return json.loads(text, object_pairs_hook=check_object, parse_float=decimal)
 
 
 def _check_json_structure(text: str) -> None:
     too_many = ValueError(f"it has more than {MAX_JSON_VALUES:,} values")
-    text = _without_escapes(text)
+    text = _mask_escapes(text)
     if text.count('"') > 4 * MAX_JSON_VALUES:  # A value has a name and may be a string.
         raise too_many
     syntax = re.sub(r'"[^"]*"?', "", text)
-    brackets = syntax.encode("ascii", "ignore").translate(None, _ONLY_BRACKETS).decode()
+    brackets = syntax.encode("ascii", "ignore").translate(None, _NON_BRACKET_BYTES).decode()
     if syntax.count(",") + len(brackets) // 2 > MAX_JSON_VALUES:
         raise too_many
-    if max(accumulate(map(_STEPS.__getitem__, brackets)), default=0) > MAX_DEPTH:
-        raise ValueError(_TOO_DEEP)
+    if max(accumulate(map(_DEPTH_CHANGES.__getitem__, brackets)), default=0) > MAX_DEPTH:
+        raise ValueError(_TOO_DEEP_MESSAGE)
 
 
 def parse_toml(text: str) -> dict[str, Any]:
@@ -83,12 +83,12 @@ def parse_toml(text: str) -> dict[str, Any]:
 
     _check_size(len(text))
     depth = dots = 0
-    for count, found in enumerate(_TOML_TOKEN.finditer(_without_escapes(text)), start=1):
+    for count, found in enumerate(_TOML_TOKEN_PATTERN.finditer(_mask_escapes(text)), start=1):
         first = text[found.start()]
-        depth += _STEPS.get(first, 0)
+        depth += _DEPTH_CHANGES.get(first, 0)
         dots = 0 if first in "=,\n" else dots + (first == ".")
         if max(depth, dots) > MAX_DEPTH:
-            raise ValueError(_TOO_DEEP)
+            raise ValueError(_TOO_DEEP_MESSAGE)
         if count > MAX_TOML_TOKENS:
             raise ValueError(f"it has more than {MAX_TOML_TOKENS:,} tokens")
         if first not in "#\n\"'" and found.end() - found.start() > MAX_NAME_LENGTH:
@@ -105,7 +105,7 @@ def _check_toml_value(value: object, depth: int) -> None:
         value = list(value.values())
     if isinstance(value, list):
         if depth > MAX_DEPTH:
-            raise ValueError(_TOO_DEEP)
+            raise ValueError(_TOO_DEEP_MESSAGE)
         for item in value:
             _check_toml_value(item, depth + 1)
 
@@ -120,9 +120,9 @@ class CsvRows:
         self.line_count = self._row_length = 0
         self._max_row_length = max_row_length
         csv.field_size_limit(max(csv.field_size_limit(), max_row_length))  # It is one setting for the whole process.
-        self._reader = csv.reader(self._measured(lines), **dialect)
+        self._reader = csv.reader(self._limit_row_length(lines), **dialect)
 
-    def _measured(self, lines: Iterable[str]) -> Iterator[str]:
+    def _limit_row_length(self, lines: Iterable[str]) -> Iterator[str]:
         for line in lines:
             self.line_count += 1
             self._row_length += len(line)
@@ -141,7 +141,7 @@ class CsvRows:
             raise ValueError(str(error)) from None
 
 
-def _without_escapes(text: str) -> str:
+def _mask_escapes(text: str) -> str:
     """Mask escaped quotes and backslashes, keeping the length, so that every double quote begins or ends a string."""
     return text.replace("\\\\", "__").replace('\\"', "__")
 

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from typing import Final
 
-from p2pledger.primitives.text.typed_text import Say, narrow, silent
+from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters
 
 __all__ = ["BILLION", "NO_RATE", "rate_text", "read_rate"]
 
@@ -17,15 +17,15 @@ BILLION: Final = 1_000_000_000
 NO_RATE: Final = 10 * BILLION
 """The encoded value of a rate of 0%. Every rate is encoded with this offset, so that none is negative."""
 _PERCENT: Final = BILLION // 100
-_RATE: Final = re.compile(r"([+-]?)(\d{1,4})(?:\.(\d{1,7})0*)? ?%", re.ASCII)
+_RATE_PATTERN: Final = re.compile(r"([+-]?)(\d{1,4})(?:\.(\d{1,7})0*)? ?%", re.ASCII)
 
 
-def read_rate(given: str | int, say: Say = silent) -> int:
+def read_rate(given: str | int, say: NoteCallback = ignore_note) -> int:
     """Parse a rate, or raise ValueError. A number is taken as the ledger's encoded value."""
     if isinstance(given, int):
         say(f"{given} was taken as {rate_text(given)}, counted in billionths plus {NO_RATE:,}")
         return given
-    found = _RATE.fullmatch(narrow(given))
+    found = _RATE_PATTERN.fullmatch(normalise_characters(given))
     if found is None:
         raise ValueError("a rate must end in %, and have at most seven decimals after a point, as in 2.5%")
     rate = int(found[2]) * _PERCENT + int((found[3] or "").ljust(7, "0"))

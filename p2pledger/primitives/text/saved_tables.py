@@ -18,29 +18,20 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import islice
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_NAME_LENGTH, CsvRows
-from p2pledger.primitives.text.typed_text import narrow, plain_number
+from p2pledger.primitives.text.typed_text import normalise_characters, normalise_number
 
-__all__ = [
-    "FURTHEST_HEADER",
-    "BadRow",
-    "Line",
-    "Table",
-    "decimal_marks",
-    "folded",
-    "headers",
-    "number_in",
-    "rows_below",
-]
+__all__ = ["BadRow", "Line", "Table", "decimal_marks", "rows_below"]
 
 _SEPARATORS: Final = (",", ";", "\t", "|")
-FURTHEST_HEADER: Final = 50
+MAX_HEADER_LINE: Final = 50
 """The number of leading lines that are searched for the header."""
 _MAX_NUMBER_LENGTH: Final = 100
-_SCIENTIFIC: Final = re.compile(r"(\d)[.,]?(\d*)E\+?(\d{1,2})", re.IGNORECASE)
-_POINT_OR_COMMA: Final = "Save it with a point before the decimals, as in 11.885"
+_SCIENTIFIC_PATTERN: Final = re.compile(r"(\d)[.,]?(\d*)E\+?(\d{1,2})", re.IGNORECASE)
+_DECIMAL_SEPARATOR_HINT: Final = "Save it with a point before the decimals, as in 11.885"
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,65 +67,67 @@ class Table:
 
     def __iter__(self) -> Iterator[Line]:
         """Yield the rows. Raises InvalidInput at the first invalid one."""
-        header, separator, places, width = self._layout()
-        point = self._point(header, separator, places)
+        header, separator, places, width = self._detect_layout()
+        point = self._infer_decimal_separator(header, separator, places)
         for number, row in self._rows(header, separator):
             if len(row) <= max(places.values()):
-                raise self.fault(number, "it has too few cells")
+                raise self.line_error(number, "it has too few cells")
             if any(cell.strip() for cell in row[width:]):
-                raise self.fault(number, "it has more cells than the header has names", _POINT_OR_COMMA)
+                raise self.line_error(number, "it has more cells than the header has names", _DECIMAL_SEPARATOR_HINT)
             cells = {name: row[place].strip() for name, place in places.items()}
             for name in (*self.decimals, *self.wholes):
                 if (cells[name] or not self.allows_empty) and cells[name] not in self.words:
-                    cells[name] = self._number(number, name, cells[name], point)
+                    cells[name] = self._parse_number(number, name, cells[name], point)
             yield Line(number, cells)
 
     def header(self) -> list[str]:
         """Return the names in the header as they are written, also those of columns that were not asked for."""
-        number, separator, _, _ = self._layout()
-        return [cell.strip() for cell in _cells(next(islice(_lines(self.text), number - 1, None)), separator)]
+        number, separator, _, _ = self._detect_layout()
+        return [
+            cell.strip() for cell in _split_cells(next(islice(_split_lines(self.text), number - 1, None)), separator)
+        ]
 
-    def fault(self, number: int, why: str, hint: str = "") -> InvalidInput:
+    def line_error(self, number: int, why: str, hint: str = "") -> InvalidInput:
         """Return the error for line ``number`` of the file."""
         return InvalidInput(self.wrong, where=f"{self.where}, line {number}", why=why, hint=hint, code=self.code)
 
-    def _layout(self) -> tuple[int, str, dict[str, int], int]:
+    def _detect_layout(self) -> tuple[int, str, dict[str, int], int]:
         """Return the header's line, the separator, each column's position, and the number of columns."""
-        wanted = {folded(name): name for name in self.columns}
+        wanted = {normalise_column_name(name): name for name in self.columns}
         nearest: tuple[int, int, list[str]] = (0, 1, list(self.columns))
-        for number, separator, cells in headers(_lines(self.text)):
-            names = list(map(folded, cells))
+        for number, separator, cells in candidate_headers(_split_lines(self.text)):
+            names = list(map(normalise_column_name, cells))
             places = {name: names.index(plain) for plain, name in wanted.items() if plain in names}
             if len(places) == len(wanted):
                 for plain, name in wanted.items():
                     if names.count(plain) > 1:
-                        raise self.fault(number, f"column {name} appears twice")
+                        raise self.line_error(number, f"column {name} appears twice")
                 return number, separator, places, len(names)
             if len(places) > nearest[0]:
                 nearest = len(places), number, [name for name in self.columns if name not in places]
         found, number, missing = nearest
         why = f"column {missing[0]} is missing" if found else "no line names the columns"
-        raise self.fault(number, why, f"The header names {', '.join(self.columns)}")
+        raise self.line_error(number, why, f"The header names {', '.join(self.columns)}")
 
     def _rows(self, header: int, separator: str) -> Iterator[tuple[int, list[str]]]:
         """Yield the non-empty rows below the header, each with its line number."""
         try:
-            yield from rows_below(_lines(self.text), header, separator)
+            yield from rows_below(_split_lines(self.text), header, separator)
         except BadRow as bad:
-            raise self.fault(bad.line, str(bad)) from None
+            raise self.line_error(bad.line, str(bad)) from None
 
     # --- numbers ------------------------------------------------------------------------------------------------------
 
-    def _number(self, line: int, name: str, cell: str, point: str) -> str:
+    def _parse_number(self, line: int, name: str, cell: str, point: str) -> str:
         if not cell:
-            raise self.fault(line, f"column {name} is empty")
+            raise self.line_error(line, f"column {name} is empty")
         try:
-            return number_in(cell, point, is_whole=name in self.wholes)
+            return normalise_number_cell(cell, point, is_whole=name in self.wholes)
         except ValueError as error:
             hint = "Format the column as a number" if "spreadsheet" in str(error) else ""
-            raise self.fault(line, f"{name} {error}", hint) from None
+            raise self.line_error(line, f"{name} {error}", hint) from None
 
-    def _point(self, header: int, separator: str, places: Mapping[str, int]) -> str:
+    def _infer_decimal_separator(self, header: int, separator: str, places: Mapping[str, int]) -> str:
         """Infer the file's decimal separator."""
         doubtful = self.doubtful if separator == ";" else ()
         if not doubtful and not re.search(r'"[^",\n]*\d,\d|\.000' if separator == "," else r"\d,\d|\.000", self.text):
@@ -152,10 +145,16 @@ class Table:
         if len(seen) == 2:
             (line, cell), (other_line, other) = sorted(seen.values())
             why = f"{other} has a different decimal mark from {cell} in line {line}"
-            raise self.fault(other_line, why, _POINT_OR_COMMA)
+            raise self.line_error(other_line, why, _DECIMAL_SEPARATOR_HINT)
         if doubt is not None and not seen:
-            hint = "Write it without a thousands separator, or with a fourth decimal" if doubtful else _POINT_OR_COMMA
-            raise self.fault(doubt[0], f"{doubt[1]} is ambiguous: its separator may mark decimals or thousands", hint)
+            hint = (
+                "Write it without a thousands separator, or with a fourth decimal"
+                if doubtful
+                else _DECIMAL_SEPARATOR_HINT
+            )
+            raise self.line_error(
+                doubt[0], f"{doubt[1]} is ambiguous: its separator may mark decimals or thousands", hint
+            )
         return next(iter(seen), ".")
 
 
@@ -167,11 +166,11 @@ class BadRow(ValueError):
         self.line = line
 
 
-def headers(lines: Iterable[str]) -> Iterator[tuple[int, str, list[str]]]:
+def candidate_headers(lines: Iterable[str]) -> Iterator[tuple[int, str, list[str]]]:
     """Yield each possible header: its line number, a separator, and its cells by that separator."""
-    for number, line in enumerate(islice(lines, FURTHEST_HEADER), start=1):
+    for number, line in enumerate(islice(lines, MAX_HEADER_LINE), start=1):
         for separator in _SEPARATORS:
-            yield number, separator, _cells(line, separator)
+            yield number, separator, _split_cells(line, separator)
 
 
 def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tuple[int, list[str]]]:
@@ -189,7 +188,7 @@ def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tu
             yield begins, row
 
 
-def number_in(cell: str, point: str, *, is_whole: bool = False) -> str:
+def normalise_number_cell(cell: str, point: str, *, is_whole: bool = False) -> str:
     """Return a cell's number with a decimal point and no needless zeros.
 
     ``point`` is the file's decimal separator. Raises ValueError with a message that is meant to follow the column's
@@ -197,13 +196,13 @@ def number_in(cell: str, point: str, *, is_whole: bool = False) -> str:
     """
     if len(cell) > _MAX_NUMBER_LENGTH:
         raise ValueError(f"has more than {_MAX_NUMBER_LENGTH} characters, too many for a number")
-    if scientific := _SCIENTIFIC.fullmatch(cell):
+    if scientific := _SCIENTIFIC_PATTERN.fullmatch(cell):
         first, others, power = scientific[1], scientific[2], int(scientific[3])
         if is_whole and len(others) >= power and not others[power:].strip("0"):
             return first + others[:power]  # all of its digits are there
         raise ValueError(f"is {cell}, rounded by a spreadsheet")
     try:
-        whole, _, fraction = plain_number(cell, point).partition(".")
+        whole, _, fraction = normalise_number(cell, point).partition(".")
     except ValueError:
         raise ValueError(f"is {cell!r}, which is not a number") from None
     fraction = fraction.rstrip("0")
@@ -214,28 +213,28 @@ def number_in(cell: str, point: str, *, is_whole: bool = False) -> str:
 
 def decimal_marks(cell: str, *, is_whole: bool = False) -> list[str]:
     """Return the decimal separators with which a cell is a number: none, one, or both."""
-    return [point for point in ".," if _fits(cell, point, is_whole=is_whole)]
+    return [point for point in ".," if _is_number(cell, point, is_whole=is_whole)]
 
 
-def _fits(cell: str, point: str, *, is_whole: bool) -> bool:
+def _is_number(cell: str, point: str, *, is_whole: bool) -> bool:
     """Return whether a cell is a number with this decimal separator."""
     if len(cell) > _MAX_NUMBER_LENGTH:
         return False
     try:
-        number = plain_number(cell, point)
+        number = normalise_number(cell, point)
     except ValueError:
         return False
     return not is_whole or not number.partition(".")[2].strip("0")
 
 
-def folded(name: str) -> str:
+def normalise_column_name(name: str) -> str:
     """Normalise a column's name by ignoring case, spaces and dashes. Return "" if it is too long."""
     if len(name) > MAX_NAME_LENGTH:
         return ""
-    return "".join(letter for letter in narrow(name).casefold() if letter.isalnum())
+    return "".join(letter for letter in normalise_characters(name).casefold() if letter.isalnum())
 
 
-def _cells(line: str, separator: str) -> list[str]:
+def _split_cells(line: str, separator: str) -> list[str]:
     """Split a single line into cells; none if it is not a valid row."""
     try:
         return next(CsvRows([line], delimiter=separator, skipinitialspace=True), [])
@@ -243,6 +242,9 @@ def _cells(line: str, separator: str) -> list[str]:
         return []
 
 
-def _lines(text: str) -> Iterator[str]:
+def _split_lines(text: str) -> Iterator[str]:
     """Yield the lines with their line ends, lazily because a file may have many."""
     return (found[0] for found in re.finditer(r"[^\n]*\n|[^\n]+", text))
+
+
+add_released_names(__name__)

@@ -16,37 +16,38 @@ import unicodedata
 from collections.abc import Callable
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.text.parsers import parse_json, parse_toml, unique_names
+from p2pledger.primitives.text.parsers import parse_json, parse_toml, reject_duplicate_keys
 
-__all__ = ["encoding_of", "json_of", "plain_spaces", "spoilt", "text_of", "text_value", "toml_of", "whole_number"]
+__all__: list[str] = []
 
-_MARKS: Final = (
+_BYTE_ORDER_MARKS: Final = (
     (codecs.BOM_UTF8, "utf-8"),
     (codecs.BOM_UTF32_LE, "utf-32-le"),  # begins with the mark of UTF-16, so it has to be asked first
     (codecs.BOM_UTF32_BE, "utf-32-be"),
     (codecs.BOM_UTF16_LE, "utf-16-le"),
     (codecs.BOM_UTF16_BE, "utf-16-be"),
 )
-_OTHERS: Final = (
+_BINARY_FILE_SIGNATURES: Final = (
     (b"PK\3\4", "a workbook or an archive"),
     (b"\xd0\xcf\x11\xe0", "a workbook of an older Excel"),
     (b"\x1f\x8b", "compressed"),
     (b"%PDF", "a PDF"),
 )
 """The leading bytes of binary formats that users mistake for text files."""
-_SPACES: Final = dict.fromkeys(map(ord, "\u00a0\u2007\u202f"), " ")
+_SPACE_TRANSLATION: Final = dict.fromkeys(map(ord, "\u00a0\u2007\u202f"), " ")
 """Non-breaking spaces, which web pages and word processors insert unnoticed."""
-_QUOTES: Final = str.maketrans("\u201c\u201d\u201e\u2018\u2019", '"""\'\'')
-_MARKS_OF_SYNTAX: Final = " \"'=,:[]{}.#"
-_BEGINNING: Final = 4_096
+_QUOTE_TRANSLATION: Final = str.maketrans("\u201c\u201d\u201e\u2018\u2019", '"""\'\'')
+_SYNTAX_CHARACTERS: Final = " \"'=,:[]{}.#"
+_SNIFF_BYTES: Final = 4_096
 """The number of bytes that are examined to detect UTF-16 without a byte-order mark."""
-_SAVE_AS_UTF8: Final = "Save it again as UTF-8 text; a spreadsheet calls that 'CSV UTF-8'"
+_SAVE_AS_UTF8_HINT: Final = "Save it again as UTF-8 text; a spreadsheet calls that 'CSV UTF-8'"
 
 
-def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None) -> str:
+def decode_text(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None) -> str:
     """Decode a file's bytes. An error names the path ``where`` and the line."""
-    encoding, mark_bytes = encoding_of(data, where, error=error, code=code)
+    encoding, mark_bytes = detect_encoding(data, where, error=error, code=code)
     data = data[mark_bytes:]
     try:
         text = data.decode(encoding)
@@ -57,37 +58,37 @@ def text_of(data: bytes, where: str, *, error: type[InvalidInput] = InvalidInput
             f"byte {shown} is not valid {encoding.upper()}: the file is in the code page of an older system, or damaged"
         )
         raise error(
-            "the text cannot be read", where=_place(where, before), why=why, hint=_SAVE_AS_UTF8, code=code
+            "the text cannot be read", where=_error_location(where, before), why=why, hint=_SAVE_AS_UTF8_HINT, code=code
         ) from None
     if not text.strip("\ufeff\0 \t\r\n"):
         raise error("the file is empty", where=where, hint="Save or fetch it again", code=code)
-    text = text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n").translate(_SPACES)
+    text = text.lstrip("\ufeff").replace("\r\n", "\n").replace("\r", "\n").translate(_SPACE_TRANSLATION)
     if "\0" in text:
         why = "it contains a zero byte, so it is a binary file or is damaged"
-        place = _place(where, text[: text.index("\0")])
-        raise error("this is not a text file", where=place, why=why, hint=_SAVE_AS_UTF8, code=code)
+        place = _error_location(where, text[: text.index("\0")])
+        raise error("this is not a text file", where=place, why=why, hint=_SAVE_AS_UTF8_HINT, code=code)
     return text
 
 
-def encoding_of(
+def detect_encoding(
     beginning: bytes, where: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None
 ) -> tuple[str, int]:
     """Return the encoding that a file's first 4 KiB show, and the length of its byte-order mark."""
-    for begins, what in _OTHERS:
+    for begins, what in _BINARY_FILE_SIGNATURES:
         if beginning.startswith(begins):
-            raise error("this is not a text file", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8, code=code)
-    for mark, marked in _MARKS:
+            raise error("this is not a text file", where=where, why=f"it is {what}", hint=_SAVE_AS_UTF8_HINT, code=code)
+    for mark, marked in _BYTE_ORDER_MARKS:
         if beginning.startswith(mark):
             return marked, len(mark)
-    return _utf16_without_mark(beginning[:_BEGINNING]) if b"\0" in beginning[:_BEGINNING] else "utf-8", 0
+    return _utf16_without_mark(beginning[:_SNIFF_BYTES]) if b"\0" in beginning[:_SNIFF_BYTES] else "utf-8", 0
 
 
-def plain_spaces(text: str) -> str:
+def normalise_spaces(text: str) -> str:
     """Replace non-breaking spaces by plain ones."""
-    return text if text.isascii() else text.translate(_SPACES)
+    return text if text.isascii() else text.translate(_SPACE_TRANSLATION)
 
 
-def _place(where: str, before: str) -> str:
+def _error_location(where: str, before: str) -> str:
     """Return the file name and line number of an error that follows the text ``before``."""
     lines = before.replace("\r\n", "\n").replace("\r", "\n").count("\n") + 1
     return f"{where}, line {lines}"
@@ -101,20 +102,20 @@ def _utf16_without_mark(beginning: bytes) -> str:
     return "utf-16-be" if even > max(few, 4 * odd) else "utf-8"
 
 
-def spoilt(data: bytes) -> str:
+def diagnose_corruption(data: bytes) -> str:
     """Guess how a binary file, such as a proof, was corrupted in transit. Return "" if nothing shows it."""
     if not data:
         return "the file is empty"
     if data.isascii() and not re.search(rb"[\0-\x08\x0e-\x1f]", data):
         return "it is a text, and none was ever written there"
-    if data.startswith(tuple(mark for mark, _ in _MARKS[:1])) or data.count("\ufffd".encode()) > 2:
+    if data.startswith(tuple(mark for mark, _ in _BYTE_ORDER_MARKS[:1])) or data.count("\ufffd".encode()) > 2:
         return "an editor has saved it as a text, which changes bytes"
     if data.count(b"\n") > 2 and data.count(b"\n") == data.count(b"\r\n"):
         return "its line ends were changed, as a transfer in text mode does"
     return ""
 
 
-def json_of(
+def parse_json_file(
     data: bytes,
     where: str,
     what: str,
@@ -128,53 +129,58 @@ def json_of(
     A repeated name is refused, since parsers differ in which value they take. ``decimal`` converts numbers with a
     fraction; ``str`` keeps all digits.
     """
-    text = text_of(data, where, error=error, code=code)
+    text = decode_text(data, where, error=error, code=code)
     try:
-        return parse_json(text, make_object=unique_names, decimal=decimal)
+        return parse_json(text, make_object=reject_duplicate_keys, decimal=decimal)
     except ValueError as fault:
         why = f"it is not JSON: {fault}"
-        hint = _lookalikes(text, str(fault))
+        hint = _lookalike_hint(text, str(fault))
         raise error(f"this is not a valid {what}", where=where, why=why, hint=hint, code=code) from None
 
 
-def text_value(value: Any, what: str) -> str:
+def require_text(value: Any, what: str) -> str:
     """Return a JSON value that is a non-empty string. Raises ValueError for any other."""
     if not isinstance(value, str) or not value.strip():
-        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is not text")
+        raise ValueError(f"{what} is {_shorten_message(json.dumps(value))}, which is not text")
     return value
 
 
-def whole_number(value: Any, what: str) -> int:
+def require_integer(value: Any, what: str) -> int:
     """Return a JSON integer, accepting 3.0 too. Raises ValueError for any other value, described by ``what``."""
     if type(value) is float and value.is_integer():
         return int(value)
     if type(value) is not int:
-        raise ValueError(f"{what} is {_short(json.dumps(value))}, which is not a whole number")
+        raise ValueError(f"{what} is {_shorten_message(json.dumps(value))}, which is not a whole number")
     return value
 
 
-def toml_of(
+def parse_toml_file(
     text: str, where: str, what: str, *, error: type[InvalidInput] = InvalidInput, code: str | None = None
 ) -> dict[str, Any]:
     """Parse a TOML file. ``what`` describes the expected file, for errors."""
     try:
         return parse_toml(text)
     except ValueError as fault:
-        hint = _lookalikes(text, str(fault))
-        raise error(f"{what} is not TOML", where=where, why=_short(str(fault)), hint=hint, code=code) from None
+        hint = _lookalike_hint(text, str(fault))
+        raise error(
+            f"{what} is not TOML", where=where, why=_shorten_message(str(fault)), hint=hint, code=code
+        ) from None
 
 
-def _short(text: str) -> str:
+def _shorten_message(text: str) -> str:
     """Shorten a long error message by cutting out its middle. The end is kept, because parsers name the line there."""
     return text if len(text) <= 200 else f"{text[:120]}...{text[-60:]}"
 
 
-def _lookalikes(text: str, fault: str) -> str:
+def _lookalike_hint(text: str, fault: str) -> str:
     """Return a hint if the faulty line has a look-alike of a syntax character, or a decimal comma."""
     found = re.search(r"line (\d+)", fault)
     line = "".join(text.split("\n", int(found[1]))[int(found[1]) - 1 : int(found[1])]) if found else ""
     for letter in dict.fromkeys(line):
-        plain = unicodedata.normalize("NFKC", letter).translate(_QUOTES)
-        if letter != plain and plain in _MARKS_OF_SYNTAX:
+        plain = unicodedata.normalize("NFKC", letter).translate(_QUOTE_TRANSLATION)
+        if letter != plain and plain in _SYNTAX_CHARACTERS:
             return f"The line has a {unicodedata.name(letter).lower()} where {plain!r} should be"
     return "Use a point as the decimal mark" if re.search(r"\d,\d", line) else ""
+
+
+add_released_names(__name__)

@@ -1,8 +1,8 @@
 """Validates the tables of every kind of TOML file, so that one mistake has one wording, and writes TOML values.
 
-``saved_text.toml_of`` parses the text. The expected type of a value is given as an annotation: ``int``, ``list[str]``
-or ``dict[str, str | int]``. A boolean is never a number, and ``float`` also accepts whole numbers. Errors about a type
-do not repeat the value, which may be a secret.
+``saved_text.parse_toml_file`` parses the text. The expected type of a value is given as an annotation: ``int``,
+``list[str]`` or ``dict[str, str | int]``. A boolean is never a number, and ``float`` also accepts whole numbers. Errors
+about a type do not repeat the value, which may be a secret.
 """
 
 from __future__ import annotations
@@ -14,7 +14,7 @@ from typing import Any, Final, NoReturn, Self, TypeVar, cast, get_args, get_orig
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import suggest_name
 
 _T = TypeVar("_T")
 _Number = TypeVar("_Number", int, float)
@@ -49,7 +49,7 @@ class TomlTable:
         """Refuse an unknown key, and suggest the nearest known one."""
         for key in self.values:
             if key not in known:
-                self.refuse(f"there is no setting {key!r}", suggestion(key, list(known)))
+                self.refuse(f"there is no setting {key!r}", suggest_name(key, list(known)))
         return self
 
     def check_types(self, types: Mapping[str, Any]) -> Self:

@@ -11,40 +11,45 @@ from collections.abc import Callable
 from typing import Final, TypeAlias
 from unicodedata import normalize
 
-__all__ = ["Say", "narrow", "plain_number", "silent"]
+from p2pledger._compat.aliases import add_released_names
 
-Say: TypeAlias = Callable[[str], None]
+__all__: list[str] = []
+
+NoteCallback: TypeAlias = Callable[[str], None]
 """A callback that receives a note on how an ambiguous value was read."""
 
-_GROUPS: Final = {".": "[,' ]", ",": "[.' ]"}
+_THOUSANDS_SEPARATORS: Final = {".": "[,' ]", ",": "[.' ]"}
 """The allowed thousands separators, by decimal separator."""
-_NUMBERS: Final = {
+_NUMBER_PATTERNS: Final = {
     point: re.compile(
         rf"(-?)(?:(\d+)|([1-9]\d{{0,2}}(?:({groups})\d{{3}})(?:\4\d{{3}})*)|)(?:[{point}](\d*))?", re.ASCII
     )
-    for point, groups in _GROUPS.items()
+    for point, groups in _THOUSANDS_SEPARATORS.items()
 }
 
 
-def silent(sentence: str) -> None:
-    """A ``Say`` callback that ignores the note."""
+def ignore_note(sentence: str) -> None:
+    """A ``NoteCallback`` callback that ignores the note."""
 
 
-def narrow(text: str) -> str:
+def normalise_characters(text: str) -> str:
     """Convert full-width and typographic characters to plain ones, and strip surrounding spaces."""
     return normalize("NFKC", text).replace("\u2212", "-").replace("\u2019", "'").strip()
 
 
-def plain_number(text: str, point: str = ".") -> str:
+def normalise_number(text: str, point: str = ".") -> str:
     """Normalise a number, such as ``1,050.25`` to ``1050.25``, dropping leading zeros. Raises ValueError.
 
     ``point`` is the decimal separator, ``.`` or ``,``. The other one, a space or an apostrophe may only separate
     thousands, so 1,5 is refused if ``point`` is ``.``.
     """
-    given = narrow(text)
-    found = _NUMBERS[point].fullmatch(given)
+    given = normalise_characters(text)
+    found = _NUMBER_PATTERNS[point].fullmatch(given)
     if found is None or not re.search(r"\d", given):
         raise ValueError(f"{text.strip()!r} is not a number")
     sign, plain, grouped, _, fraction = found.groups()
     whole = (plain or re.sub(r"\D", "", grouped or "")).lstrip("0") or "0"
     return f"{sign}{whole}{'.' if fraction else ''}{fraction or ''}"
+
+
+add_released_names(__name__)

@@ -26,19 +26,19 @@ from p2pledger.primitives.text.dates import (
     time_of_text,
     time_text,
 )
-from p2pledger.primitives.text.typed_text import Say, narrow, silent
+from p2pledger.primitives.text.typed_text import NoteCallback, ignore_note, normalise_characters
 
 __all__ = ["read_day", "read_time", "read_time_of_day", "read_utc_offset", "read_weekday"]
 
-_YEAR_FIRST: Final = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})|(\d{4})年(\d{1,2})月(\d{1,2})日", re.ASCII)
-_YEAR_LAST: Final = re.compile(r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", re.ASCII)
-_MOMENT: Final = re.compile(r"([^T ]+?)(?:T| +)(\d{1,2}:[\d:.]+) ?(.*)", re.ASCII | re.IGNORECASE)
-_OFFSET: Final = re.compile(r"([+-])(?:(\d{1,2})(?::(\d{2}))?|(\d{2})(\d{2}))", re.ASCII)
-_TIME_OF_DAY: Final = re.compile(r"(\d{1,2}):(\d{2})(?::00(?:\.0+)?)?", re.ASCII)
+_YEAR_FIRST_PATTERN: Final = re.compile(r"(\d{4})([-/.])(\d{1,2})\2(\d{1,2})|(\d{4})年(\d{1,2})月(\d{1,2})日", re.ASCII)
+_YEAR_LAST_PATTERN: Final = re.compile(r"(\d{1,2})[-/.](\d{1,2})[-/.](\d{4})", re.ASCII)
+_TIMESTAMP_PATTERN: Final = re.compile(r"([^T ]+?)(?:T| +)(\d{1,2}:[\d:.]+) ?(.*)", re.ASCII | re.IGNORECASE)
+_OFFSET_PATTERN: Final = re.compile(r"([+-])(?:(\d{1,2})(?::(\d{2}))?|(\d{2})(\d{2}))", re.ASCII)
+_TIME_OF_DAY_PATTERN: Final = re.compile(r"(\d{1,2}):(\d{2})(?::00(?:\.0+)?)?", re.ASCII)
 _DAY_NAMES: Final = ("monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday")
-_FURTHEST_WEST: Final = NO_OFFSET - 720
+_MIN_ENCODED_OFFSET: Final = NO_OFFSET - 720
 """The encoded form (minutes plus 1440) of UTC-12:00, the lowest offset of any time zone."""
-_FURTHEST_EAST: Final = 840
+_MAX_OFFSET_MINUTES: Final = 840
 """The highest offset of any time zone, UTC+14:00, in minutes."""
 _YEAR_2001_MS: Final = 10**12
 """The first Unix time in milliseconds that has 13 digits. A smaller number may have been meant as seconds, which have
@@ -46,24 +46,24 @@ _YEAR_2001_MS: Final = 10**12
 """
 
 
-def _read(given: str | int) -> tuple[str, int | None]:
+def _normalise_input(given: str | int) -> tuple[str, int | None]:
     """Return the normalised text, and its value if it is an integer."""
-    text = narrow(str(given))
+    text = normalise_characters(str(given))
     return text, int(text) if re.fullmatch(r"[0-9]{1,20}", text) else None
 
 
-def read_day(given: str | int, say: Say = silent) -> int:
+def read_day(given: str | int, say: NoteCallback = ignore_note) -> int:
     """Parse a date into days since 1970-01-01."""
-    text, number = _read(given)
+    text, number = _normalise_input(given)
     if number is not None:
         if re.fullmatch(r"(19|20)\d{6}", text):
             return day_of_text(f"{text[:4]}-{text[4:6]}-{text[6:]}")
         say(f"{text} was taken as {day_text(number)}, counted from 1970-01-01")
         return number
-    if found := _YEAR_FIRST.fullmatch(text):
+    if found := _YEAR_FIRST_PATTERN.fullmatch(text):
         year, _, month, day = found.groups()[:4] if found[1] else (found[5], "", found[6], found[7])
         return day_of_text(f"{year}-{int(month):02}-{int(day):02}")
-    if found := _YEAR_LAST.fullmatch(text):
+    if found := _YEAR_LAST_PATTERN.fullmatch(text):
         one, other, year = int(found[1]), int(found[2]), found[3]
         meant = dict.fromkeys(
             f"{year}-{month:02}-{day:02}" for month, day in ((other, one), (one, other)) if month < 13
@@ -72,27 +72,27 @@ def read_day(given: str | int, say: Say = silent) -> int:
     return day_of_text(text)
 
 
-def read_time(given: str | int, say: Say = silent) -> int:
+def read_time(given: str | int, say: NoteCallback = ignore_note) -> int:
     """Parse a timestamp into milliseconds since 1970-01-01 UTC. 0 means no time."""
-    text, number = _read(given)
+    text, number = _normalise_input(given)
     if number is not None:
         if 0 < number < _YEAR_2001_MS:
             say(f"{text} was taken as {time_text(number)}, counted in milliseconds from 1970-01-01")
         return number
-    found = _MOMENT.fullmatch(text)
+    found = _TIMESTAMP_PATTERN.fullmatch(text)
     if found is None:
         raise ValueError(f"{text} has no time of day, or is not a time")
     day, clock, zone = found.groups()
     if not zone:
         raise ValueError(f"{text} lacks its offset from UTC")
     hours, _, rest = clock.partition(":")
-    offset = offset_text(_offset(zone))
+    offset = offset_text(_parse_offset(zone))
     return time_of_text(f"{day_text(read_day(day))}T{int(hours):02}:{rest}{offset}")
 
 
-def read_time_of_day(given: str | int, say: Say = silent) -> int:
+def read_time_of_day(given: str | int, say: NoteCallback = ignore_note) -> int:
     """Parse a time of day into minutes since midnight. 24:00 is the end of the day."""
-    text, number = _read(given)
+    text, number = _normalise_input(given)
     if number is not None:
         if text[0] == "0" and len(text) > 1:
             raise ValueError(f"{text} may be a time or a number of minutes: write it with a colon")
@@ -100,7 +100,7 @@ def read_time_of_day(given: str | int, say: Say = silent) -> int:
             raise ValueError(f"{text} is more than the number of minutes in a day")
         say(f"{text} was taken as {time_of_day_text(number)}, counted in minutes from midnight")
         return number
-    found = _TIME_OF_DAY.fullmatch(text)
+    found = _TIME_OF_DAY_PATTERN.fullmatch(text)
     if found is None:
         raise ValueError(f"{text} is not a time of day")
     hours, minutes = int(found[1]), int(found[2])
@@ -109,9 +109,9 @@ def read_time_of_day(given: str | int, say: Say = silent) -> int:
     return hours * 60 + minutes
 
 
-def read_weekday(given: str | int, say: Say = silent) -> int:
+def read_weekday(given: str | int, say: NoteCallback = ignore_note) -> int:
     """Parse a weekday into its number, where 0 is Monday."""
-    text, number = _read(given)
+    text, number = _normalise_input(given)
     if number is not None:
         if number > 6:
             raise ValueError(f"{text} is not a weekday")
@@ -124,30 +124,30 @@ def read_weekday(given: str | int, say: Say = silent) -> int:
     raise ValueError(f"{text} is not a weekday")
 
 
-def read_utc_offset(given: str | int, say: Say = silent) -> int:
+def read_utc_offset(given: str | int, say: NoteCallback = ignore_note) -> int:
     """Parse a UTC offset into minutes plus 1440.
 
     A plain number is taken as already encoded: 1920 is +08:00. A number below 720 would be more than twelve hours
     behind UTC, so it is taken as minutes from UTC instead: 480 is +08:00 too.
     """
-    text, number = _read(given)
+    text, number = _normalise_input(given)
     if number is None:
-        return _offset(text)
-    if number < _FURTHEST_WEST:
+        return _parse_offset(text)
+    if number < _MIN_ENCODED_OFFSET:
         say(f"{text} was taken as {offset_text(number + NO_OFFSET)}, counted in minutes from UTC")
         return number + NO_OFFSET
     if number > 2 * NO_OFFSET:
         raise ValueError(f"{text} is not an offset from UTC")
-    other = f"; write {offset_text(number + NO_OFFSET)} if you mean that" if number <= _FURTHEST_EAST else ""
+    other = f"; write {offset_text(number + NO_OFFSET)} if you mean that" if number <= _MAX_OFFSET_MINUTES else ""
     say(f"{text} was taken as {offset_text(number)}, counted in minutes from UTC plus 1440{other}")
     return number
 
 
-def _offset(text: str) -> int:
+def _parse_offset(text: str) -> int:
     text = re.sub(r"^(utc|gmt)(?=[+-]|$) ?", "", text, flags=re.IGNORECASE) if text.upper() != "Z" else ""
     if not text:
         return NO_OFFSET
-    found = _OFFSET.fullmatch(text)
+    found = _OFFSET_PATTERN.fullmatch(text)
     if found is None:
         raise ValueError(f"{text} is not an offset from UTC")
     minutes = int(found[2] or found[4]) * 60 + int(found[3] or found[5] or 0)

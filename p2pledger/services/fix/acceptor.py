@@ -19,7 +19,7 @@ from weakref import WeakKeyDictionary
 
 import trio
 
-from p2pledger.engine.network.transport.listening import open_listeners, unmapped
+from p2pledger.engine.network.transport.listening import open_listeners, unmap_ipv4
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, PeerFault
@@ -149,7 +149,7 @@ class Acceptor:
         with trio.move_on_after(self._logon_timeout_s) as stranger:
             self._strangers[stranger] = None
             try:
-                address = unmapped(plain.socket.getpeername()[0])
+                address = unmap_ipv4(plain.socket.getpeername()[0])
                 plain.setsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE, True)  # HeartBtInt may be 0.
                 session, logon = await self._admit(stream, framer)
             except (PeerFault, *STREAM_ERRORS) as error:

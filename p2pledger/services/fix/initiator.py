@@ -18,7 +18,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.primitives.errors import P2PLedgerError, leaves
+from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 from p2pledger.services.fix.codec import Framer
 from p2pledger.services.fix.connection import STREAM_ERRORS, close_stream, run_connection
 from p2pledger.services.fix.message import Message
@@ -52,7 +52,7 @@ async def open_stream(host: str, port: int, tls: ssl.SSLContext | None = None) -
                 raise
             return stream
     except (trio.TooSlowError, *STREAM_ERRORS) as error:
-        cause = leaves(error.__cause__ or error)[0]
+        cause = leaf_exceptions(error.__cause__ or error)[0]
         why = "no answer in time" if isinstance(error, trio.TooSlowError) else str(cause)
         raise Disconnected(what, where=f"{host}:{port}", why=why, code=code) from error
 

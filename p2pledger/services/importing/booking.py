@@ -13,7 +13,7 @@ from typing import Any, Final, NamedTuple
 
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.names import object_id
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import plain_reference
 from p2pledger.services.importing.market import Position
 from p2pledger.services.importing.sending import salt_of
@@ -35,7 +35,7 @@ def reference_salt(reference: str, day: int | None = None) -> bytes:
 
     ``day`` is the trade date of a reference that restarts each day.
     """
-    key = _LEADING_ZEROS.sub("", narrow(reference).casefold())
+    key = _LEADING_ZEROS.sub("", normalise_characters(reference).casefold())
     return salt_of("trade", key) if day is None else salt_of("trade", key, day)
 
 

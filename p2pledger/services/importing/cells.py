@@ -14,11 +14,11 @@ from datetime import datetime, timedelta, timezone
 from functools import lru_cache, partial
 from typing import Final, TypeAlias
 
-from p2pledger.client.api.zones import zone_named
-from p2pledger.primitives.text.csv_writer import original_text
+from p2pledger.client.api.zones import load_zone
+from p2pledger.primitives.text.csv_writer import unescape_cell
 from p2pledger.primitives.text.dates import NO_OFFSET, day_of_text, day_text
-from p2pledger.primitives.text.saved_tables import decimal_marks, number_in
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.saved_tables import decimal_marks, normalise_number_cell
+from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.primitives.text.typed_times import read_day, read_utc_offset
 from p2pledger.services.importing.columns import Column
 from p2pledger.services.importing.mapping import UNDECIDED, VALUES_OF, Format
@@ -95,7 +95,7 @@ class Spelling:
 
     def __init__(self, given: Format, *, has_dotted_days: bool) -> None:
         self._given, self._has_dotted_days = given, has_dotted_days
-        self._zone = zone_named(given.zone) if given.zone else None
+        self._zone = load_zone(given.zone) if given.zone else None
         self._values = {
             kind: {_loosely(text): meant for text, meant in values.items() if meant != UNDECIDED}
             for kind, values in given.values.items()
@@ -146,14 +146,14 @@ class Spelling:
             return "", NO_UNIT
         (sign, digits, label), mark = _undressed(text), self._mark
         try:
-            number = number_in(digits, mark or ".", is_whole="E" in digits.upper())
+            number = normalise_number_cell(digits, mark or ".", is_whole="E" in digits.upper())
         except ValueError as error:
             if mark and decimal_marks(digits):
                 raise ValueError(f"it is {text!r}, but this table has a decimal {_MARK_NAMES[mark]}") from None
             if not decimal_marks(digits):
                 raise ValueError(f"it {error}") from None
-            number = number_in(digits, mark := ",")
-        if not mark and len(decimal_marks(digits)) == 2 and (other := number_in(digits, ",")) != number:
+            number = normalise_number_cell(digits, mark := ",")
+        if not mark and len(decimal_marks(digits)) == 2 and (other := normalise_number_cell(digits, ",")) != number:
             raise ValueError(f"{text} may mean {number} or {other}. Name the decimal separator with --decimal")
         return number if number == "0" else sign + number, self._unit(label)
 
@@ -198,12 +198,12 @@ class Spelling:
             known = " or ".join(dict.fromkeys(WORDS[column.name].values()))
             raise UnknownValue(kind, text, f"{text!r} is not known to mean {known}")
         if column.kind == "asset":
-            code, at, register = narrow(text).partition("@")
+            code, at, register = normalise_characters(text).partition("@")
             if code in MINOR_UNITS:
                 return code + at + register.upper()
             if re.fullmatch("[A-Z]{2}[a-z]", code):
                 raise UnknownValue(kind, text, f"{code} may be a minor unit of a currency, but is not known")
-        return text if column.kind == "text" else narrow(text).upper()
+        return text if column.kind == "text" else normalise_characters(text).upper()
 
     def _date(self, column: Column, note: str, cell: Cell) -> str:
         is_typed = not isinstance(cell, str) and cell[0] == "date"
@@ -256,7 +256,7 @@ def unwrapped(text: str) -> str:
     """Remove a text's spreadsheet escapes, and a workbook's escape of a line end."""
     if text.startswith('="') and text.endswith('"') and '"' not in text[2:-1]:
         text = text[2:-1]
-    return original_text(text).replace("_x000D_", "").strip()
+    return unescape_cell(text).replace("_x000D_", "").strip()
 
 
 def plain_reference(text: str) -> str:
@@ -269,7 +269,7 @@ def plain_reference(text: str) -> str:
 
 def _loosely(text: str) -> str:
     """Normalise width and spaces. Letter case is kept, because GBp is not GBP."""
-    return " ".join(narrow(text).split())
+    return " ".join(normalise_characters(text).split())
 
 
 def _checked(column: Column, text: str) -> str:
@@ -288,7 +288,9 @@ def _checked(column: Column, text: str) -> str:
 
 def _undressed(cell: str) -> tuple[str, str, str]:
     """Return the sign, the digits and the unit of a text such as ``(£1,234.50)`` or ``1.234,50- EUR``."""
-    found = _DRESSED_NUMBER.fullmatch(narrow(unwrapped(cell))) if len(cell) <= _MAX_NUMBER_LENGTH else None
+    found = (
+        _DRESSED_NUMBER.fullmatch(normalise_characters(unwrapped(cell))) if len(cell) <= _MAX_NUMBER_LENGTH else None
+    )
     if found is None:
         return "", cell, ""
     around = f"{found[1]} {found[3]}"
@@ -307,7 +309,7 @@ def _offset(zone: str) -> timedelta | None:
 @lru_cache(maxsize=1_024)
 def _moment(cell: str) -> tuple[dict[str, str], timedelta, str]:
     """Parse a timestamp into its possible dates (as ``_dates`` returns them), its time of day and its time zone."""
-    text = narrow(unwrapped(cell))
+    text = normalise_characters(unwrapped(cell))
     if (time := _TIME.search(text)) is None:
         return _dates(text), timedelta(), ""
     hour, minute, second = int(time["hour"]), int(time["minute"]), int(time["second"] or 0)

@@ -13,8 +13,8 @@ from collections.abc import Mapping
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.names import account_opened, asset_text
-from p2pledger.primitives.policies import SUSPENDED
+from p2pledger.primitives.names import asset_text, opened_account_id
+from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.importing.market import Market, Position, units
 from p2pledger.services.importing.sending import Job, Sender, refusal, salt_of
@@ -94,13 +94,13 @@ class Holdings:
     def _markers(self, row: Row) -> tuple[Open, Open]:
         issuer = self._market.assets[row.data[1]].issuer
         return (
-            Open(issuer, salt_of("holding", *row.data[:2]), SUSPENDED),
-            Open(issuer, salt_of("holding", *row.data), SUSPENDED),
+            Open(issuer, salt_of("holding", *row.data[:2]), SUSPENDED_POLICY),
+            Open(issuer, salt_of("holding", *row.data), SUSPENDED_POLICY),
         )
 
     async def _exists(self, marker: Open) -> bool:
         try:
-            await self._market.client.party(account_opened(marker.opener, marker.salt, marker.policy.values()))
+            await self._market.client.party(opened_account_id(marker.opener, marker.salt, marker.policy.values()))
         except RequestFailed as error:
             if error.code != "unknown_account":
                 raise

@@ -13,8 +13,8 @@ from itertools import accumulate, product
 from typing import Final, NamedTuple
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.queries import Questions
-from p2pledger.client.api.retired import NO_ANSWER, history_of, retirement_of
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.retired import INDEX_UNAVAILABLE_CODES, fetch_retention_status, open_history
 from p2pledger.market.features.netting.novation import NOVATED, side_id
 from p2pledger.market.features.settlement.fails.rules import ALLOCATED
 from p2pledger.market.features.settlement.rows import InstructionRow
@@ -112,7 +112,7 @@ class Search:
         if not total:
             return
         is_scanned = self._market.reads_all and await self._scan(1 + total // _LOOKUPS_A_PAGE)
-        retirement = await retirement_of(self._market.client)
+        retirement = await fetch_retention_status(self._market.client)
         self._retired_day = retirement.until_ms // DAY_MS if retirement.height else -1
         async with AsyncExitStack() as stack:
             past, done = await self._index(stack), 0
@@ -135,7 +135,7 @@ class Search:
         If ``count``, the number of rows, is large, the table of instructions is scanned instead of looking up each row.
         """
         self._may_plan = False
-        if count > _PAGE and self._market.reads_all and not (await retirement_of(self._market.client)).height:
+        if count > _PAGE and self._market.reads_all and not (await fetch_retention_status(self._market.client)).height:
             if await self._scan(count // _LOOKUPS_A_PAGE):
                 await self._follow_scan(None)
                 return
@@ -144,14 +144,14 @@ class Search:
             for row in rows:
                 await self._look_up(row, past, by_reference=True)
 
-    async def _index(self, stack: AsyncExitStack) -> Questions | None:
+    async def _index(self, stack: AsyncExitStack) -> Queries | None:
         """Open a session with an index, if records have retired and a node has one."""
         client = self._market.client
         try:
-            height = (await retirement_of(client)).height
-            return await stack.enter_async_context(history_of(client, height)) if height else None
+            height = (await fetch_retention_status(client)).height
+            return await stack.enter_async_context(open_history(client, height)) if height else None
         except RequestFailed as error:
-            if error.code not in NO_ANSWER:
+            if error.code not in INDEX_UNAVAILABLE_CODES:
                 raise
             return None
 
@@ -179,14 +179,14 @@ class Search:
             self._progress("looking up", (number + 1) * _PAGE, 0)
         return False
 
-    async def _follow_scan(self, past: Questions | None) -> None:
+    async def _follow_scan(self, past: Queries | None) -> None:
         for row in self._staging.with_namesakes():
             if row.state in _SEARCHED:
                 await self._look_up(row, past, by_reference=False)
 
-    async def _look_up(self, row: Row, past: Questions | None, *, by_reference: bool) -> None:
+    async def _look_up(self, row: Row, past: Queries | None, *, by_reference: bool) -> None:
         trade, client, is_retired = Trade(*row.data), self._market.client, False
-        found: dict[bytes, tuple[Questions, InstructionStatement]] = {}
+        found: dict[bytes, tuple[Queries, InstructionStatement]] = {}
         spellings = trade.spellings()
         salts = {trade.salt: None} | dict.fromkeys(map(reference_salt, spellings))
         firsts = [object_id(Instruct.code, trade.seller, salt) for salt in salts]
@@ -216,10 +216,10 @@ class Search:
         return self._present(row, RETIRED)
 
     async def _referenced(
-        self, reference: str, past: Questions | None, *, by_reference: bool
-    ) -> list[tuple[Questions, InstructionLine]]:
+        self, reference: str, past: Queries | None, *, by_reference: bool
+    ) -> list[tuple[Queries, InstructionLine]]:
         client, after = self._market.client, b""
-        lines: list[tuple[Questions, InstructionLine]] = []
+        lines: list[tuple[Queries, InstructionLine]] = []
         while by_reference:
             page = (await client.instruction_list(reference=reference, after=after)).statement
             lines += [(client, each.line) for each in page.lines]
@@ -230,7 +230,7 @@ class Search:
             lines += [(past, line) for line in retired.statement.lines if line.reference == reference]
         return lines
 
-    async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Questions, InstructionStatement]]) -> bool:
+    async def _decide(self, row: Row, trade: Trade, found: Sequence[tuple[Queries, InstructionStatement]]) -> bool:
         """Compare a row with the instructions that have its reference. Return False if none of them is its trade."""
         versions = {each.line.id: _version(trade, each) for _, each in found}
         reversals = {(at - 1, each.line.by) for _, each in found if (at := versions[each.line.id] or 0) % 2}
@@ -288,7 +288,7 @@ class Search:
         )
 
     async def _booking(
-        self, trade: Trade, asked: Questions, found: InstructionStatement, version: int | None
+        self, trade: Trade, asked: Queries, found: InstructionStatement, version: int | None
     ) -> _Booking:
         line, delivery, payment = found.line, found.legs[0], found.legs[-1]
         status, is_same = _status(line.processing, line.settlement), found.digest == trade.instruct().digest
@@ -406,7 +406,7 @@ class _Pieces(NamedTuple):
     missing: Sequence[bytes] = ()
 
 
-async def _pieces(asked: Questions, found: InstructionStatement) -> _Pieces:
+async def _pieces(asked: Queries, found: InstructionStatement) -> _Pieces:
     """Return an instruction's settled parts, and then its allocations or its sides with a central counterparty."""
 
     async def exists(identifier: bytes, *, ask_index: bool = False) -> bool:
@@ -439,7 +439,7 @@ def _totals(instructions: Sequence[InstructionStatement]) -> Iterator[tuple[int,
     return zip(accumulate(quantities), accumulate(amounts), strict=True)
 
 
-async def _outcome(asked: Questions, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
+async def _outcome(asked: Queries, found: InstructionStatement, pieces: _Pieces) -> tuple[str, Changes]:
     """Return the overall status of an instruction and its ``pieces``, and the holding changes that have settled.
 
     A side in ``pieces.missing`` is assumed to have settled, like a ``RETIRED`` trade. If it did not, the reconciliation
@@ -465,9 +465,9 @@ async def _outcome(asked: Questions, found: InstructionStatement, pieces: _Piece
     ), changes
 
 
-async def _instruction(asked: Questions, identifier: bytes, *, ask_index: bool = False) -> InstructionStatement:
+async def _instruction(asked: Queries, identifier: bytes, *, ask_index: bool = False) -> InstructionStatement:
     """Fetch an instruction. For an unknown identifier, an index is asked only if ``ask_index`` is set."""
-    view = partial(Questions.view, asked) if isinstance(asked, Client) and not ask_index else asked.view
+    view = partial(Queries.view, asked) if isinstance(asked, Client) and not ask_index else asked.view
     return (await view(InstructionStatement, "instruction", identifier)).statement
 
 

@@ -8,7 +8,7 @@ from difflib import get_close_matches
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.typed_text import normalise_characters
 from p2pledger.services.importing.cells import Cell, text_in, unwrapped
 from p2pledger.services.importing.columns import COLUMNS, TABLES
 from p2pledger.services.importing.mapping import IGNORE, UNDECIDED, Format
@@ -166,7 +166,7 @@ def _known_heading(table: str, name: str) -> Heading:
 
 def _splits(name: str) -> Iterator[tuple[str, str]]:
     for pattern in _SUFFIXED if len(name) <= _MAX_SPLIT_LENGTH else ():
-        if found := pattern.fullmatch(narrow(name)):
+        if found := pattern.fullmatch(normalise_characters(name)):
             yield found[1], found[2].strip()
 
 

@@ -9,12 +9,12 @@ from dataclasses import field, fields
 from pathlib import Path
 from typing import Any, Final
 
-from p2pledger.client.api.zones import zone_named
+from p2pledger.client.api.zones import load_zone
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import suggest_name
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable, toml_value
 from p2pledger.services.importing.columns import COLUMNS
 from p2pledger.services.importing.report import Report
@@ -65,7 +65,7 @@ class Format:
             hint = "For example gb18030, cp1252 or shift_jis"
             raise InvalidInput(f"{self.encoding!r} is not a known encoding", hint=hint, code="usage") from None
         if self.zone:
-            zone_named(self.zone)
+            load_zone(self.zone)
         _require("hidden", filter(None, [self.hidden]), ["read", "skip"])
         _require("references", filter(None, [self.references]), ["unique", "daily"])
         _require("price_per", filter(None, [self.price_per]), _POWERS_OF_TEN[:4])
@@ -87,7 +87,7 @@ class Format:
             raise InvalidInput(
                 "cannot read the mapping", where=where, why=error.strerror or "", hint=hint, code="usage"
             ) from None
-        given = toml_of(text_of(data, where, code="usage"), where, "the mapping", code="usage")
+        given = parse_toml_file(decode_text(data, where, code="usage"), where, "the mapping", code="usage")
         TomlTable(given, where, code="usage").check_types(
             {each.name: _TYPES.get(each.name, str) for each in fields(cls)}
         )
@@ -113,7 +113,7 @@ def _require(key: str, given: Iterable[object], known: Collection[object]) -> No
     for each in given:
         if each not in known:
             choices = list(map(str, known))
-            hint = suggestion(each, choices) if isinstance(each, str) else f"Known: {', '.join(choices)}"
+            hint = suggest_name(each, choices) if isinstance(each, str) else f"Known: {', '.join(choices)}"
             raise InvalidInput(f"{key} cannot have {each!r}", hint=hint, code="usage")
 
 

@@ -8,10 +8,10 @@ from collections.abc import Callable, Collection, Iterable
 from contextlib import suppress
 from typing import Final, TypeAlias
 
-from p2pledger.client.access.remote import Remote, table_rows
+from p2pledger.client.access.remote import RemoteNetwork, table_rows
 from p2pledger.client.api.client import AssetLine, Client, RequestFailed
-from p2pledger.client.api.ledger import all_names
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.ledger import fetch_all_names
+from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.tables import Register, Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow
@@ -20,8 +20,8 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.lookalikes import skeleton, spelling
-from p2pledger.primitives.names import account_named, as_known, asset_text, suggestion
+from p2pledger.primitives.market.lookalikes import skeleton, skeleton_with_marks
+from p2pledger.primitives.names import asset_text, genesis_account_id, match_known_name, suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.netting import NetLine
@@ -42,7 +42,7 @@ class Market:
     Call ``load`` first. ``absent`` holds the accounts and assets of the files that are not on the ledger yet.
     """
 
-    def __init__(self, remote: Remote, client: Client) -> None:
+    def __init__(self, remote: RemoteNetwork, client: Client) -> None:
         self.remote, self.client = remote, client
         self.parties: dict[bytes, DirectoryLine] = {}
         self.assets: dict[bytes, AssetLine] = {}
@@ -70,9 +70,9 @@ class Market:
 
     async def load(self) -> None:
         client, after = self.client, b""
-        self._names = await all_names(client)
+        self._names = await fetch_all_names(client)
         self._accounts = dict(self._names.accounts)
-        directory = (await all_pages(client.directory)).statement
+        directory = (await fetch_all_pages(client.directory)).statement
         self.parties.update((line.account, line) for line in directory.lines if line.name)
         while lines := (await client.assets(after=after, limit=_PAGE)).lines:
             for line in lines:
@@ -115,10 +115,14 @@ class Market:
 
     def skeleton(self, name: str) -> str:
         """Return the normalised form of a name that the ledger compares to refuse names that look alike."""
-        return spelling(name) if Gate.VOWEL_SIGNS.applies(self.rules_version) and not name.isascii() else skeleton(name)
+        return (
+            skeleton_with_marks(name)
+            if Gate.VOWEL_SIGNS.applies(self.rules_version) and not name.isascii()
+            else skeleton(name)
+        )
 
     def find_party(self, name: str) -> bytes | None:
-        return self._accounts.get(as_known(name, self._accounts))
+        return self._accounts.get(match_known_name(name, self._accounts))
 
     async def account(self, column: str, name: str) -> bytes:
         """Return the account of a party's name, or of 64 hexadecimal digits."""
@@ -160,7 +164,7 @@ class Market:
 
     def _suggest(self, text: str, known: Iterable[str]) -> str:
         if text not in self._suggestions and len(self._suggestions) < _MAX_SUGGESTIONS:  # Each one is slow.
-            self._suggestions[text] = suggestion(text, list(known))
+            self._suggestions[text] = suggest_name(text, list(known))
         return self._suggestions.get(text, "")
 
     def name(self, account: bytes) -> str:
@@ -189,7 +193,7 @@ class Market:
         if self.reads_all:
             return True
         institution, keeper = self.remote.institution, self.keepers[asset_text(asset).partition("@")[2]]
-        return institution is not None and account_named(institution.card.name) in (
+        return institution is not None and genesis_account_id(institution.card.name) in (
             account,
             keeper,
             self.assets[asset].issuer,

@@ -14,13 +14,13 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import Client
 from p2pledger.client.api.ledger import Ledger
 from p2pledger.market.conditions.claims import Claim, Trusted, topic_key
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.groups import DIRECT_PARENT, FLAGGED, ULTIMATE_PARENT, ultimate_parent
-from p2pledger.primitives.market.parties import lei_is_valid
+from p2pledger.primitives.market.groups import DIRECT_PARENT, LEI_FLAGGED, ULTIMATE_PARENT, ultimate_parent
+from p2pledger.primitives.market.parties import is_valid_lei
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.text.csv_writer import csv_lines
 from p2pledger.services.importing.gleif import DELETED, Entity, Relationship, read_gleif
@@ -86,7 +86,7 @@ class Extract:
 
     def claims_of(self, lei: str) -> dict[str, str]:
         """Return the value of each claim that the files determine; "" if there should be none."""
-        claims = {FLAGGED: self.entities[lei].flag} if lei in self.entities else {}
+        claims = {LEI_FLAGGED: self.entities[lei].flag} if lei in self.entities else {}
         for topic, parent in self.parents_of(lei).items():
             name = self.entities[parent].legal_name if parent in self.entities else ""
             claims[topic] = " ".join(f"{parent} {name}".split())
@@ -157,8 +157,8 @@ async def onboard(
     ``register`` maps the LEIs of new parties to their public keys; for an empty one a key is made in the directory.
     A party whose key is elsewhere gets a draft to sign, and its claims in the first run after that.
     """
-    remote, register = Remote(directory), register or {}
-    if bad := [lei for lei in register if not lei_is_valid(lei)]:
+    remote, register = RemoteNetwork(directory), register or {}
+    if bad := [lei for lei in register if not is_valid_lei(lei)]:
         raise InvalidInput(
             f"{bad[0]} is not a valid LEI", hint="Check its 20 characters for a typing error", code="bad_lei"
         )
@@ -193,7 +193,7 @@ async def onboard(
     return sorted(lines, key=lambda each: (not each.flag, each.party))
 
 
-async def _parties(remote: Remote, by: str, node: str) -> tuple[bytes, dict[str, tuple[str, bytes]]]:
+async def _parties(remote: RemoteNetwork, by: str, node: str) -> tuple[bytes, dict[str, tuple[str, bytes]]]:
     """Return the account of ``by``, and the name and account of each party by its LEI."""
     async with remote.connect(by, node) as client:
         market = Market(remote, client)
@@ -240,9 +240,9 @@ async def _changes(
         row = (await client.row(Claim.table, account + topic_key(topic) + issuer)).value if account else None
         present, fields = Claim.decode(row).value if row else "", {"issuer": issuer.hex(), "subject": account.hex()}
         if present and not value:
-            if topic == FLAGGED or has_ended(topic, present.partition(" ")[0]) or _revokes_direct(operations):
+            if topic == LEI_FLAGGED or has_ended(topic, present.partition(" ")[0]) or _revokes_direct(operations):
                 operations.append(("revoke_claim", {**fields, "topic": topic}))
-        elif value != present and not (topic != FLAGGED and present.startswith(f"{value} ")):  # Keep a known name.
+        elif value != present and not (topic != LEI_FLAGGED and present.startswith(f"{value} ")):  # Keep a known name.
             operations.append(("issue_claim", {**fields, "topic": topic, "value": value}))
     return operations
 

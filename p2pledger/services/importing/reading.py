@@ -18,8 +18,8 @@ from typing import Final, TypeAlias
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
-from p2pledger.primitives.text.saved_tables import FURTHEST_HEADER, BadRow, headers, rows_below
-from p2pledger.primitives.text.saved_text import encoding_of, plain_spaces
+from p2pledger.primitives.text.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
+from p2pledger.primitives.text.saved_text import detect_encoding, normalise_spaces
 from p2pledger.services.importing import workbook
 from p2pledger.services.importing.cells import Cell, plain_reference, text_in
 from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
@@ -39,7 +39,7 @@ _SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
 
 Files with the last three cannot be read, and are reported rather than skipped.
 """
-_NO_HEADER: Final = f"none of its first {FURTHEST_HEADER} rows names the columns of {', '.join(TABLES)}"
+_NO_HEADER: Final = f"none of its first {MAX_HEADER_LINE} rows names the columns of {', '.join(TABLES)}"
 _MAX_HEADER_CELLS: Final = 1_024
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
 
@@ -122,7 +122,7 @@ class _Reader:
                 why = "ignored" if key_of(sheet.name) in self._ignored else "hidden"
                 staging.sheets.append(Sheet(str(path), sheet.name, left_out=(f"{why} sheet",)))
                 continue
-            if not (first := list(islice(sheet.rows, FURTHEST_HEADER))):
+            if not (first := list(islice(sheet.rows, MAX_HEADER_LINE))):
                 continue
             source, lines = staging.add_source(str(path), sheet.name), [(line, row) for line, row, _ in first]
             at, layout = self._header(row for _, row in lines)
@@ -143,7 +143,7 @@ class _Reader:
 
     def _read_csv(self, path: Path, source: int, beginning: bytes) -> None:
         try:
-            encoding, mark_bytes = encoding_of(beginning, str(path))
+            encoding, mark_bytes = detect_encoding(beginning, str(path))
         except InvalidInput as error:
             raise ValueError(f"{error.why}. Save it as xlsx without a password, or as CSV") from None
         if (
@@ -153,10 +153,10 @@ class _Reader:
         ):
             encoding = self._format.encoding
         lines = _lines(path, encoding, mark_bytes)
-        first = list(islice(lines, FURTHEST_HEADER))
+        first = list(islice(lines, MAX_HEADER_LINE))
         if not first:
             raise ValueError("the file is empty")
-        found = [(line, separator, [cell.strip() for cell in row]) for line, separator, row in headers(first)]
+        found = [(line, separator, [cell.strip() for cell in row]) for line, separator, row in candidate_headers(first)]
         at, layout = self._header(row for _, _, row in found)
         header, separator, _ = found[at]
         if not layout.table:
@@ -273,4 +273,4 @@ def _lines(path: Path, encoding: str, mark_bytes: int) -> Iterator[str]:
                 if found := _UNDECODED.search(line):
                     hint = "Name the file's encoding, such as --encoding gb18030 or cp1252, or save it as 'CSV UTF-8'"
                     raise BadRow(number, f"byte {ord(found[0]) & 255:02X} is not valid {encoding.upper()} text. {hint}")
-                yield plain_spaces(line.lstrip("\ufeff"))
+                yield normalise_spaces(line.lstrip("\ufeff"))

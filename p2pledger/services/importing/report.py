@@ -9,7 +9,7 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 MAX_LISTED: Final = 1_000
 """The maximum number of problems, of drafts and of corrections in a report."""
@@ -27,7 +27,9 @@ class Problem:
 
     def __str__(self) -> str:
         parts = (("sheet", self.sheet), ("row", self.row), ("column", self.column))
-        return visible(f"{', '.join([self.file, *(f'{word} {part}' for word, part in parts if part)])}: {self.cause}")
+        return escape_invisible(
+            f"{', '.join([self.file, *(f'{word} {part}' for word, part in parts if part)])}: {self.cause}"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,7 +57,9 @@ class Break:
     actual: Decimal
 
     def __str__(self) -> str:
-        return visible(f"{self.party} holds {self.actual:,f} {self.asset}, but the files lead to {self.expected:,f}")
+        return escape_invisible(
+            f"{self.party} holds {self.actual:,f} {self.asset}, but the files lead to {self.expected:,f}"
+        )
 
 
 @dataclass(frozen=True, slots=True)

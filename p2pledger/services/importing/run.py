@@ -16,9 +16,9 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import ConnectionLost, TimedOut
-from p2pledger.engine.rpc.arguments import same_arguments
+from p2pledger.engine.rpc.arguments import copy_signature
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.services.importing.columns import TABLES
@@ -66,7 +66,7 @@ async def import_market(
     format = format or Format()
     options = Options(format.references, correct, reverse)
     async with exclusive(Path(directory), progress):
-        remote = Remote(Path(directory))
+        remote = RemoteNetwork(Path(directory))
         with Staging() as staging:
 
             def reading(stage: str, done: int, total: int) -> None:
@@ -76,7 +76,7 @@ async def import_market(
             await trio.to_thread.run_sync(stage, staging, files, format, reading)
             try:
                 async with remote.connect(node=node) as client:
-                    client.remembered = 4 * PAGE  # No outcome is asked for after its page.
+                    client.max_cached_outcomes = 4 * PAGE  # No outcome is asked for after its page.
                     market = Market(remote, client)
                     market.on_unknown = staging.note_unknown
                     await market.load()
@@ -109,7 +109,7 @@ async def exclusive(directory: Path, progress: Progress) -> AsyncIterator[None]:
         yield
 
 
-@same_arguments(import_market)
+@copy_signature(import_market)
 def import_market_sync(files: Files, directory: str | Path, **options: Any) -> Report:
     """Run ``import_market`` for a caller without Trio. In asyncio, pass this function to ``asyncio.to_thread``."""
     return trio.run(partial(import_market, files, directory, **options))

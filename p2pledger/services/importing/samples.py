@@ -11,8 +11,8 @@ from random import Random
 from typing import Final
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.parties import lei_is_valid
-from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.market.parties import is_valid_lei
+from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.text.csv_writer import csv_lines
 from p2pledger.services.importing.columns import TABLES
 from p2pledger.services.importing.workbook import require_openpyxl
@@ -64,7 +64,7 @@ def write_sample(path: str | Path, trades: int = 200) -> None:
     The trades are of the last days, at T+2. The last tenth of them settle in the future.
     """
     codes = (f"XS99{number:07}" for number in range(1, len(_SECURITIES) + 1))
-    isins = [next(filter(isin_is_valid, (f"{code}{digit}" for digit in range(10)))) for code in codes]
+    isins = [next(filter(is_valid_isin, (f"{code}{digit}" for digit in range(10)))) for code in codes]
     holdings = [
         (name, code, Decimal(_FEN).scaleb(-2) if code == _MONEY else _UNITS)
         for name, _, _ in _FIRMS
@@ -80,7 +80,7 @@ def write_sample(path: str | Path, trades: int = 200) -> None:
 
 
 def _lei(number: int) -> str:
-    return next(filter(lei_is_valid, (f"000000SAMPLE{number:06}{digits:02}" for digits in range(2, 99))))
+    return next(filter(is_valid_lei, (f"000000SAMPLE{number:06}{digits:02}" for digits in range(2, 99))))
 
 
 def _trades(count: int, isins: Sequence[str]) -> Iterator[Sequence[object]]:

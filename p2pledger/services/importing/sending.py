@@ -21,8 +21,8 @@ from p2pledger.client.api.client import Outcome, Refused, RequestFailed
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction, decode_operation
 from p2pledger.primitives.codec import Value, encode
-from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encoded
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, SignDraft, encode_operations
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.keys import DraftLine
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.importing.market import Market
@@ -43,7 +43,9 @@ def salt_of(*key: Value) -> bytes:
 
 def refusal(outcome: Outcome) -> str:
     """Return the text that explains why the ledger refused a row."""
-    return f"the ledger refused it: {sentence_of(outcome.code).rstrip('.')}" + f" ({outcome.rule})" * bool(outcome.rule)
+    return f"the ledger refused it: {reason_message(outcome.code).rstrip('.')}" + f" ({outcome.rule})" * bool(
+        outcome.rule
+    )
 
 
 class Job(NamedTuple):
@@ -124,7 +126,10 @@ class Sender:
         here = [account for account in job.signers if market.keys_of(account)]
         missing = tuple(account for account in job.signers if account not in here)
         for line in sorted(self._posted.pop(job.salt, ()), key=lambda line: line.status != "open"):
-            if not missing or PostDraft(line.by, job.salt, encoded(job.operations), line.expires_ms).id != line.id:
+            if (
+                not missing
+                or PostDraft(line.by, job.salt, encode_operations(job.operations), line.expires_ms).id != line.id
+            ):
                 await self._withdraw(job, line)
             elif line.status == "open":
                 self._note(job, line.id, line.missing)
@@ -141,7 +146,7 @@ class Sender:
             self._staging.mark(job.row, State.WAITING)
             return None
         self._open[by] += 1
-        post = PostDraft(by, job.salt, encoded(job.operations), market.now_ms + DRAFT_DAYS * DAY_MS)
+        post = PostDraft(by, job.salt, encode_operations(job.operations), market.now_ms + DRAFT_DAYS * DAY_MS)
         operations = (post, *(SignDraft(post.id, account) for account in here))
         return job._replace(operations=operations, signers=(by, *here), missing=missing)
 

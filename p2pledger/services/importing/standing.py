@@ -16,10 +16,17 @@ from p2pledger.client.api.client import AssetLine, Outcome
 from p2pledger.market.features.parties.registration import GRANTED_BY_DEPOSITORIES
 from p2pledger.primitives.chain.transactions import Define, Open
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.instruments import currency_is_valid
-from p2pledger.primitives.market.lookalikes import name_is_clean
-from p2pledger.primitives.market.parties import RegisterParty, Role, RoleNumber, country_is_valid, lei_is_valid
-from p2pledger.primitives.names import AssetKind, account_opened, as_known, asset_id, isin_is_valid, suggestion
+from p2pledger.primitives.market.instruments import is_valid_currency
+from p2pledger.primitives.market.lookalikes import is_valid_name
+from p2pledger.primitives.market.parties import RegisterParty, Role, RoleNumber, is_valid_country, is_valid_lei
+from p2pledger.primitives.names import (
+    AssetKind,
+    asset_id,
+    is_valid_isin,
+    match_known_name,
+    opened_account_id,
+    suggest_name,
+)
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import DirectoryLine
@@ -58,13 +65,13 @@ class Standing:
     async def _check_party(self, row: Row) -> None:
         market = self._market
         name, role_names, country, lei, sponsor_name, public_key = row.data
-        if not name_is_clean(name):
+        if not is_valid_name(name):
             raise BadCell("name", "a name needs a letter or a digit, and only printable characters of Unicode 3.2")
         self._staging.claim("parties", market.skeleton(name).encode(), row, "name")
         roles = _roles(role_names)
-        if not country_is_valid(country):
+        if not is_valid_country(country):
             raise BadCell("country", f"{country!r} is not a two-letter country code (ISO 3166), such as CN")
-        if lei and not lei_is_valid(lei):
+        if lei and not is_valid_lei(lei):
             raise BadCell(
                 "lei", f"{lei} is not a valid LEI: an LEI has 20 characters, and ends in two check digits (ISO 17442)"
             )
@@ -90,7 +97,7 @@ class Standing:
         key = market.keypairs.get(bytes.fromhex(public_key)) if public_key else self._key(name)
         policy, salt = Policy.of(key.public_key if key else bytes.fromhex(public_key)), self.salt(name)
         opener = market.own[0]
-        account = account_opened(opener, salt, policy.values())
+        account = opened_account_id(opener, salt, policy.values())
         numbers = tuple(sorted(RoleNumber[role.name] for role in roles))
         registration = RegisterParty(sponsor, account, name, lei, country, numbers)
         self._openings.append(Job(row, b"", (Open(opener, salt, policy),), (opener,)))
@@ -121,7 +128,7 @@ class Standing:
     def _key(self, name: str) -> Keypair:
         """Return the key that the directory has under this name, perhaps from a run that crashed, or a new one."""
         there = self._market.remote.consortium.member_keys
-        if (known := as_known(name, there)) in there:
+        if (known := match_known_name(name, there)) in there:
             return there[known]
         self._keys.append(KeyFile(name, Keypair.from_seed(os.urandom(32))))
         return self._keys[-1].keypair
@@ -129,8 +136,8 @@ class Standing:
     async def _check_instrument(self, row: Row) -> None:
         market = self._market
         code, register, name, issuer_name, decimals = row.data
-        kind = AssetKind.MONEY if currency_is_valid(code) else AssetKind.SECURITY
-        if kind is AssetKind.SECURITY and not isin_is_valid(code):
+        kind = AssetKind.MONEY if is_valid_currency(code) else AssetKind.SECURITY
+        if kind is AssetKind.SECURITY and not is_valid_isin(code):
             raise BadCell("instrument", f"{code} is neither a currency code nor an ISIN with its check digit")
         if register not in market.keepers:
             raise BadCell("register", f"there is no register {register}. Known: {', '.join(market.keepers)}")
@@ -181,7 +188,7 @@ def _roles(text: str) -> list[Role]:
     names = re.split(r"[\s,;/|]+", re.sub("central[ -]bank", "central_bank", text.lower()).strip(",;/| "))
     known = [role.value for role in Role]
     if unknown := [name for name in names if name not in known]:
-        raise BadCell("roles", f"there is no role {unknown[0]!r}. {suggestion(unknown[0], known)}")
+        raise BadCell("roles", f"there is no role {unknown[0]!r}. {suggest_name(unknown[0], known)}")
     return [Role(name) for name in dict.fromkeys(names)]
 
 

@@ -16,8 +16,8 @@ from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, expi
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instructions import Settle
-from p2pledger.primitives.names import AssetKind, asset_text, suggestion
-from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.names import AssetKind, asset_text, suggest_name
+from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.text.dates import DAY_MS, day_of_text, day_text
 from p2pledger.services.importing.booking import REPLACE, Trade
 from p2pledger.services.importing.cells import plain_reference
@@ -75,7 +75,7 @@ class Trades:
             )
         legs = asset.asset, units("quantity", quantity, asset), money.asset, units("amount", amount, money)
         if calendar not in market.calendars:
-            known = suggestion(calendar, list(filter(None, market.calendars)))
+            known = suggest_name(calendar, list(filter(None, market.calendars)))
             raise BadCell("calendar", f"there is no calendar {calendar!r}. {known}".strip())
         reference = plain_reference(written)
         needs_original = action == CANCEL or (action == AMEND and self._options.is_daily and not replaces)
@@ -190,7 +190,7 @@ class Trades:
         try:
             settlement_day(calendar, day, market.now_ms, market.rules_version)
         except Refused as refused:
-            raise BadCell("settlement_date", f"{sentence_of(refused.reason).rstrip('.')} ({refused.rule})") from None
+            raise BadCell("settlement_date", f"{reason_message(refused.reason).rstrip('.')} ({refused.rule})") from None
 
     async def check_funds(self, free: Mapping[Position, int]) -> None:
         """Simulate the trades that will settle at once, in the order of ``enter``, and refuse those that stay short.

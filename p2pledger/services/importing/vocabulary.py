@@ -11,8 +11,8 @@ from collections.abc import Mapping
 from functools import lru_cache
 from typing import Final, NamedTuple
 
-from p2pledger.primitives.text.saved_tables import folded
-from p2pledger.primitives.text.typed_text import narrow
+from p2pledger.primitives.text.saved_tables import normalise_column_name
+from p2pledger.primitives.text.typed_text import normalise_characters
 
 DESCRIBES: Final = "describes"
 """The meaning of a column that can change no amount, date or owner."""
@@ -31,7 +31,7 @@ def key_of(word: str) -> str:
 
     A text of symbols alone stays as it is.
     """
-    return folded(word).translate(_UMLAUTS) or word.strip()
+    return normalise_column_name(word).translate(_UMLAUTS) or word.strip()
 
 
 def _words(**meanings: str) -> Mapping[str, str]:
@@ -267,7 +267,7 @@ def unit_of(text: str) -> Unit | None:
     powers: list[int] = []
     if LOTS.search(text):
         return None
-    for token in _TOKEN.findall(re.sub(r"\bT(?=EUR|USD|CHF|€)", "Tsd ", narrow(text))):
+    for token in _TOKEN.findall(re.sub(r"\bT(?=EUR|USD|CHF|€)", "Tsd ", normalise_characters(text))):
         if power := _POWERS.get(key_of(token)):
             powers.append(int(power))
         elif token in MINOR_UNITS or token.upper() in CURRENCY_NAMES:

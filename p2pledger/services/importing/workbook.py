@@ -24,7 +24,7 @@ from typing import IO, Any, Final, NamedTuple
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_DOCUMENT_BYTES, MAX_TABLE_BYTES
-from p2pledger.primitives.text.saved_text import plain_spaces
+from p2pledger.primitives.text.saved_text import normalise_spaces
 from p2pledger.services.importing.cells import Cell
 
 MAX_ROWS: Final = 1_048_576
@@ -146,7 +146,7 @@ def _label(code: str) -> str:
         else:
             shown += part[1] or part[2] or part[3] or part[4] or part[5] or ""
     is_scaled = digits.endswith(",") or ",." in digits or (shown.startswith(".") and "." not in digits)
-    return "" if is_scaled else plain_spaces(shown).strip(" +',")
+    return "" if is_scaled else normalise_spaces(shown).strip(" +',")
 
 
 class _SharedStrings:
@@ -335,7 +335,7 @@ def _cell(value: object, label: str) -> Cell:
         case None:
             return ""
         case str():
-            return ("fault", _STRUCK) if value == _STRUCK_TEXT else plain_spaces(value).strip()
+            return ("fault", _STRUCK) if value == _STRUCK_TEXT else normalise_spaces(value).strip()
         case date():
             return "date", value.isoformat()
         case bool():

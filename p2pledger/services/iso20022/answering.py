@@ -7,13 +7,13 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from p2pledger.client.api.index import Earlier
-from p2pledger.client.api.queries import Questions
-from p2pledger.client.api.references import instruction_named
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.references import resolve_instruction
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.views import InstructionReasons, InstructionStatement
 from p2pledger.services.iso20022.entering import find_instruction, instruction_id, parts_of, replacement_of
@@ -35,7 +35,7 @@ class Answers:
     that the answer is for; empty: its maker. InvalidInput ``unknown_instruction`` suggests the nearest name.
     """
 
-    client: Questions
+    client: Queries
     inbox: Inbox
     settings: Settings
     names: Names
@@ -109,13 +109,13 @@ class Answers:
         if named:
             return entered.pop() if entered else named[-1]
         try:
-            return await instruction_named(self.client, self.names, text, rather=lambda line: line.by == account)
+            return await resolve_instruction(self.client, self.names, text, rather=lambda line: line.by == account)
         except InvalidInput as error:
             if "--by" in error.hint:
                 error.hint = "Choose the account with --for, or give the first digits of its identifier"
             else:
                 known = [each.tx_id for each in self.inbox.messages(with_closed=True) if self.may_see(each)]
-                error.hint = meant(text, [each for each in known if each not in ("", text)]) or error.hint
+                error.hint = suggest_closest(text, [each for each in known if each not in ("", text)]) or error.hint
             raise
 
     async def own_side(self, identifier: bytes, text: str, account: bytes) -> tuple[InstructionReasons, Recipient]:

@@ -25,8 +25,8 @@ from p2pledger.services.iso20022.grammar import (
     Value,
     choice,
     codes,
-    descriptive,
     honoured,
+    informational_elements,
     only,
     refused,
     sequence,
@@ -59,9 +59,9 @@ def _date(name: str, code: str) -> Part:
 
 _DAY: Final = choice(honoured("Dt", DATE), honoured("DtTm", TIME))
 _MOVEMENT: Final = [honoured("SctiesMvmntTp", codes("DELI RECE")), honoured("Pmt", codes("FREE APMT"))]
-_WALLET: Final = sequence(honoured("Id", text(140)), descriptive("Tp? Nm?"))
+_WALLET: Final = sequence(honoured("Id", text(140)), informational_elements("Tp? Nm?"))
 _ACCOUNT: Final = [
-    honoured("SfkpgAcct?", sequence(honoured("Id", text(35)), descriptive("Tp? Nm?"))),
+    honoured("SfkpgAcct?", sequence(honoured("Id", text(35)), informational_elements("Tp? Nm?"))),
     honoured("BlckChainAdrOrWllt?", _WALLET),
 ]
 _CASH_ACCOUNT: Final = honoured(
@@ -72,52 +72,52 @@ _CASH_ACCOUNT: Final = honoured(
         honoured("Prtry", text(34)),
     ),
 )
-_NAME: Final = honoured("NmAndAdr", sequence(honoured("Nm", text(350)), descriptive("Adr?")))
+_NAME: Final = honoured("NmAndAdr", sequence(honoured("Nm", text(350)), informational_elements("Adr?")))
 _LEDGER: Final = honoured("DgtlLdgrId", Value(pattern="[0-9A-Z]{9}"))
-_ISSUED_ID: Final = sequence(honoured("Id", text(35)), honoured("Issr", text(35)), descriptive("SchmeNm?"))
+_ISSUED_ID: Final = sequence(honoured("Id", text(35)), honoured("Issr", text(35)), informational_elements("SchmeNm?"))
 _PARTY: Final = [
     honoured("Id", choice(honoured("AnyBIC", BIC), honoured("PrtryId", _ISSUED_ID), _NAME)),
     honoured("LEI?", Value(pattern="[A-Z0-9]{18}[0-9]{2}")),
-    *descriptive("AltrnId?"),
+    *informational_elements("AltrnId?"),
 ]
 
 _TYPE: Final = sequence(
     _MOVEMENT,
     honoured("CmonId?", text(35)),
-    descriptive("CorpActnEvtId?"),
+    informational_elements("CorpActnEvtId?"),
     only("RcncltnInd?", BOOLEAN, _FALSE, "the message is for reconciliation only, and must not settle"),
-    descriptive("ClntCollInstrId? ClntCollTxId? ClntTrptyCollTxId?"),
-    descriptive("TrptyAgtSvcPrvdrCollTxId? TrptyAgtSvcPrvdrCollInstrId? NonceId?"),
+    informational_elements("ClntCollInstrId? ClntCollTxId? ClntTrptyCollTxId?"),
+    informational_elements("TrptyAgtSvcPrvdrCollTxId? TrptyAgtSvcPrvdrCollInstrId? NonceId?"),
 )
 
 _LINK: Final = sequence(
     _coded("PrcgPos?", "INFO", "AFTE BEFO WITH", _NO_LINKS, code="INVL"),
-    descriptive("MsgNb? Ref"),
+    informational_elements("MsgNb? Ref"),
     refused("LkdQty?", _NO_LINKS, code="INVL"),
-    descriptive("RefOwnr?"),
+    informational_elements("RefOwnr?"),
 )
 
 _TRADE: Final = sequence(
-    descriptive("TradId* UnqTxIdr? CollTxId* PlcOfTrad? PlcOfClr?"),
+    informational_elements("TradId* UnqTxIdr? CollTxId* PlcOfTrad? PlcOfClr?"),
     _date("TradDt?", "DTRD"),
     _date("SttlmDt", "DDAT"),
     refused("LateDlvryDt?", "an instruction has one settlement date", "DDAT"),
-    descriptive("DealPric? NbOfDaysAcrd? OpngClsg? Rptg*"),
+    informational_elements("DealPric? NbOfDaysAcrd? OpngClsg? Rptg*"),
     _coded(
         "TradTxCond*",
         "BCRO BCRP MAPR NEGO NMPR",
         "CBNS XBNS CCPN XCPN CDIV XDIV CRTS XRTS CWAR XWAR SPCU SPEX GTDL BCFD BCBL BCBN BCPD",
         "the dates alone decide who is entitled to income, and there are no special terms of delivery",
     ),
-    descriptive("InvstrCpcty? TradOrgtrRole? TpOfPric?"),
+    informational_elements("InvstrCpcty? TradOrgtrRole? TpOfPric?"),
     refused("CcyToBuyOrSell?", _NO_EXCHANGE),
-    descriptive("MtchgSts? AffirmSts?"),
+    informational_elements("MtchgSts? AffirmSts?"),
     refused("FxAddtlDtls?", _NO_EXCHANGE),
-    descriptive("SttlmInstrPrcgAddtlDtls?"),
+    informational_elements("SttlmInstrPrcgAddtlDtls?"),
 )
 
-_OTHER_ID: Final = sequence(honoured("Id", text(35)), honoured("Sfx?", text(16)), descriptive("Tp"))
-_SECURITY: Final = sequence(honoured("ISIN?", ISIN), honoured("OthrId*", _OTHER_ID), descriptive("Desc?"))
+_OTHER_ID: Final = sequence(honoured("Id", text(35)), honoured("Sfx?", text(16)), informational_elements("Tp"))
+_SECURITY: Final = sequence(honoured("ISIN?", ISIN), honoured("OthrId*", _OTHER_ID), informational_elements("Desc?"))
 
 _NO_FACTOR: Final = "the ledger counts units or their original face amount"
 _QUANTITY: Final = choice(
@@ -129,10 +129,10 @@ _QUANTITY: Final = choice(
 _PLACE_TYPE: Final = only("SfkpgPlcTp", codes("CUST ICSD NCSD SHHE"), "ICSD NCSD", _SAFEKEEPING, "DEPT")
 _PLACE: Final = choice(
     refused("Id", _SAFEKEEPING, "DEPT"),
-    descriptive("Ctry"),
+    informational_elements("Ctry"),
     _LEDGER,
     honoured("TpAndId", sequence(_PLACE_TYPE, honoured("Id", BIC))),
-    honoured("Prtry", sequence(descriptive("Tp"), honoured("Id?", text(35)))),
+    honoured("Prtry", sequence(informational_elements("Tp"), honoured("Id?", text(35)))),
 )
 _SETTLEMENT_QUANTITY: Final = honoured(
     "SttlmQty", choice(honoured("Qty", _QUANTITY), refused("OrgnlAndCurFace", _NO_FACTOR, "DQUA"))
@@ -140,10 +140,10 @@ _SETTLEMENT_QUANTITY: Final = honoured(
 _QUANTITY_AND_ACCOUNT: Final = sequence(
     _SETTLEMENT_QUANTITY,
     refused("DnmtnChc?", _BOOK_ENTRY, "PHYS"),
-    descriptive("AcctOwnr?"),
+    informational_elements("AcctOwnr?"),
     _ACCOUNT,
     _CASH_ACCOUNT,
-    honoured("SfkpgPlc?", sequence(honoured("SfkpgPlcFrmt?", _PLACE), descriptive("LEI?"))),
+    honoured("SfkpgPlc?", sequence(honoured("SfkpgPlcFrmt?", _PLACE), informational_elements("LEI?"))),
     refused("QtyBrkdwn*", "the ledger does not track lots"),
 )
 
@@ -157,7 +157,8 @@ _TRANSACTION_TYPE: Final = only(
     "Cd", codes(f"{_DELIVERY_TYPES} AUTO MKDW MKUP PAIR REDI"), _DELIVERY_TYPES, "it is not a plain delivery", "SETR"
 )
 _HOLD_REASON: Final = sequence(
-    _coded("Cd", "PTYH", "CSDH CDEL CVAL", "only the instructing party holds and releases"), descriptive("AddtlInf?")
+    _coded("Cd", "PTYH", "CSDH CDEL CVAL", "only the instructing party holds and releases"),
+    informational_elements("AddtlInf?"),
 )
 _PRIORITY: Final = only("Nmrc", Value(pattern="[0-9]{4}"), "0004", "all instructions have the normal priority, 0004")
 _ELIGIBILITY: Final = choice(honoured("Ind", BOOLEAN), refused("Prtry", _PROPRIETARY))
@@ -165,7 +166,7 @@ _MARKET_DECIDES: Final = "the market's rules decide whether it is netted"
 _PARAMETERS: Final = sequence(
     honoured("HldInd?", sequence(honoured("Ind", BOOLEAN), honoured("Rsn*", _HOLD_REASON))),
     honoured("Prty?", choice(_PRIORITY, refused("Prtry", _PROPRIETARY))),
-    honoured("SctiesTxTp", choice(_TRANSACTION_TYPE, descriptive("Prtry"))),
+    honoured("SctiesTxTp", choice(_TRANSACTION_TYPE, informational_elements("Prtry"))),
     _coded(
         "SttlmTxCond*",
         "ASGN BPSS BUTC CLEN DIRT DRAW EXER EXPI FRCL KNOC NACT PENS RESI RHYP SHOR TRAN",
@@ -173,14 +174,14 @@ _PARAMETERS: Final = sequence(
         "every instruction is matched, settles by book entry before the cut-off, and can cause a market claim",
     ),
     only("PrtlSttlmInd?", codes("PART NPAR PARC PARQ"), "PART NPAR", "an instruction cannot choose a threshold"),
-    descriptive("BnfclOwnrsh?"),
+    informational_elements("BnfclOwnrsh?"),
     _coded("BlckTrad?", "BLPA", "BLCH", "it would settle in addition to its parent; allocate the parent instead"),
     honoured("CCPElgblty?", _ELIGIBILITY),
-    descriptive("DlvryRtrRsn?"),
+    informational_elements("DlvryRtrRsn?"),
     _coded("CshClrSys?", "GROS", "NETS", _MARKET_DECIDES, "CASY"),
-    descriptive("XpsrTp?"),
+    informational_elements("XpsrTp?"),
     _not_true("FxStgInstr?", _NO_EXCHANGE),
-    descriptive("MktClntSd?"),
+    informational_elements("MktClntSd?"),
     honoured("NetgElgblty?", _ELIGIBILITY),
     _coded("Regn?", "YREG", "NREG", "settlement always registers the receiver"),
     refused("RpTp?", "a repo is changed by its own operations"),
@@ -188,9 +189,9 @@ _PARAMETERS: Final = sequence(
     honoured(
         "SctiesRTGS?", choice(only("Ind", BOOLEAN, "true 1", _MARKET_DECIDES, "RTGS"), refused("Prtry", _PROPRIETARY))
     ),
-    descriptive("SttlgCpcty?"),
+    informational_elements("SttlgCpcty?"),
     _coded("SttlmSysMtd?", "NSET", "YSET", "there is no alternative settlement system", "SETS"),
-    descriptive("TaxCpcty? StmpDtyTaxBsis?"),
+    informational_elements("TaxCpcty? StmpDtyTaxBsis?"),
     _not_true("Trckg?", "the ledger does not track lent securities"),
     _coded("AutomtcBrrwg?", "NBOR", "LAMI YBOR", "the ledger borrows no securities"),
     _not_true("LttrOfGrnt?", _BOOK_ENTRY, "PHYS"),
@@ -202,17 +203,20 @@ _PARAMETERS: Final = sequence(
 
 _DEPOSITORY: Final = sequence(
     honoured("Id", choice(honoured("AnyBIC", BIC), _NAME, honoured("Ctry", Value(pattern="[A-Z]{2,2}")), _LEDGER)),
-    descriptive("LEI? AltrnId? PrcgDt? PrcgId? AddtlInf?"),
+    informational_elements("LEI? AltrnId? PrcgDt? PrcgId? AddtlInf?"),
 )
 _CHAIN: Final = sequence(
     honoured("Dpstry?", _DEPOSITORY),
-    honoured("Pty1?", sequence(_PARTY, _ACCOUNT, descriptive("PrcgDt? PrcgId? AddtlInf?"))),
-    descriptive("Pty2? Pty3? Pty4? Pty5?"),  # The participant's clients, which are in its own books.
+    honoured("Pty1?", sequence(_PARTY, _ACCOUNT, informational_elements("PrcgDt? PrcgId? AddtlInf?"))),
+    informational_elements("Pty2? Pty3? Pty4? Pty5?"),  # The participant's clients, which are in its own books.
 )
 
 _DIRECT: Final = "one amount moves directly between two accounts on the ledger"
 _CASH_PARTY: Final = sequence(
-    _PARTY, _CASH_ACCOUNT, refused("ChrgsAcct? ComssnAcct? TaxAcct?", _DIRECT, "CASH"), descriptive("AddtlInf?")
+    _PARTY,
+    _CASH_ACCOUNT,
+    refused("ChrgsAcct? ComssnAcct? TaxAcct?", _DIRECT, "CASH"),
+    informational_elements("AddtlInf?"),
 )
 _CASH_PARTIES: Final = sequence(
     honoured("Dbtr?", _CASH_PARTY),
@@ -221,21 +225,21 @@ _CASH_PARTIES: Final = sequence(
     refused("CdtrAgt? Intrmy?", _DIRECT, "CASH"),
 )
 _PAYMENT: Final = sequence(
-    descriptive("AcrdIntrstInd? StmpDtyInd? BrkrgAmtInd? RsrchFeeInd?"),
+    informational_elements("AcrdIntrstInd? StmpDtyInd? BrkrgAmtInd? RsrchFeeInd?"),
     honoured("Amt", AMOUNT),
     honoured("CdtDbtInd", codes("CRDT DBIT")),
-    descriptive("OrgnlCcyAndOrdrdAmt? FXDtls?"),
+    informational_elements("OrgnlCcyAndOrdrdAmt? FXDtls?"),
     honoured("ValDt?", _DAY),
 )
 
 _INSTRUCTION: Final = sequence(
     honoured("TxId", text(35)),
     honoured("SttlmTpAndAddtlParams", _TYPE),
-    descriptive("NbCounts?"),
+    informational_elements("NbCounts?"),
     honoured("Lnkgs*", _LINK),
     honoured("TradDtls", _TRADE),
     honoured("FinInstrmId", _SECURITY),
-    descriptive("FinInstrmAttrbts?"),
+    informational_elements("FinInstrmAttrbts?"),
     honoured("QtyAndAcctDtls", _QUANTITY_AND_ACCOUNT),
     honoured("SttlmParams", _PARAMETERS),
     refused("StgSttlmInstrDtls?", "there is no database of standing settlement instructions", "ICAG"),
@@ -243,9 +247,9 @@ _INSTRUCTION: Final = sequence(
     honoured("RcvgSttlmPties?", _CHAIN),
     honoured("CshPties?", _CASH_PARTIES),
     honoured("SttlmAmt?", _PAYMENT),
-    descriptive("OthrAmts?"),  # Components of the settlement amount.
+    informational_elements("OthrAmts?"),  # Components of the settlement amount.
     refused("DgtlNtwkFee? DgtlPmtSttlm?", "the only payment is SttlmAmt", "DMON"),
-    descriptive("OthrBizPties?"),
+    informational_elements("OthrBizPties?"),
     refused("AddtlPhysOrRegnDtls?", _BOOK_ENTRY, "PHYS"),
     refused("SplmtryData*", _EXTENSION),
 )
@@ -256,18 +260,18 @@ _CANCELLED: Final = choice(
 )
 _CANCELLED_TERMS: Final = sequence(
     honoured("FinInstrmId", _SECURITY),
-    descriptive("TradDt? SttlmDt"),
+    informational_elements("TradDt? SttlmDt"),
     _SETTLEMENT_QUANTITY,
-    descriptive("SttlmAmt? DgtlPmtSttlm? DlvrgSttlmPties? RcvgSttlmPties? Invstr?"),
+    informational_elements("SttlmAmt? DgtlPmtSttlm? DlvrgSttlmPties? RcvgSttlmPties? Invstr?"),
 )
 _CANCELLATION: Final = sequence(
     honoured("AcctOwnrTxId", _CANCELLED),
-    descriptive("AcctSvcrTxId?"),
+    informational_elements("AcctSvcrTxId?"),
     honoured("MktInfrstrctrTxId?", text(35)),
-    descriptive("PrcrTxId? NonceId? AcctOwnr?"),
+    informational_elements("PrcrTxId? NonceId? AcctOwnr?"),
     _ACCOUNT,
     honoured("TxDtls?", _CANCELLED_TERMS),
-    descriptive("CxlRsn? FxCxl?"),
+    informational_elements("CxlRsn? FxCxl?"),
     refused("SplmtryData*", _EXTENSION),
 )
 

@@ -20,10 +20,10 @@ from typing import Final
 
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.ledger import Ledger, signed_by
+from p2pledger.client.api.ledger import Ledger, find_payer_and_keys
 from p2pledger.client.api.names import rows_of_kind
-from p2pledger.client.api.queries import Questions
-from p2pledger.client.api.references import instruction_named
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.references import resolve_instruction
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.cluster.rules import read_standing
 from p2pledger.engine.ledger.books import Books
@@ -36,9 +36,9 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.fails import AllowPartial, part_id
 from p2pledger.primitives.market.instructions import Affirm, Cancel, Instruct, Origin, SetHold
-from p2pledger.primitives.names import asset_text, isin_is_valid, object_id
+from p2pledger.primitives.names import asset_text, is_valid_isin, object_id
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.primitives.text.dates import day_of_text, day_text, time_of_text
 from p2pledger.services.iso20022.identifiers import Identifiers, parties_by_lei
@@ -79,7 +79,7 @@ def instruction_id(account: bytes, tx_id: str) -> bytes:
     return object_id(Instruct.code, account, _salt(tx_id))
 
 
-async def find_instruction(client: Questions, identifier: bytes) -> InstructionStatement | None:
+async def find_instruction(client: Queries, identifier: bytes) -> InstructionStatement | None:
     """Return an instruction, or None. Raises RequestFailed ``retired`` if it has retired and no index answers."""
     try:
         return (await client.instruction(identifier)).statement
@@ -89,7 +89,7 @@ async def find_instruction(client: Questions, identifier: bytes) -> InstructionS
         return None
 
 
-async def parts_of(client: Questions, whole: InstructionStatement) -> list[InstructionStatement]:
+async def parts_of(client: Queries, whole: InstructionStatement) -> list[InstructionStatement]:
     """Return the parts that were split from an instruction, in order."""
     parts: list[InstructionStatement] = []
     while part := await find_instruction(client, part_id(whole.line.id, len(parts) + 1)):
@@ -214,7 +214,7 @@ class Gateway:
             return False
         if await self._is_there(request, instruct):  # Another process was faster.
             return False
-        why = sentence_of(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
+        why = reason_message(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
         raise Rejected("the ledger refused it", why=why, code=_CODES.get(outcome.code, "OTHR"))
 
     async def _signers(self, operations: Sequence[Operation], sender: str) -> tuple[bytes, list[Keypair]]:
@@ -222,7 +222,7 @@ class Gateway:
         own = await policy_keys(self.client, account) if account else ()
         keys = [key for name, key in self.keys.items() if sender in ("", name) or key.public_key in own]
         try:
-            return await signed_by(self.client, operations, keys, self.names)
+            return await find_payer_and_keys(self.client, operations, keys, self.names)
         except (InvalidInput, RequestFailed) as error:
             if error.code not in ("no_key", "no_signers", "unknown_account"):
                 raise
@@ -234,7 +234,7 @@ class Gateway:
 
         Within the duplicate window, the node knows without an index.
         """
-        view = self.client.view if ask_index else partial(Questions.view, self.client)
+        view = self.client.view if ask_index else partial(Queries.view, self.client)
         try:
             await view(InstructionStatement, "instruction", identifier)
         except RequestFailed as error:
@@ -325,7 +325,7 @@ class Gateway:
         if _is_cancelled_by(found, account):  # Another process was faster.
             return found.line.id, False
         code = denial_of(found) or ("DPRG" if outcome.code == Reason.CYCLE_CLOSED else "OTHR")
-        why = sentence_of(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
+        why = reason_message(outcome.code) + (f" ({outcome.rule})" if outcome.rule else "")
         raise Rejected(f"the ledger refused to cancel {request.tx_id}", why=why, code=code)
 
     async def _to_cancel(self, account: bytes, request: Cancellation) -> InstructionStatement:
@@ -334,7 +334,9 @@ class Gateway:
         try:
             found = await find_instruction(self.client, instruction_id(account, request.tx_id))
             if found is None and re.fullmatch("[0-9a-f]{32}", ledger_id):
-                found = await find_instruction(self.client, await instruction_named(self.client, self.names, ledger_id))
+                found = await find_instruction(
+                    self.client, await resolve_instruction(self.client, self.names, ledger_id)
+                )
         except (InvalidInput, RequestFailed) as error:
             if error.code == "retired":
                 raise Rejected(
@@ -400,7 +402,7 @@ def replacement_of(found: InstructionStatement) -> str:
 
 
 def is_security(asset: bytes) -> bool:
-    return isin_is_valid(asset_text(asset).partition("@")[0])
+    return is_valid_isin(asset_text(asset).partition("@")[0])
 
 
 def denial_of(found: InstructionStatement) -> str:

@@ -118,7 +118,7 @@ def honoured(name: str, content: Value | Group) -> Part:
     return Part(*_occurring(name), "honoured", content)
 
 
-def descriptive(names: str) -> list[Part]:
+def informational_elements(names: str) -> list[Part]:
     """Define elements that have no effect on settlement."""
     return [Part(*_occurring(name), "descriptive") for name in names.split()]
 

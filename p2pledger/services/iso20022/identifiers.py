@@ -7,20 +7,20 @@ from dataclasses import dataclass
 from decimal import Decimal
 from fractions import Fraction
 
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import Leg
-from p2pledger.primitives.names import as_known, asset_text
-from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.names import asset_text, match_known_name
+from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.iso20022.incoming import Cancellation, Rejected, Request
 from p2pledger.services.iso20022.settings import SETTINGS_FILE, Settings, translated
 
 
-async def parties_by_lei(client: Questions) -> dict[str, list[bytes]]:
+async def parties_by_lei(client: Queries) -> dict[str, list[bytes]]:
     found: dict[str, list[bytes]] = {}
-    for line in (await all_pages(client.directory)).statement.lines:
+    for line in (await fetch_all_pages(client.directory)).statement.lines:
         if line.lei and line.account == line.owner:
             found.setdefault(line.lei, []).append(line.account)
     return found
@@ -41,16 +41,18 @@ class Identifiers:
         """
         known, table = self.names.accounts, self.settings.accounts
         issuer, lei = next((rest for name, *rest in aliases if name == text), ("", ""))
-        name = as_known(table.get(f"{issuer}/{text}") or table.get(text, text), known)
+        name = match_known_name(table.get(f"{issuer}/{text}") or table.get(text, text), known)
         if name not in known and name == text:
-            name = as_known(translated(table, text) or translated({each: each for each in known}, text) or text, known)
+            name = match_known_name(
+                translated(table, text) or translated({each: each for each in known}, text) or text, known
+            )
         if account := self.names.find_account(name):
             if account not in self.leis.get(lei, (account,)) and any(account in each for each in self.leis.values()):
                 raise Rejected(f"{text} and the LEI {lei} beside it are different parties", code=code)
             return account
         if name == text and len(parties := self.leis.get(lei or text, ())) == 1:
             return parties[0]
-        hint = meant(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"
+        hint = suggest_closest(name, [*known, *table]) or f"Add it to [accounts] in {SETTINGS_FILE}"
         raise Rejected(f"there is no party or account {name!r}", hint=hint, code=code)
 
     def legs(self, request: Request, own: bytes, other: bytes) -> tuple[Leg, ...]:
@@ -102,7 +104,7 @@ class Identifiers:
         wanted, assets = instrument.encode().ljust(12, b"\0"), self.names.decimals
         kept = {asset_text(asset).partition("@")[2]: asset for asset in assets if asset[:12] == wanted}
         if not kept:
-            hint = meant(instrument, [asset_text(asset).partition("@")[0] for asset in assets])
+            hint = suggest_closest(instrument, [asset_text(asset).partition("@")[0] for asset in assets])
             raise Rejected(f"the ledger has no {instrument}", hint=hint, code=unknown)
         register = translated(self.settings.registers, depository or instrument) or depository
         if not register and len(kept) == 1:

@@ -14,10 +14,10 @@ from decimal import Decimal
 from functools import reduce
 from typing import Any, Final
 
-from p2pledger.client.api.account_statement import Span, account_statement, entries_in
+from p2pledger.client.api.account_statement import BlockRange, account_statement, fetch_entries
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.events import Changed, Event, Moved, events_of
-from p2pledger.client.api.index import Earlier, earlier
+from p2pledger.client.api.index import Earlier, open_historical
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.names import asset_id, asset_text
@@ -62,10 +62,10 @@ async def statement_of_transactions(client: Client, answers: Answers, subject: b
     assets = {asset: (asset_text(asset), decimals) for asset, decimals in answers.names.decimals.items()}
     postings, reached, count = defaultdict[tuple[bytes, str], list[_Content]](list), opening.copy(), 0
     height = max((span.closing.height for span in spans), default=0)
-    async with earlier(client, height) as past:
+    async with open_historical(client, height) as past:
         wholes = _Wholes(past, assets, {})
         for account in dict.fromkeys(account for account, _ in opening):
-            async for block in entries_in(past, account, b"", spans):
+            async for block in fetch_entries(past, account, b"", spans):
                 events = events_of(account, block, 0, bytes.hex, assets.__getitem__)
                 writer = None
                 for moved in events:
@@ -159,8 +159,10 @@ class _Wholes:
         if (account, height) not in self.entered:
             found = self.entered[account, height] = set()
             with suppress(RequestFailed):
-                span = Span(await self.past.moment(height - 1), await self.past.moment(height), ())
-                async for block in entries_in(self.past, account, b"", [span]):
+                span = BlockRange(
+                    await self.past.resolve_moment(height - 1), await self.past.resolve_moment(height), ()
+                )
+                async for block in fetch_entries(self.past, account, b"", [span]):
                     events = events_of(account, block, 0, bytes.hex, self.assets.__getitem__)
                     found.update(each.identifier for each in events if isinstance(each, Changed) and not each.before)
         return self.entered[account, height]

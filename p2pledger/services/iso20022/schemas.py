@@ -18,7 +18,7 @@ from xml.etree.ElementTree import Element, ParseError, SubElement, fromstring, i
 from xml.parsers.expat import ExpatError, ParserCreate
 
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.text.saved_text import text_of
+from p2pledger.primitives.text.saved_text import decode_text
 from p2pledger.services.iso20022.elements import INCOMING
 from p2pledger.services.iso20022.grammar import faults
 from p2pledger.services.iso20022.outgoing_elements import OUTGOING
@@ -96,7 +96,7 @@ def decoded(data: bytes) -> str:
     """Return the text of an XML file, by its declared or apparent encoding."""
     declared = re.match(rb"<\?xml[^>]*encoding=[\"'](?!(?i:utf))([\w-]{1,64})", data)
     if not declared:
-        return text_of(data, "the message", code="bad_message")
+        return decode_text(data, "the message", code="bad_message")
     if (encoding := codecs.lookup(declared[1].decode()).name) in _NOT_CHARSETS:
         raise LookupError(f"unknown encoding: {encoding}")
     return data.decode(encoding)

@@ -11,7 +11,7 @@ from typing import Final
 
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.errors import BadConfiguration
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.iso20022.inbox import FOLDER
 from p2pledger.services.iso20022.versions import WRITTEN, family
@@ -51,7 +51,9 @@ class Settings:
         if not path.exists():
             return cls()
         where = str(path)
-        given = toml_of(text_of(read_bounded(path), where, error=BadConfiguration), where, "it", error=BadConfiguration)
+        given = parse_toml_file(
+            decode_text(read_bounded(path), where, error=BadConfiguration), where, "it", error=BadConfiguration
+        )
         top = TomlTable(given, where, error=BadConfiguration).check_types(_TYPES)
         calendar, versions, schemas = given.get("calendar"), given.get("versions", []), given.get("schemas")
         if calendar is not None and len(calendar.encode()) > 16:

@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.confidential.reading import whole_table
+from p2pledger.client.confidential.reading import fetch_whole_table
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
@@ -30,7 +30,7 @@ from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.market.confidential import pooled_asset
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.orders import RegulatoryPower
 from p2pledger.primitives.reasons import Reason
 
 _T = TypeVar("_T")
@@ -65,7 +65,7 @@ class Rows:
 
     async def _whole(self, table: int) -> list[tuple[bytes, bytes]]:
         try:
-            return list((await whole_table(self._client, table)).items())
+            return list((await fetch_whole_table(self._client, table)).items())
         except RequestFailed as error:
             if error.code != "not_entitled":
                 raise
@@ -140,7 +140,7 @@ def require_unheld(books: Books, place: BlockContext, asset: bytes, account: byt
     party, quantities = party_of(books, account), {}
     for identifier, order in books.rows(OrderRow):
         covers = order.account == account if order.account else bool(order.party) and order.party == party
-        if covers and order.asset in (b"", asset) and order.power is not Power.RELEASE:
+        if covers and order.asset in (b"", asset) and order.power is not RegulatoryPower.RELEASE:
             if order.stands_at(place.time_ms):
                 if order.takes or not order.quantity:
                     raise Refused(Reason.ORDER_STOPS, rule=name_of(identifier))

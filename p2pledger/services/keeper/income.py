@@ -36,7 +36,7 @@ import trio
 from p2pledger.client.api.client import Refused as LedgerRefused
 from p2pledger.client.api.client import TimedOut
 from p2pledger.client.confidential import group
-from p2pledger.client.confidential.notes import Contents
+from p2pledger.client.confidential.notes import NoteContents
 from p2pledger.client.confidential.wallet import Wallet, change_ticket
 from p2pledger.engine.ledger.rule import Refused, require_asset
 from p2pledger.market.conditions.concerns import account_flags, is_concerned
@@ -50,8 +50,8 @@ from p2pledger.primitives.market.confidential import (
     MAX_NAMED_NOTES,
     PayPoolIncome,
     RedeemNotes,
-    collected_id,
     pool_account,
+    pool_income_id,
     pooled_asset,
 )
 from p2pledger.primitives.names import asset_text
@@ -125,7 +125,7 @@ class Distributor:
             if pool.redemption and pool.units:
                 await self._try(asset, b"", partial(self._redeem, asset))
             for line in pool.income:
-                if line.action != collected_id(line.money):
+                if line.action != pool_income_id(line.money):
                     await self._try(asset, line.action, partial(self._collect, asset, line.action))
         rows = self._db.execute(
             "SELECT id, asset, money, amount, record_ms, in_notes, collector, unread"
@@ -194,7 +194,7 @@ class Distributor:
             self._keeper.register.hidden_units(asset)  # The ledger deletes empty notes with the pool's last unit.
         if self._keeper.register.unspent(asset):
             await self._safe_account(asset, pool.money)  # Until then, the owners can withdraw the money themselves.
-        notes: list[tuple[bytes, Contents]] = []
+        notes: list[tuple[bytes, NoteContents]] = []
         for note, contents, is_frozen in self._keeper.register.unspent(pool.asset):
             try:
                 owner = contents.ticket.account
@@ -205,7 +205,7 @@ class Distributor:
         notes.sort(key=lambda note: note[0])
         parts = -(-len(notes) // MAX_NAMED_NOTES)
         for part in (notes[at::parts] for at in range(parts)):  # Equal parts: a small one would show its notes.
-            total, blinder = sum(each.amount for _, each in part), group.total(each.blinder for _, each in part)
+            total, blinder = sum(each.amount for _, each in part), group.scalar_sum(each.blinder for _, each in part)
             operation = RedeemNotes(pool.asset, tuple(note for note, _ in part), total, blinder)
             (await self._keeper.transact([operation])).check()
 
@@ -324,7 +324,7 @@ class Distributor:
         account, money = self._keeper.account, collection.money
         operation: Operation = Transfer(account, target, money, amount)
         if collection.payer != account:
-            operation = PayPoolIncome(account, collection.asset, collected_id(money), money, amount, target)
+            operation = PayPoolIncome(account, collection.asset, pool_income_id(money), money, amount, target)
         (await self._keeper.transact([operation], salt)).check()
         with self._db:  # The register may follow a node that lacks this block yet.
             self._db.execute("INSERT OR IGNORE INTO own_salts VALUES (?)", [salt])

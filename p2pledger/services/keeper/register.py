@@ -25,7 +25,7 @@ from typing import Final
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.confidential.keys import ViewingKey
 from p2pledger.client.confidential.messages import REFERENCE_BYTES
-from p2pledger.client.confidential.notes import Contents, read_as_viewer
+from p2pledger.client.confidential.notes import NoteContents, read_as_viewer
 from p2pledger.client.confidential.reading import all_pools, note_pages
 from p2pledger.engine.storage.lock import DirectoryLock
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transaction, Transfer
@@ -40,9 +40,9 @@ from p2pledger.primitives.market.confidential import (
     ReleaseNotes,
     SeizeNote,
     WithdrawNote,
-    collected_id,
     note_id,
     pool_account,
+    pool_income_id,
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolLine
@@ -149,11 +149,11 @@ class Register:
             self._viewing_keys[asset, public] = next(filter(None, found), None)
         return self._viewing_keys[asset, public]
 
-    def unspent(self, asset: bytes, account: bytes | None = None) -> list[tuple[bytes, Contents, bool]]:
+    def unspent(self, asset: bytes, account: bytes | None = None) -> list[tuple[bytes, NoteContents, bool]]:
         """Return identifier, contents and frozen state of the readable notes: an account's, or all."""
         query = "SELECT id, contents, is_frozen FROM notes WHERE spent_ms IS NULL AND asset = ? AND account"
         rows = self.db.execute(f"{query} {'=' if account else 'IS NOT'} ? ORDER BY amount", [asset, account])
-        return [(note, Contents.decode(contents), bool(is_frozen)) for note, contents, is_frozen in rows]
+        return [(note, NoteContents.decode(contents), bool(is_frozen)) for note, contents, is_frozen in rows]
 
     def hidden_units(self, asset: bytes) -> int:
         """Return the sum of the unspent notes that the keeper cannot read. If it is 0, record that each is empty."""
@@ -303,7 +303,7 @@ class Register:
             if is_segregated:
                 terms = identifier, operation.by, int.from_bytes(salt[8:10], "big")
                 self.db.execute("INSERT OR IGNORE INTO segregated VALUES (?, ?, ?)", terms)
-        elif operation.action == collected_id(money) and not salt.startswith(PASSED_ON):
+        elif operation.action == pool_income_id(money) and not salt.startswith(PASSED_ON):
             # Collections of rules version 5 are in the keeper's account, so this payment is no part of them.
             query = "SELECT id FROM collections JOIN segregated ON id = collection WHERE asset = ? AND money = ?"
             open_ones = self.db.execute(query, [asset, money])

@@ -22,16 +22,30 @@ import trio
 
 from p2pledger.client.api.client import Client, ConnectionLost, Refused
 from p2pledger.client.confidential import messages
-from p2pledger.client.confidential.channel import received
+from p2pledger.client.confidential.channel import receive_payloads
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.messages import MAX_REQUEST_BYTES, KeeperRefused, Result, read_body
 from p2pledger.client.confidential.reading import Policies, local_seeds
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import CLIENT, OBSERVER, Identity, LocalEnd, Session, open_session
+from p2pledger.engine.network.transport import CLIENT, OBSERVER, Identity, LocalIdentity, Session, open_session
 from p2pledger.engine.network.transport.callers import Callers
 from p2pledger.engine.network.transport.listening import open_listeners
-from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, ledger_faults, serving
-from p2pledger.primitives.errors import BadConfiguration, InvalidInput, NodeStopped, P2PLedgerError, PeerFault, leaves
+from p2pledger.engine.server.monitoring import (
+    Metrics,
+    Probe,
+    Status,
+    blocked_status,
+    find_ledger_faults,
+    serving_status,
+)
+from p2pledger.primitives.errors import (
+    BadConfiguration,
+    InvalidInput,
+    NodeStopped,
+    P2PLedgerError,
+    PeerFault,
+    leaf_exceptions,
+)
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.confidential import ReplacePoolKey, pooled_asset
 from p2pledger.primitives.names import asset_text
@@ -109,12 +123,12 @@ async def serve(
                 nursery.start_soon(service.distribute)
                 await nursery.start(partial(trio.serve_listeners, service.accept, listeners))
                 if probe is not None:
-                    probe.watch(service.check, service.measure)
+                    probe.set_callbacks(service.check, service.measure)
                 task_status.started(address)
         except* P2PLedgerError as errors:
-            failure = leaves(errors)[0]
+            failure = leaf_exceptions(errors)[0]
         except* sqlite3.Error as errors:
-            failure = leaves(errors)[0]
+            failure = leaf_exceptions(errors)[0]
         if isinstance(failure, sqlite3.Error):
             raise NodeStopped("the keeper's store has failed", where=str(settings.store), why=str(failure))
         if failure is not None:
@@ -124,7 +138,7 @@ async def serve(
 class _Service:
     def __init__(self, keeper: Keeper, settings: Settings, keys: Sequence[Keypair]) -> None:
         self._keeper, self._settings, self._meetings = keeper, settings, Meetings(keeper)
-        self._local = LocalEnd(keeper.client.genesis.hash, keys[0], OBSERVER, "keeper")
+        self._local = LocalIdentity(keeper.client.genesis.hash, keys[0], OBSERVER, "keeper")
         self._certificate = NodeCertificate.fresh()
         self._callers = Callers(_MAX_PER_ADDRESS, _MAX_HANDSHAKES)
         self._connections = 0
@@ -139,12 +153,12 @@ class _Service:
         self._answered = 0
 
     async def check(self) -> Status:
-        faults = await ledger_faults({"the ledger": self._keeper.client.final_height})
+        faults = await find_ledger_faults({"the ledger": self._keeper.client.final_height})
         if faults or self._fault:
-            return blocked(*faults.values(), self._fault)
+            return blocked_status(*faults.values(), self._fault)
         pools = self._keeper.register.pools
         hidden = [asset_text(asset) for asset in pools if asset in self._retry_at]
-        return serving(
+        return serving_status(
             "" if pools else "this account keeps no pool",
             f"wallets cannot find the pool of {', '.join(hidden)}" if hidden else "",
         )
@@ -207,7 +221,7 @@ class _Service:
     async def accept(self, stream: trio.SocketStream) -> None:
         self._connections += 1
         try:
-            with self._callers.connection(stream) as caller, suppress(P2PLedgerError):
+            with self._callers.track_connection(stream) as caller, suppress(P2PLedgerError):
                 if self._connections <= _MAX_CONNECTIONS and caller.connections <= caller.limit:
                     with ExitStack() as turn:
                         await self._callers.begin_handshake(caller, turn)
@@ -228,7 +242,7 @@ class _Service:
     async def _converse(self, session: Session) -> None:
         account, seats = bytes.fromhex(session.identity.name), list[Seat]()
         with ExitStack() as ending:
-            async with received(session, cancels=True) as payloads:
+            async with receive_payloads(session, cancels=True) as payloads:
                 is_admitted, checked_height = False, 0
                 while True:
                     payload = b""

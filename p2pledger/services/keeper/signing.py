@@ -25,7 +25,7 @@ from p2pledger.client.api.client import Client, ConnectionLost, Outcome
 from p2pledger.client.confidential.messages import (
     MAX_LISTED_NOTES,
     REFERENCE_BYTES,
-    VALID_MS,
+    VALIDITY_MS,
     Consent,
     KeeperRefused,
     OwnNote,
@@ -33,7 +33,7 @@ from p2pledger.client.confidential.messages import (
     Result,
     consent_message,
 )
-from p2pledger.client.confidential.notes import Contents, SignedTicket, check_note, read_as_viewer
+from p2pledger.client.confidential.notes import NoteContents, SignedTicket, check_note, read_as_viewer
 from p2pledger.client.confidential.reading import pool_of
 from p2pledger.client.confidential.wallet import signing_keys
 from p2pledger.engine.ledger.books import Books
@@ -172,7 +172,7 @@ class Keeper:
         query = "SELECT contents, made_by, height, made_ms FROM notes WHERE account = ? AND reference = ?"
         if (row := self._db.execute(query, [account, marker[:REFERENCE_BYTES]]).fetchone()) is None:
             return None
-        if Contents.decode(row[0]).ticket.salt != marker:
+        if NoteContents.decode(row[0]).ticket.salt != marker:
             raise KeeperRefused("the reference was used for a payment with other terms", code="name_reused")
         return Result(row[1], row[2], row[3], 0, 0, "")
 
@@ -268,8 +268,8 @@ class Keeper:
             raise Refused(Reason.UNAUTHORISED, rule="the account's policy")
         if operation.expires_ms <= now_ms:
             raise Refused(Reason.LEG_EXPIRED)
-        if operation.expires_ms > now_ms + 2 * VALID_MS:
-            raise KeeperRefused(f"a leg must expire within {2 * VALID_MS // 1_000} s", code="bad_transaction")
+        if operation.expires_ms > now_ms + 2 * VALIDITY_MS:
+            raise KeeperRefused(f"a leg must expire within {2 * VALIDITY_MS // 1_000} s", code="bad_transaction")
         if (leg.regulator_key, leg.keeper_key) != (pool.keys.regulator_key, pool.keys.keeper_key):
             raise Refused(Reason.STALE_POOL_KEY)
 
@@ -309,7 +309,7 @@ class Keeper:
         terms = paid.ticket.digest, stored(amount), inputs, operation.expires_ms
         return _Attempt(transaction.id, asset, account, reference, *terms)
 
-    async def _paid_note(self, operation: LegOperation, pool: PoolLine, account: bytes, marker: bytes) -> Contents:
+    async def _paid_note(self, operation: LegOperation, pool: PoolLine, account: bytes, marker: bytes) -> NoteContents:
         """Check both new notes, and return the one that is not the change."""
         key, outputs = self.register.viewing_key(pool.asset, pool.keys.keeper_key), []
         for note in operation.leg.outputs:

@@ -16,9 +16,9 @@ from itertools import count
 from pathlib import Path
 from typing import Any, assert_never
 
-from p2pledger.client.api.cap_table import journal_of
+from p2pledger.client.api.cap_table import fetch_journal
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.market.features.cap_table import records
 from p2pledger.market.features.cap_table.classes import pools_of
 from p2pledger.market.features.cap_table.grants import open_grant
@@ -27,7 +27,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market import cap_table_events as events
 from p2pledger.primitives.market.cap_table import GrantKind, LeavingReason, RecordEnding, RecordKind
-from p2pledger.primitives.market.cap_table_events import Occasion
+from p2pledger.primitives.market.cap_table_events import CertificateCause
 from p2pledger.primitives.market.vesting import LAST_DAY, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.cap_table import CapTable, JournalLine
@@ -56,9 +56,9 @@ class Exported:
 
 async def export_package(client: Client, company: bytes, path: str | Path) -> Exported:
     """Write a company's whole history as a new folder or zip. The reader must be entitled to its journal."""
-    lines = await journal_of(client, company)
+    lines = await fetch_journal(client, company)
     table = (await client.view(CapTable, "cap_table", company, b"")).statement
-    parties = {line.account: line for line in (await all_pages(client.directory)).statement.lines}
+    parties = {line.account: line for line in (await fetch_all_pages(client.directory)).statement.lines}
     write_files(files := package_of(table, lines, parties), Path(path))
     return Exported(tuple(files), len(lines))
 
@@ -199,7 +199,7 @@ class _Export:
         return f"stock-{certificate.label}"
 
     def _change(self, event: events.Certificates) -> None:
-        occasion = Occasion.REISSUE if event.occasion is Occasion.SPLIT else event.occasion
+        occasion = CertificateCause.REISSUE if event.occasion is CertificateCause.SPLIT else event.occasion
         results = [f"stock-{each.label}" for each in event.issued if not each.balance_of]
         balances = {each.balance_of: each for each in event.issued}
         for label in event.ended:
@@ -208,22 +208,22 @@ class _Export:
             fields = self._add(kind, security_id=f"stock-{label}")
             if name := QUANTITY_FIELDS.get(occasion):
                 fields[name] = self._text(source.asset, source.quantity - (balance.quantity if balance else 0))
-            if occasion in (Occasion.TRANSFER, Occasion.REISSUE, Occasion.CONVERSION):
+            if occasion in (CertificateCause.TRANSFER, CertificateCause.REISSUE, CertificateCause.CONVERSION):
                 fields["resulting_security_ids"] = results
             if balance:
                 fields["balance_security_id"] = f"stock-{balance.label}"
-            if occasion is Occasion.REPURCHASE:
+            if occasion is CertificateCause.REPURCHASE:
                 fields["price"] = monetary(event.price)
-            if occasion in (Occasion.REISSUE, Occasion.CANCELLATION, Occasion.RETRACTION):
+            if occasion in (CertificateCause.REISSUE, CertificateCause.CANCELLATION, CertificateCause.RETRACTION):
                 fields["reason_text"] = event.note
-            elif event.note and occasion is not Occasion.CONVERSION:
+            elif event.note and occasion is not CertificateCause.CONVERSION:
                 fields["consideration_text"] = event.note
-            if event.occasion is Occasion.SPLIT and source.asset in self._splits:
+            if event.occasion is CertificateCause.SPLIT and source.asset in self._splits:
                 fields["split_transaction_id"] = self._splits[source.asset]["id"]
         for each in event.issued:
-            self._issue(each, event.note if occasion is Occasion.ISSUE else "")
+            self._issue(each, event.note if occasion is CertificateCause.ISSUE else "")
         self._pass_vesting(event)
-        if occasion is Occasion.EXERCISE and self._exercise:
+        if occasion is CertificateCause.EXERCISE and self._exercise:
             self._exercise["resulting_security_ids"], self._exercise = results, {}
 
     def _share_class(self, terms: operations.SetShareClass) -> None:

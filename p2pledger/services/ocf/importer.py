@@ -15,10 +15,10 @@ from typing import Any, Final
 
 import trio
 
-from p2pledger.client.access.remote import Remote
-from p2pledger.client.api.cap_table import cap_table_of
+from p2pledger.client.access.remote import RemoteNetwork
+from p2pledger.client.api.cap_table import fetch_cap_table
 from p2pledger.client.api.client import ConnectionLost, Outcome, RequestFailed, TimedOut
-from p2pledger.engine.rpc.arguments import same_arguments
+from p2pledger.engine.rpc.arguments import copy_signature
 from p2pledger.primitives.chain.transactions import Operation
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
@@ -30,9 +30,9 @@ from p2pledger.primitives.market.cap_table import (
     IssueImported,
     PastEntry,
 )
-from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES, chained
+from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES, extend_history_hash
 from p2pledger.primitives.market.lookalikes import skeleton
-from p2pledger.primitives.names import AssetKind, account_opened, asset_id, asset_text, isin_is_valid
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.cap_table import CapTable
 from p2pledger.primitives.text.dates import DAY_MS
@@ -101,7 +101,7 @@ async def import_package(
     await trio.to_thread.run_sync(read_package, Path(path))  # An unreadable package needs no network.
     choices = _Choices(company, register, parties or {}, isins or {}, money, same_parties, ignored_fields, node)
     async with exclusive(Path(directory), progress):
-        remote = Remote(Path(directory))
+        remote = RemoteNetwork(Path(directory))
         try:
             async with remote.connect(node=node) as client:
 
@@ -127,7 +127,7 @@ async def import_package(
             raise
 
 
-@same_arguments(import_package)
+@copy_signature(import_package)
 def import_package_sync(path: str | Path, directory: str | Path, **options: Any) -> Report:
     """Run ``import_package`` for a caller without Trio."""
     return trio.run(partial(import_package, path, directory, **options))
@@ -137,7 +137,7 @@ def made_up_isin(company: str, share_class: str) -> str:
     """Return an ISIN of the user-assigned country ZZ. It must never change: an import would not find its classes."""
     digest = sha256(f"{skeleton(company)}\0{share_class}".encode()).digest()
     body = "ZZ" + "".join("0123456789BCDFGHJKLMNPQRSTVWXYZ"[byte % 31] for byte in digest[:9])
-    return next(isin for digit in "0123456789" if isin_is_valid(isin := body + digit))
+    return next(isin for digit in "0123456789" if is_valid_isin(isin := body + digit))
 
 
 class _CannotContinue(Exception):
@@ -269,7 +269,7 @@ class _Run:
         for identifier, item in classes.items():
             with package.attempt():
                 isin = isins.get(identifier, "").upper() or made_up_isin(self._company, identifier)
-                if not isin_is_valid(isin):
+                if not is_valid_isin(isin):
                     raise InvalidInput(f"{isin} is not an ISIN with a valid check digit", code="usage")
                 decimals = str(outline.decimals[identifier])
                 self._assets[identifier] = asset = asset_id(f"{isin}@{self._register}")
@@ -289,7 +289,7 @@ class _Run:
         policies = [Policy.of(each.public_key).values() for each in market.keys_of(account)]
         for company in companies if item.raw_texts("stakeholder_type") != ["INSTITUTION"] else ():
             salt = self._standing.salt(name, company)
-            if any(account == account_opened(market.own[0], salt, each) for each in policies):
+            if any(account == opened_account_id(market.own[0], salt, each) for each in policies):
                 hint = f"Confirm it, or choose a new name, with {option}. --same-parties confirms all"
                 raise item.error(
                     f"{name}, a stakeholder of {company}, may be a different person with the same name",
@@ -372,9 +372,9 @@ class _Run:
             return None
         try:
             if market.reads_all:
-                return (await cap_table_of(market.client, company)).statement
-            async with Remote(market.remote.directory).connect(self._company, self._choices.node) as client:
-                return (await cap_table_of(client, company)).statement
+                return (await fetch_cap_table(market.client, company)).statement
+            async with RemoteNetwork(market.remote.directory).connect(self._company, self._choices.node) as client:
+                return (await fetch_cap_table(client, company)).statement
         except RequestFailed as error:
             if error.code != "unknown_company":
                 raise
@@ -388,7 +388,7 @@ class _Run:
         """
         if table is None:
             return 0
-        digest = reduce(chained, plan.entries[: table.imported], b"")
+        digest = reduce(extend_history_hash, plan.entries[: table.imported], b"")
         if digest != table.digest or (table.is_live and table.imported < plan.stated):
             hint = "A cap table is imported once. Give --company NAME to import this one as another company"
             what = f"{self._company} already has a different history on the ledger"

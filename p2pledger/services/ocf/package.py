@@ -24,8 +24,8 @@ from typing import Any, Final, TypeVar
 from p2pledger.engine.storage.files import read_bounded, read_stream, write_durably
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.dates import day_of_text
-from p2pledger.primitives.text.display import visible
-from p2pledger.primitives.text.parsers import parse_json, unique_names
+from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
 
 _T = TypeVar("_T")
 
@@ -72,7 +72,7 @@ class Notes:
 
     def lines(self) -> tuple[str, ...]:
         return tuple(
-            visible(f"{sentence}: {', '.join([*subjects][:3])}")
+            escape_invisible(f"{sentence}: {', '.join([*subjects][:3])}")
             + f" and {len(subjects) - 3:,} more" * (len(subjects) > 3)
             for sentence, subjects in self._subjects.items()
         )
@@ -92,7 +92,10 @@ class Item:
 
     def error(self, what: str, *, code: str = "bad_ocf", hint: str = "") -> InvalidInput:
         return InvalidInput(
-            visible(what), where=visible(f"{self.file} {self.type} {self.id}".strip()), hint=hint, code=code
+            escape_invisible(what),
+            where=escape_invisible(f"{self.file} {self.type} {self.id}".strip()),
+            hint=hint,
+            code=code,
         )
 
     def has(self, name: str) -> bool:
@@ -284,7 +287,7 @@ def _manifest_among(path: Path, names: Sequence[str]) -> str:
 
 def _parsed(data: bytes, name: str) -> Item:
     try:
-        return Item(parse_json(data, make_object=unique_names, decimal=str), name)
+        return Item(parse_json(data, make_object=reject_duplicate_keys, decimal=str), name)
     except ValueError as error:
         raise InvalidInput("the file is not JSON", where=name, why=str(error), code="bad_ocf") from None
 

@@ -128,13 +128,13 @@ class Recorder:
             raise item.error(f"the ledger cannot represent it: {fault}") from None
         if not is_encodable:
             raise item.error(f"the ledger cannot represent it in {MAX_ENTRY_BYTES:,} bytes")
-        if event.needed_rules() > self._rules_version:
-            raise item.error(f"it needs rules version {event.needed_rules()}", code="needs_newer_rules")
-        mark = self.replay.books.mark()
+        if event.min_rules_version() > self._rules_version:
+            raise item.error(f"it needs rules version {event.min_rules_version()}", code="needs_newer_rules")
+        mark = self.replay.books.savepoint()
         try:
             self.entries.append(PastEntry(self.replay.day, encode_event(self.replay.apply(event))))
         except Refused as refusal:
-            self.replay.books.back_to(mark)
+            self.replay.books.roll_back_to(mark)
             raise not_adding_up(item, refusal.rule or refusal.what.rstrip(".")) from None
 
     def record_vesting(self, item: Item, event: RecordVesting | VestRecord) -> None:

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import takewhile
 from typing import Final, TypeVar, cast
 
-from p2pledger.client.api.cap_table import Viewer, cap_table_of, journal_of
+from p2pledger.client.api.cap_table import ViewSource, fetch_cap_table, fetch_journal
 from p2pledger.client.api.queries import Viewed
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.chainspec import Chainspec
@@ -79,7 +79,7 @@ class Replay:
     def respond(self, kind: type[_T], name: str, *arguments: Value) -> _T:
         """Compute the response of a cap-table view from the replayed state."""
         if self._state is None:
-            self._state = _Rows((place, self.books.read(*place)) for place in self.books.written())
+            self._state = _Rows((place, self.books.read(*place)) for place in self.books.written_keys())
         place = BlockContext(0, self.day * DAY_MS, cast("Chainspec", None))  # These views read only the time.
         try:
             found = _VIEWS[name](
@@ -90,11 +90,11 @@ class Replay:
         return cast("_T", found)
 
 
-async def replayed(source: Viewer, company: bytes, day: int) -> Replay:
+async def replayed(source: ViewSource, company: bytes, day: int) -> Replay:
     """Return a company as it was at the end of a UTC day. The reader must be entitled to its journal."""
     table = (await source.view(CapTable, "cap_table", company, b"")).statement
     replay = Replay(company, {each.asset: each.decimals for each in table.classes})
-    lines = await journal_of(source, company, day)
+    lines = await fetch_journal(source, company, day)
     if not lines:
         raise InvalidInput(f"the cap table of {table.name} begins after {day_text(day)}", code="before_history")
     for line in lines:
@@ -104,7 +104,7 @@ async def replayed(source: Viewer, company: bytes, day: int) -> Replay:
     return replay
 
 
-async def cap_table_at(source: Viewer, company: bytes, date: str) -> CapTable:
+async def cap_table_at(source: ViewSource, company: bytes, date: str) -> CapTable:
     """Return a cap table at the end of a UTC day such as ``2023-01-15``, which may lie in its imported history.
 
     Its stakes have accounts, but no names.
@@ -113,4 +113,4 @@ async def cap_table_at(source: Viewer, company: bytes, date: str) -> CapTable:
         day = day_of_text(date)
     except ValueError as error:
         raise InvalidInput(str(error), hint="Write a date such as 2023-01-15", code="bad_time") from None
-    return (await cap_table_of(await replayed(source, company, day), company)).statement
+    return (await fetch_cap_table(await replayed(source, company, day), company)).statement

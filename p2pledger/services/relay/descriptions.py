@@ -16,19 +16,19 @@ from p2pledger.engine.ledger.finality import (
     MAX_FINALITY_BYTES,
     Finality,
     FinalityProof,
-    Turn,
+    ValidatorSetProof,
     check_finality,
     restarted_epochs,
 )
 from p2pledger.engine.ledger.validator_chain import ValidatorChain
-from p2pledger.engine.rpc.fetch import fetch_certified, fetch_turns
+from p2pledger.engine.rpc.fetch import fetch_certified_headers, fetch_validator_proofs
 from p2pledger.engine.storage.files import read_input
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.changes import LinkLedger
 from p2pledger.primitives.market.cross_ledger import RefuseTrade
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,11 +43,11 @@ class Description:
     @classmethod
     async def fetch(cls, client: Client) -> Description:
         """Describe the client's network. Raises InvalidInput ``wrong_engine`` unless it runs simplex."""
-        genesis, turns = client.genesis, list[Turn]()
+        genesis, turns = client.genesis, list[ValidatorSetProof]()
         if not (height := (await LightClient(genesis).sync(client)).height):
             raise InvalidInput("the network has no block yet", hint="Send any transaction first", code="not_ready")
-        headers, certificate, epoch = await fetch_certified(client, height)
-        await fetch_turns(client, ValidatorChain(genesis), epoch, turns.append)
+        headers, certificate, epoch = await fetch_certified_headers(client, height)
+        await fetch_validator_proofs(client, ValidatorChain(genesis), epoch, turns.append)
         return cls.decode(FinalityProof(genesis.encode(), tuple(turns), headers, certificate).encode())
 
     @classmethod
@@ -59,7 +59,7 @@ class Description:
         finality, proof = check_finality(data, genesis_hash), FinalityProof.decode(data)
         chain = ValidatorChain(Genesis.decode(proof.genesis))
         for turn in proof.turns:
-            chain.add(turn)
+            chain.add_proof(turn)
         if not RefuseTrade.exists_in(finality.certified.protocol_version):
             why = "it could not even refuse a trade, so earmarked units would never be released"
             raise InvalidInput(
@@ -120,4 +120,4 @@ class Description:
             "block": f"{header.height:,} of {time_text(header.time_ms)}",
             "validators": seats,
         }
-        return "\n".join(f"{name:<14}{visible(text)}" for name, text in facts.items())
+        return "\n".join(f"{name:<14}{escape_invisible(text)}" for name, text in facts.items())

@@ -30,13 +30,13 @@ from p2pledger.client.access.remote import issuer_of, require_asset
 from p2pledger.client.api.client import CannotConnect, ConnectionLost, Outcome, RequestFailed, TimedOut
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.expiry import with_expiry
-from p2pledger.client.api.ledger import Ledger, drafted
-from p2pledger.client.api.prefixes import is_whole
-from p2pledger.client.api.references import with_accounts
-from p2pledger.client.api.retired import retirement_of
+from p2pledger.client.api.ledger import Ledger, build_draft
+from p2pledger.client.api.prefixes import is_full_id
+from p2pledger.client.api.references import names_with_accounts
+from p2pledger.client.api.retired import fetch_retention_status
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.background import background_tasks
-from p2pledger.engine.rpc.failover import answered
+from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.market.features.cross_ledger.packing import vote_key
 from p2pledger.primitives.chain.transactions import Issue, Operation
@@ -44,13 +44,13 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.changes import AssetCap, LinkLedger, decode_change
 from p2pledger.primitives.market.cross_ledger import MAX_TERM_MS, CrossLeg, CrossTerms, LedgerPart, TradeVote
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.names import asset_id, suggestion
-from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.names import asset_id, suggest_name
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.cross_ledger import CrossTrade, LedgerLinkLine
 from p2pledger.primitives.responses.governance import ProposalLine
 from p2pledger.primitives.schema.fields import Account, TimeMs
-from p2pledger.primitives.text.amounts import units_of
+from p2pledger.primitives.text.amounts import parse_amount
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.relay.descriptions import Description
 from p2pledger.services.relay.link_checks import LinkChecks, predates_restart
@@ -74,7 +74,7 @@ def _read_only(
     @wraps(method)
     async def call(self: LinkedLedgers, /, *arguments: _P.args, **named: _P.kwargs) -> _T:
         clients = [ledger.client for ledger in self.ledgers.values()]
-        return await answered(clients, partial(method, self, *arguments, **named))
+        return await read_with_retry(clients, partial(method, self, *arguments, **named))
 
     return call
 
@@ -91,7 +91,7 @@ class LinkedLedgers:
 
     def __getitem__(self, name: str) -> Ledger:
         if name not in self.ledgers:
-            hint = suggestion(name, list(self.ledgers))
+            hint = suggest_name(name, list(self.ledgers))
             raise InvalidInput(f"there is no ledger {name!r} here", hint=hint, code="unknown_ledger")
         return self.ledgers[name]
 
@@ -140,7 +140,7 @@ class LinkedLedgers:
     async def vote_link(self, on: str, proposal: int, other: Description, *, by: str) -> ProposalLine:
         """Vote for a proposal if it only links the described network. Raises InvalidInput ``other_link``."""
         ledger = self[on]
-        found = (await answered([ledger.client], partial(ledger.client.proposal, proposal))).statement
+        found = (await read_with_retry([ledger.client], partial(ledger.client.proposal, proposal))).statement
         other.check([decode_change(data) for option in found.options for data in option.changes])
         (await _send(ledger, [CastVote(await _account(ledger, by), found.proposal.id, (1,))])).check()
         return await _proposal_after_sending(ledger, found.proposal.id)
@@ -189,7 +189,7 @@ class LinkedLedgers:
             parts.append(LedgerPart(hash_of(ledger.client), tuple(own), *conditions))
         now_ms = await self._now_ms()
         when = with_expiry({"expires_ms": deadline}, now_ms)["expires_ms"]
-        deadline_ms = field_value(TimeMs("deadline"), when, Names())
+        deadline_ms = parse_scalar(TimeMs("deadline"), when, Names())
         if not now_ms < deadline_ms <= now_ms + MAX_TERM_MS:
             what = f"the deadline {deadline} is not within the next {MAX_TERM_MS // DAY_MS} days"
             raise InvalidInput(what, hint="Give a duration such as 1h", code="bad_time")
@@ -217,7 +217,7 @@ class LinkedLedgers:
     @_read_only
     async def draft_earmark(self, terms: CrossTerms, on: str, *, issue: bool = False) -> Draft:
         """Like ``earmark``, but return a draft, for deliverers whose keys are on different machines."""
-        return await drafted(self[on].client, await self._earmarking(terms, on, issue), await self[on].names())
+        return await build_draft(self[on].client, await self._earmarking(terms, on, issue), await self[on].names())
 
     async def refuse(self, terms: CrossTerms, on: str, *, by: str, timeout_s: float = 60.0) -> Outcome:
         """Refuse a trade on a ledger that has not earmarked it, so that the earmarks on the others are returned."""
@@ -226,9 +226,9 @@ class LinkedLedgers:
         if outcome.code == Reason.TOO_MANY_REFUSALS:  # Strangers can use up the quota of accounts without a party.
             for part in terms.parts:
                 client = self[self._labels.get(part.ledger, on)].client
-                if await answered([client], partial(votes_on, client, [terms.id])) == [TradeVote.EARMARKED]:
+                if await read_with_retry([client], partial(votes_on, client, [terms.id])) == [TradeVote.EARMARKED]:
                     rows = [(Table.LEDGER_LINKS, vote_key(terms.id))]
-                    answer = await answered([client], partial(client.proofs, rows))
+                    answer = await read_with_retry([client], partial(client.proofs, rows))
                     proved = with_witness(refusal, part.ledger, answer, answer.proofs[0])
                     return await _send(self[on], [proved], timeout_s=timeout_s)
         return outcome
@@ -355,7 +355,7 @@ class LinkedLedgers:
                 has_retired = error.code == "retired"
                 if not (has_retired or vote or deadline_ms is None):
                     # The ledger remembers a retired trade only for the duplicate window.
-                    has_retired = (await retirement_of(client)).until_ms > deadline_ms
+                    has_retired = (await fetch_retention_status(client)).until_ms > deadline_ms
             silent = "retired" if has_retired else "none"
             status = record.status if record else {0: silent, TradeVote.REFUSED: "refused"}.get(vote, "voted")
             troubles = []
@@ -372,7 +372,7 @@ class LinkedLedgers:
         return PartStatus(on, status, record is not None and record.is_forced, trouble), record
 
     async def _identifier(self, text: str) -> bytes:
-        if is_whole(text):
+        if is_full_id(text):
             return bytes.fromhex(text)
         with allow_stale():
             trades = {line.trade for on in self.ledgers for line in await self.trades(on)}
@@ -400,19 +400,19 @@ async def _ledger_ms(ledger: Ledger) -> int:
 
 def _units(amount: str | int | Decimal, asset: str, names: Names) -> int:
     text = f"{amount:f}" if isinstance(amount, Decimal) else str(amount)
-    return units_of(text, require_asset(names.decimals, asset_id(asset)), asset)
+    return parse_amount(text, require_asset(names.decimals, asset_id(asset)), asset)
 
 
 async def _account(ledger: Ledger, who: str) -> bytes:
     names = await ledger.names()
     names = names if who in names.accounts else await ledger.names(fresh=True)
-    names = await answered([ledger.client], partial(with_accounts, ledger.client, names, who))
-    return bytes(field_value(Account("account"), who, names))
+    names = await read_with_retry([ledger.client], partial(names_with_accounts, ledger.client, names, who))
+    return bytes(parse_scalar(Account("account"), who, names))
 
 
 async def _proposal_after_sending(ledger: Ledger, identifier: bytes) -> ProposalLine:
     ask = partial(ledger.client.proposal, identifier=identifier)
-    return (await answered([ledger.client], ask, has_sent=True)).statement.proposal
+    return (await read_with_retry([ledger.client], ask, has_sent=True)).statement.proposal
 
 
 async def _send(ledger: Ledger, operations: Sequence[Operation], *, timeout_s: float = 60.0) -> Outcome:

@@ -31,12 +31,20 @@ import trio
 
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, ProofsAnswer, Refused, RequestFailed
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.proofs import parse
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.rpc.fetch import fetch_certified
+from p2pledger.engine.rpc.fetch import fetch_certified_headers
 from p2pledger.engine.rpc.staleness import allow_stale
-from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, label_set, ledger_faults, serving
+from p2pledger.engine.server.monitoring import (
+    Metrics,
+    Probe,
+    Status,
+    blocked_status,
+    find_ledger_faults,
+    label_set,
+    serving_status,
+)
 from p2pledger.market.features.cross_ledger.packing import checkpoint_key, pack_votes, vote_key
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
@@ -126,9 +134,13 @@ def report_relayer(relayer: Relayer, probe: Probe) -> None:
 
     async def check() -> Status:
         reads = {name: ledger.client.final_height for name, ledger in relayer._ledgers.items()}
-        if faults := await ledger_faults(reads):
-            return blocked(*faults.values())
-        return serving(*(each.obstacle for each, _ in linked())) if linked() else serving("the ledgers have no link")
+        if faults := await find_ledger_faults(reads):
+            return blocked_status(*faults.values())
+        return (
+            serving_status(*(each.obstacle for each, _ in linked()))
+            if linked()
+            else serving_status("the ledgers have no link")
+        )
 
     def measure(metrics: Metrics) -> None:
         links = {label_set(**each.ends): link for each, link in linked()}
@@ -143,7 +155,7 @@ def report_relayer(relayer: Relayer, probe: Probe) -> None:
         done = {label_set(kind=kind.replace(" ", "_")): relayer.done[kind] for kind in _KINDS}
         metrics.add("relayed_total", "Work that the ledgers have accepted.", done)
 
-    probe.watch(check, measure)
+    probe.set_callbacks(check, measure)
 
 
 class _Sender:
@@ -288,7 +300,7 @@ class _Direction:
 
     async def _prove_validators(self, epoch: int) -> None:
         while self.link is not None and not self._why_closed() and (known := max(1, self.link.epoch)) < epoch:
-            turns = map(Turn.decode, (await self._source.client.turns(known + 1)).turns[: epoch - known])
+            turns = map(ValidatorSetProof.decode, (await self._source.client.turns(known + 1)).turns[: epoch - known])
             proofs = [RelayValidators(self._source.hash, *turn.values()) for turn in turns]
             self._count("validator sets", await self._target.send(proofs))
             link = await self._read_link()
@@ -301,7 +313,7 @@ class _Direction:
         for height in [height for height in self._unchecked if height <= final_height]:
             try:
                 if Block.decode((await self._source.client.block(height)).block).id != self._unchecked[height]:
-                    headers, certificate, _ = await fetch_certified(self._source.client, height)
+                    headers, certificate, _ = await fetch_certified_headers(self._source.client, height)
                     await self._report_fork(headers, certificate)
             except RequestFailed as error:
                 if error.code != "pruned":

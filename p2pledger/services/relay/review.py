@@ -13,7 +13,7 @@ from p2pledger.market.conditions.calendars import calendar_key
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.cross_ledger import CrossTerms, LedgerPart, TradeVote
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 from p2pledger.services.relay.link_checks import LinkChecks
 from p2pledger.services.relay.views import hash_of, links_of, trade_on, votes_on
 
@@ -40,7 +40,7 @@ async def obstacles(terms: CrossTerms, ledgers: Mapping[str, Ledger]) -> list[st
                 if other is not part and (trouble := await checks.trouble(on, other.ledger, terms.deadline_ms)):
                     found.append(trouble)
             if part.calendar and not vote and not await _has_calendar(ledgers[on], part.calendar):
-                found.append(f"{on} has no calendar {visible(part.calendar)}")
+                found.append(f"{on} has no calendar {escape_invisible(part.calendar)}")
     return found
 
 
@@ -77,7 +77,7 @@ async def require_counterparts(terms: CrossTerms, ledgers: Mapping[str, Ledger],
                 continue
             links = (await links_of(client)).statement.lines
             closed = [link.name for link in links if link.ledger in parts and link.status == "closed"]
-            why = f"{label} has closed its link to {visible(closed[0])}" if closed else ""
+            why = f"{label} has closed its link to {escape_invisible(closed[0])}" if closed else ""
             with suppress(RequestFailed):  # A closed network shows the record only to its parties.
                 if (await trade_on(client, terms.id)).statement.status in ("returning", "returned"):
                     why = f"{label} has returned its earmark"
@@ -109,7 +109,7 @@ def risks(terms: CrossTerms, labels: Mapping[bytes, str], names: Mapping[bytes, 
         found.append(f"you deliver, but no party whose key you hold receives anything{where}")
     for part in known:
         if delivering != [part] and own[part.ledger].isdisjoint(refusers_of(part)):
-            on = visible(labels[part.ledger])
+            on = escape_invisible(labels[part.ledger])
             found.append(f"you cannot refuse on {on}, so an earmark binds you until the deadline")
     return found
 

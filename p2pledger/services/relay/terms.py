@@ -19,7 +19,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import time_text
-from p2pledger.primitives.text.display import visible
+from p2pledger.primitives.text.display import escape_invisible
 
 _HEAD: Final = b"p2pledger terms\n"
 _MAX_FILE_BYTES: Final = 262_144
@@ -74,7 +74,7 @@ def load_terms(path: str | Path) -> CrossTerms:
 
 
 def accounts_text(accounts: Iterable[bytes], names: Names) -> str:
-    return ", ".join(visible(names.name_of(account) or account.hex()) for account in dict.fromkeys(accounts))
+    return ", ".join(escape_invisible(names.name_of(account) or account.hex()) for account in dict.fromkeys(accounts))
 
 
 def leg_text(leg: CrossLeg, names: Names) -> str:
@@ -89,12 +89,12 @@ def terms_text(terms: CrossTerms, labels: Mapping[bytes, str], names: Mapping[by
     lines = [f"Trade {terms.id.hex()}", f"Every ledger must earmark by {time_text(terms.deadline_ms)}."]
     for part in terms.parts:
         known = names.get(part.ledger, Names())
-        lines.append(f"On {visible(labels.get(part.ledger, 'an unknown ledger'))} ({part.ledger.hex()[:16]}):")
+        lines.append(f"On {escape_invisible(labels.get(part.ledger, 'an unknown ledger'))} ({part.ledger.hex()[:16]}):")
         lines += [f"  {leg_text(leg, known)}" for leg in part.legs]
         if part.as_of_ms:
             lines.append(f"  in the units of {time_text(part.as_of_ms)}; a later split or merger bars the earmark")
         if part.calendar:
-            lines.append(f"  only while calendar {visible(part.calendar)} is open")
+            lines.append(f"  only while calendar {escape_invisible(part.calendar)} is open")
         refusers = [*(account for leg in part.legs for account in (leg.deliverer, leg.receiver)), *part.refusers]
         lines.append(f"  may refuse before the earmark: {accounts_text(refusers, known)}")
         if part.ledger not in names:

@@ -10,8 +10,8 @@ from typing import Final
 import trio
 
 from p2pledger.client.api.client import Client, Viewed
-from p2pledger.client.api.paging import all_pages
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.queries import Queries
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.responses.cross_ledger import (
     AwaitedVotes,
@@ -24,21 +24,21 @@ from p2pledger.primitives.responses.cross_ledger import (
 _MAX_VOTES: Final = 1_000
 
 
-def hash_of(client: Questions) -> bytes:
+def hash_of(client: Queries) -> bytes:
     """Return the hash by which links and terms name a ledger."""
     return client.genesis.founding.hash
 
 
-async def links_of(client: Questions) -> Viewed[LedgerLinks]:
+async def links_of(client: Queries) -> Viewed[LedgerLinks]:
     return await client.view(LedgerLinks, "ledger_links")
 
 
-async def awaited_from(client: Questions, ledger: bytes) -> Viewed[AwaitedVotes]:
+async def awaited_from(client: Queries, ledger: bytes) -> Viewed[AwaitedVotes]:
     """Return the open earmarks that wait for the vote of another ledger."""
-    return await all_pages(lambda after: client.view(AwaitedVotes, "awaited_votes", ledger, after))
+    return await fetch_all_pages(lambda after: client.view(AwaitedVotes, "awaited_votes", ledger, after))
 
 
-async def votes_on(client: Questions, trades: Sequence[bytes]) -> list[int]:
+async def votes_on(client: Queries, trades: Sequence[bytes]) -> list[int]:
     """Return the ledger's ``TradeVote`` on each trade, or 0."""
     votes: list[int] = []
     for first in range(0, len(trades), _MAX_VOTES):
@@ -49,12 +49,12 @@ async def votes_on(client: Questions, trades: Sequence[bytes]) -> list[int]:
     return votes
 
 
-async def trade_on(client: Questions, trade: bytes) -> Viewed[CrossTrade]:
+async def trade_on(client: Queries, trade: bytes) -> Viewed[CrossTrade]:
     return await client.view(CrossTrade, "cross_trade", trade)
 
 
-async def open_trades(client: Questions, account: bytes = b"") -> Viewed[CrossTrades]:
-    return await all_pages(lambda after: client.view(CrossTrades, "cross_trades", account, after))
+async def open_trades(client: Queries, account: bytes = b"") -> Viewed[CrossTrades]:
+    return await fetch_all_pages(lambda after: client.view(CrossTrades, "cross_trades", account, after))
 
 
 async def next_block_of_any(heights: Mapping[Client, int]) -> None:

@@ -159,7 +159,9 @@ def _evidence(period: Period, batches: list[Batch], receipts: Sequence[Receipt])
 
     said = [(each.key, each.testimony(SEAL if SEAL in each.statements else each.statements[0])) for each in batches]
     shown = [(key, each) for receipt in receipts for key, each in receipt.commits]
-    said += [(key, each) for key, each in shown if key in votes and each.head.period == period.id and each.is_by(key)]
+    said += [
+        (key, each) for key, each in shown if key in votes and each.head.period == period.id and each.is_signed_by(key)
+    ]
     positions: dict[tuple[bytes, int], Testimony] = {}
     seals: dict[bytes, Testimony] = {}
     for key, each in sorted(said, key=lambda pair: pair[1].head.sequence):

@@ -16,7 +16,15 @@ from typing import Final
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import CLIENT, CannotConnect, LocalEnd, Refused, Session, connect, open_session
+from p2pledger.engine.network.transport import (
+    CLIENT,
+    CannotConnect,
+    LocalIdentity,
+    Refused,
+    Session,
+    connect,
+    open_session,
+)
 from p2pledger.engine.rpc.background import background_tasks
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -95,7 +103,7 @@ class Committee:
 
     def __init__(self, period: Period, keypair: Keypair, nursery: trio.Nursery, timeout_s: float) -> None:
         self.period, self._nursery, self._timeout_s = period, nursery, timeout_s
-        self._local, self._certificate = LocalEnd(period.scheme, keypair, CLIENT, ""), NodeCertificate.fresh()
+        self._local, self._certificate = LocalIdentity(period.scheme, keypair, CLIENT, ""), NodeCertificate.fresh()
         self._links = {each.key: _Link() for each in period.mintettes}
 
     async def ask(self, mintette: MintetteAddress, request: Request | bytes) -> Reply | None:
@@ -110,7 +118,7 @@ class Committee:
         return None
 
     async def _exchange(self, mintette: MintetteAddress, link: _Link, payload: bytes) -> bytes:
-        if link.session is None or link.session.ending is not None:
+        if link.session is None or link.session.close_reason is not None:
             raw = await connect((mintette.host, mintette.port))
             link.session = await open_session(
                 raw, self._local, self._certificate, is_server=False, admit=lambda _: None, expected_key=mintette.key

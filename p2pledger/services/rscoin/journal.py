@@ -21,7 +21,7 @@ from p2pledger.engine import system
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.files import sync_directory, write_durably
 from p2pledger.engine.storage.lock import DirectoryLock
-from p2pledger.engine.storage.record_log import PAGE_BYTES, Cursor, LogWriter, reading_log
+from p2pledger.engine.storage.record_log import PAGE_BYTES, Cursor, LogWriter, open_log_reader
 from p2pledger.engine.storage.tables import LOG_FILE
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.keys import Keypair
@@ -80,7 +80,7 @@ class Journal:
             raise _damaged(folder / "notes")
         log: list[bytes] = []
         for segment in _numbered(folder):
-            with reading_log(segment) as reader:
+            with open_log_reader(segment) as reader:
                 if reader is None or not reader.log_id or int(segment.name) != len(log):
                     raise _damaged(segment)
                 with (segment / LOG_FILE).open("rb") as file:

@@ -9,13 +9,13 @@ from typing import Final
 
 from p2pledger.client.api.client import Client, Outcome, RequestFailed
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.references import with_accounts
+from p2pledger.client.api.references import names_with_accounts
 from p2pledger.client.api.signing import keys_for, policy_keys
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.rscoin import scheme_id
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.values import Names, field_value
+from p2pledger.primitives.notation.values import Names, parse_scalar
 from p2pledger.primitives.responses.rscoin import RscoinScheme
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.forms import Operation
@@ -26,13 +26,13 @@ KEY_PREFIX: Final = "key:"
 
 
 async def account_named(client: Client, names: Names, who: str) -> bytes:
-    return bytes(field_value(fields.Account("party"), who, await with_accounts(client, names, who)))
+    return bytes(parse_scalar(fields.Account("party"), who, await names_with_accounts(client, names, who)))
 
 
 async def key_named(client: Client, names: Names, who: str) -> bytes:
     """Return the key of ``key:HEX``, or the only key of a party's account."""
     if who.startswith(KEY_PREFIX):
-        return bytes(field_value(fields.PublicKey("key"), who.removeprefix(KEY_PREFIX), Names()))
+        return bytes(parse_scalar(fields.PublicKey("key"), who.removeprefix(KEY_PREFIX), Names()))
     keys = await policy_keys(client, await account_named(client, names, who))
     if len(keys) != 1:
         raise InvalidInput(
@@ -44,7 +44,7 @@ async def key_named(client: Client, names: Names, who: str) -> bytes:
 
 
 def asset_named(names: Names, asset: str) -> bytes:
-    identifier = bytes(field_value(fields.AssetName("asset"), asset, names))
+    identifier = bytes(parse_scalar(fields.AssetName("asset"), asset, names))
     if identifier not in names.decimals:
         raise InvalidInput(f"there is no asset {asset_text(identifier)}", code="unknown_asset")
     return identifier
@@ -103,7 +103,7 @@ class Party:
         if isinstance(amount, bool | float):
             raise InvalidInput("an amount must be a string, an int or a Decimal", code="bad_amount")
         text = f"{amount:f}" if isinstance(amount, Decimal) else str(amount)
-        return int(field_value(fields.Amount("amount"), text, self.names, self.asset))
+        return int(parse_scalar(fields.Amount("amount"), text, self.names, self.asset))
 
     def amount(self, units: int) -> Decimal:
         return amount_of(units, self.names.decimals[self.asset])

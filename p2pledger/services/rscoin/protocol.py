@@ -36,7 +36,7 @@ from p2pledger.primitives.market.rscoin import (
     shard_of,
 )
 from p2pledger.primitives.schema.field_types import Digest, PublicKey
-from p2pledger.primitives.schema.forms import form_of, reader_of, values_of, within
+from p2pledger.primitives.schema.forms import reader_of, schema_of, values_of, within
 
 MAX_INPUTS: Final = 16
 MAX_OUTPUTS: Final = 8
@@ -95,14 +95,14 @@ class Refusal(StrEnum):
 
 
 def encoded(record: Any) -> bytes:
-    return encode(values_of(form_of(type(record)), record))
+    return encode(values_of(schema_of(type(record)), record))
 
 
 def decoded(kind: type[_T], data: bytes) -> _T:
     """Return the record of untrusted bytes. Raises PeerFault unless they match its schema."""
     what = kind.__name__.lower()
     values = decode(data, limit_bytes=len(data), what=what)
-    return cast("_T", reader_of(kind)(Fields(values, what=what, count=len(form_of(kind)))))
+    return cast("_T", reader_of(kind)(Fields(values, what=what, count=len(schema_of(kind)))))
 
 
 def owner_of(note: bytes) -> bytes:
@@ -299,7 +299,7 @@ class Receipt:
         signers = {
             key
             for key, said in self.commits
-            if key in members and (said.head.period, said.statement) == (period.id, commit) and said.is_by(key)
+            if key in members and (said.head.period, said.statement) == (period.id, commit) and said.is_signed_by(key)
         }
         is_valid = self.period == period.id and len(signers) >= QUORUM and authorised(period.id, [payment])
         return payment if is_valid else None

@@ -14,11 +14,11 @@ from typing import Final
 import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
-from p2pledger.engine.network.transport import OBSERVER, CannotConnect, Identity, LocalEnd, Refused, open_session
+from p2pledger.engine.network.transport import OBSERVER, CannotConnect, Identity, LocalIdentity, Refused, open_session
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Callers
 from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.network.transport.sessions import MAX_HANDSHAKES, MAX_SESSIONS
-from p2pledger.engine.server.monitoring import Metrics, Probe, Status, serving
+from p2pledger.engine.server.monitoring import Metrics, Probe, Status, serving_status
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.market.rscoin import SHARD_SIZE, MintetteAddress
@@ -56,8 +56,8 @@ class Service:
     async def check(self) -> Status:
         """Return the service's status. It is always ready, since the bank must reach it to open a period."""
         if (mintette := self._mintette) is None or mintette.is_sealed:
-            return serving("it has no open period: the central bank must open or resume one")
-        return serving("its period is full: the central bank must close it" if mintette.fullness >= 1 else "")
+            return serving_status("it has no open period: the central bank must open or resume one")
+        return serving_status("its period is full: the central bank must close it" if mintette.fullness >= 1 else "")
 
     def measure(self, metrics: Metrics) -> None:
         mintette = self._mintette
@@ -121,7 +121,7 @@ async def serve(
     """Run a mintette until it is cancelled. Raises StorageFailed if its disk fails."""
     with locked(folder, "a mintette"), closing(Journal(folder)) as journal:
         service, certificate = Service(journal, scheme, bank_key, kind), NodeCertificate.fresh()
-        local = LocalEnd(scheme, journal.keypair, OBSERVER, "mintette")
+        local = LocalIdentity(scheme, journal.keypair, OBSERVER, "mintette")
         callers, sessions = Callers(MAX_SESSIONS_PER_ADDRESS, MAX_HANDSHAKES), set[trio.SocketStream]()
         failures: list[OSError] = []
 
@@ -130,7 +130,7 @@ async def serve(
             return ("busy", "the mintette has too many sessions") if is_full else None
 
         async def converse(raw: trio.SocketStream) -> None:
-            with callers.connection(raw) as caller, ExitStack() as held:
+            with callers.track_connection(raw) as caller, ExitStack() as held:
                 if caller.connections > caller.limit:
                     return
                 await callers.begin_handshake(caller, held)
@@ -166,6 +166,6 @@ async def serve(
         async with trio.open_nursery() as nursery:
             await nursery.start(trio.serve_listeners, converse, listeners)
             if probe is not None:
-                probe.watch(service.check, service.measure)
+                probe.set_callbacks(service.check, service.measure)
             ready(MintetteAddress(journal.keypair.public_key, host, listeners[0].socket.getsockname()[1]))
         raise StorageFailed("the mintette cannot write its log", where=str(folder), why=str(failures[0]))

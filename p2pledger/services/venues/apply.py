@@ -14,11 +14,11 @@ from typing import Final, NamedTuple
 
 import trio
 
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import ConnectionLost, RequestFailed, TimedOut
 from p2pledger.market.features.drafts.rules import MOST_OPEN
 from p2pledger.primitives.chain.transactions import Operation, Transaction
-from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.parties import RegisterParty
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.reasons import Reason
@@ -56,7 +56,7 @@ async def apply_venues(
     file = read_venue_file(Path(path))
     entries = {entry.name: entry for entry in map(file.venue, venues)} or file.venues
     async with exclusive(Path(directory), lambda *_: None):
-        remote = Remote(Path(directory))
+        remote = RemoteNetwork(Path(directory))
         try:
             async with remote.connect(node=node) as client:
                 market = Market(remote, client)
@@ -149,7 +149,7 @@ class _Run:
 
     async def _registration(self, at: int, operation: RegisterParty, missing: Sequence[str]) -> _Job | None:
         market, sponsor, venue = self._market, operation.sponsor, operation.party
-        salt, wanted = salt_of("venue", operation.name), encoded([operation])
+        salt, wanted = salt_of("venue", operation.name), encode_operations([operation])
         drafts = await self._open_drafts(sponsor if market.keys_of(sponsor) else venue)
         drafts = [line for line in drafts if (line.by, line.salt) == (sponsor, salt.hex())]
         same = next((line for line in drafts if line.operations == (wanted[0].hex(),)), None)

@@ -9,9 +9,9 @@ from typing import Final
 
 import trio
 
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.index import index_of
+from p2pledger.client.api.index import connect_index
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.trading import (
@@ -74,7 +74,7 @@ def _listed(items: Sequence[object]) -> str:
 
 
 class _LedgerSteps:
-    _remote: Remote
+    _remote: RemoteNetwork
     _client: Client
     _market: Market
     _plan: Plan
@@ -118,7 +118,7 @@ class _LedgerSteps:
             await trio.sleep_forever()
 
     async def _reach(self) -> str:
-        self._remote = Remote(self._directory)
+        self._remote = RemoteNetwork(self._directory)
         try:
             self._client = await self._nursery.start(self._hold, "")
         except P2PLedgerError as error:
@@ -224,5 +224,5 @@ class _LedgerSteps:
         return "no rule is in the way"
 
     async def _index(self) -> str:
-        (await index_of(self._client)).hang_up()
+        (await connect_index(self._client)).disconnect()
         return "a current index serves executions"

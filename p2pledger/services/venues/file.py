@@ -11,12 +11,12 @@ from typing import Any, Final
 from p2pledger.engine.storage.files import read_input
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.instruments import mic_is_valid
-from p2pledger.primitives.market.lookalikes import name_is_clean, skeleton
-from p2pledger.primitives.market.parties import country_is_valid, lei_is_valid
-from p2pledger.primitives.names import suggestion
-from p2pledger.primitives.text.display import visible
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.market.instruments import is_valid_mic
+from p2pledger.primitives.market.lookalikes import is_valid_name, skeleton
+from p2pledger.primitives.market.parties import is_valid_country, is_valid_lei
+from p2pledger.primitives.names import suggest_name
+from p2pledger.primitives.text.display import escape_invisible
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 
 _FILE_KEYS: Final = {"calendars": dict, "defaults": dict, "gateway": dict, "venues": dict}
@@ -37,7 +37,9 @@ class Problem:
     cause: str
 
     def __str__(self) -> str:
-        return visible(f"{', '.join(filter(None, (self.venue and f'venue {self.venue}', self.key)))}: {self.cause}")
+        return escape_invisible(
+            f"{', '.join(filter(None, (self.venue and f'venue {self.venue}', self.key)))}: {self.cause}"
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -74,7 +76,7 @@ class VenueFile:
         """Return a venue by its name or MIC. Raises InvalidInput ``unknown_venue``."""
         found = self.venues.get(name) or next((one for one in self.venues.values() if one.mic == name != ""), None)
         if found is None:
-            hint = suggestion(name, list(self.venues))
+            hint = suggest_name(name, list(self.venues))
             raise InvalidInput(f"there is no venue {name!r}", where=str(self.path), hint=hint, code="unknown_venue")
         return found
 
@@ -82,7 +84,9 @@ class VenueFile:
 def read_venue_file(path: Path) -> VenueFile:
     """Return a file with all its problems. Raises InvalidInput if it cannot be read, or is not TOML."""
     content = read_input(path)
-    data = toml_of(text_of(content, str(path), code="no_file"), str(path), "the venue file", code="bad_venue_file")
+    data = parse_toml_file(
+        decode_text(content, str(path), code="no_file"), str(path), "the venue file", code="bad_venue_file"
+    )
     reader = _Reader()
     top = reader.typed(data, _FILE_KEYS, "", "")
     defaults = reader.typed(top.get("defaults", {}), _VENUE_KEYS, "", "defaults.")
@@ -146,7 +150,7 @@ class _Reader:
             return value
 
         key, lei, country, mic = (table.get(each, "") for each in ("public_key", "lei", "country", "mic"))
-        is_clean = name_is_clean(name) and len(name.encode()) <= _MAX_NAME_BYTES
+        is_clean = is_valid_name(name) and len(name.encode()) <= _MAX_NAME_BYTES
         text("name", name or " ", is_clean, "a printable name of up to 200 bytes", is_clean * skeleton(name))
         listed = {symbol: book for symbol, book in table.get("books", {}).items() if book is not False}
         books = {
@@ -155,10 +159,10 @@ class _Reader:
         return VenueEntry(
             name,
             bytes.fromhex(text("public_key", key, re.fullmatch("[0-9a-fA-F]{64}", key), "64 hexadecimal digits")),
-            text("lei", lei, lei_is_valid(lei), "an LEI with its check digits (ISO 17442)", lei),
-            text("country", country, country_is_valid(country), "a country code (ISO 3166), such as CN"),
+            text("lei", lei, is_valid_lei(lei), "an LEI with its check digits (ISO 17442)", lei),
+            text("country", country, is_valid_country(country), "a country code (ISO 3166), such as CN"),
             table.get("sponsor", ""),
-            text("mic", mic, mic_is_valid(mic), "a MIC: four capital letters or digits (ISO 10383)", mic),
+            text("mic", mic, is_valid_mic(mic), "a MIC: four capital letters or digits (ISO 10383)", mic),
             tuple(table.get("securities", ())),
             tuple(table.get("members", ())),
             tuple(table.get("accounts", ())),

@@ -17,8 +17,8 @@ from typing import Final, TypeAlias
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import RequestFailed
-from p2pledger.client.api.ledger import all_names
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.ledger import fetch_all_names
+from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.calendars import NO_CALENDAR, calendar_key
@@ -31,7 +31,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import AdmitTrader, BookPhase, SetBook, SetBookPhase
-from p2pledger.primitives.names import AssetKind, account_opened, as_known, asset_text
+from p2pledger.primitives.names import AssetKind, asset_text, match_known_name, opened_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.trading import MAX_ACCOUNTS, BookLine
@@ -84,7 +84,7 @@ class Plan:
         If they are only some of the file's venues, calendars that their books do not use are left out.
         """
         venues = list(venues)
-        self._names = replace(await all_names(self._client), whole_units=True)
+        self._names = replace(await fetch_all_names(self._client), whole_units=True)
         _, self._tables = await table_rows(self._client, _TABLES)
         for key, row in self._tables[Table.VENUES].items():
             if Venue.decode(row).on:
@@ -183,7 +183,7 @@ class Plan:
         key = market.keypairs.get(entry.public_key) if entry.public_key else self._key(name, sponsor)
         policy = Policy.of(key.public_key if key else entry.public_key or bytes(32))  # Without one, all steps wait.
         salt = salt_of("party", market.skeleton(name))
-        account = self.accounts[name] = account_opened(sponsor, salt, policy.values())
+        account = self.accounts[name] = opened_account_id(sponsor, salt, policy.values())
         market.add_party(DirectoryLine(account, name, ("venue",), entry.lei, entry.country, account), key)
         change = "open"
         with suppress(RequestFailed):
@@ -199,7 +199,7 @@ class Plan:
         If there is none, generate one if the sponsor's keys are local, or else return None.
         """
         there = self._market.remote.consortium.member_keys
-        if (known := as_known(name, there)) in there:
+        if (known := match_known_name(name, there)) in there:
             return there[known]
         if not self._market.keys_of(sponsor):
             return None
@@ -278,13 +278,13 @@ class Plan:
 
     async def listed(self, venue: bytes) -> list[BookLine]:
         """Return all books of a venue on the ledger."""
-        return [*(await all_pages(partial(self._client.books, venue=venue))).statement.lines]
+        return [*(await fetch_all_pages(partial(self._client.books, venue=venue))).statement.lines]
 
     async def _members(self, entry: VenueEntry, venue: bytes, is_new: bool) -> None:
         market, admitted, absent = self._market, set[bytes](), "admit"
         try:
             if not is_new:
-                admitted.update((await all_pages(partial(self._client.traders, venue))).statement.lines)
+                admitted.update((await fetch_all_pages(partial(self._client.traders, venue))).statement.lines)
         except RequestFailed as error:
             if error.code != "not_entitled":
                 raise

@@ -13,10 +13,10 @@ from p2pledger.market.features.calendars.rules import require_sound
 from p2pledger.market.features.exchange.terms import book_of_terms
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.calendars import MOST_OFFSET_CHANGES, SetCalendar
+from p2pledger.primitives.market.calendars import MAX_OFFSET_CHANGES, SetCalendar
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import Names, operation_of, operation_plain
+from p2pledger.primitives.notation.operations import Names, format_operation_fields, parse_operation
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.primitives.schema.forms import Operation
 
@@ -26,7 +26,7 @@ _MAX_SHOWN: Final = 60
 def calendar_of(name: str, fields: Mapping[str, Any], names: Names, now_ms: int) -> SetCalendar:
     """Parse and validate a calendar. Raises InvalidInput, or Refused as the ledger would."""
     given, _ = with_offsets("set_calendar", _with(fields, name=name), now_ms)
-    calendar = cast("SetCalendar", operation_of("set_calendar", given, names))
+    calendar = cast("SetCalendar", parse_operation("set_calendar", given, names))
     require_sound(calendar)
     return calendar
 
@@ -38,7 +38,7 @@ def calendar_change(wanted: SetCalendar, row: CalendarRow, names: Names, now_ms:
     """
     present = SetCalendar(wanted.by, *(getattr(row, field.name) for field in SetCalendar.form[1:]))
     present, wanted = _from(present, now_ms), _from(wanted, now_ms)
-    if len(row.offset_changes) == MOST_OFFSET_CHANGES and present.offset_changes:
+    if len(row.offset_changes) == MAX_OFFSET_CHANGES and present.offset_changes:
         wanted = replace(wanted, offset_changes=wanted.offset_changes[: len(present.offset_changes)])
     return _differences(present, wanted, names)
 
@@ -54,7 +54,7 @@ def book_of(venue: bytes, symbol: str, fields: Mapping[str, Any], names: Names) 
     given = _with(fields, venue=venue.hex(), symbol=symbol)
     if isinstance(timetable := given.get("timetable"), list):
         given["timetable"] = [entry.split() if isinstance(entry, str) else entry for entry in timetable]
-    return cast("SetBook", operation_of("set_book", given, names))
+    return cast("SetBook", parse_operation("set_book", given, names))
 
 
 def book_change(books: Books, wanted: SetBook, line: BookLine | None, names: Names) -> tuple[SetBook, str]:
@@ -100,7 +100,7 @@ def _with(fields: Mapping[str, Any], **implied: str) -> dict[str, Any]:
 def _differences(present: Operation, wanted: Operation, names: Names) -> str:
     if present == wanted:
         return ""
-    before, after = operation_plain(present, names), operation_plain(wanted, names)
+    before, after = format_operation_fields(present, names), format_operation_fields(wanted, names)
     return "; ".join(
         f"{key} {_shown(before[key])} -> {_shown(after[key])}" for key in after if before[key] != after[key]
     )

@@ -21,14 +21,14 @@ from starlette.responses import Response
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.freshness import Staleness
-from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.freshness import MIN_HEIGHT_HEADER, STALE_HEADER
 from p2pledger.services.web.live import Live
 from p2pledger.services.web.node_files import Shelf, height_of
 from p2pledger.services.web.node_session import Desk, FinalBlock
 from p2pledger.services.web.problems import Problematic
-from p2pledger.services.web.read_context import ANSWER_S, Look, TooLong, refusals
+from p2pledger.services.web.read_context import ANSWER_S, ReadContext, TooLong, refusals
 from p2pledger.services.web.records import NO_NAMES, json_of, moment
 from p2pledger.services.web.resources import Resource, parameters_of
 from p2pledger.services.web.services import Errand, File
@@ -60,7 +60,7 @@ class Answers:
         given = parameters_of(request)
         at = given.pop("at", "")
 
-        def answer(look: Look) -> bytes:
+        def answer(look: ReadContext) -> bytes:
             if at and (at == str(look.height) or look.height < look.past.index.height):
                 request.state.stale = None  # The past does not get out of date.
             return _written(resource, resource.respond(look, **resource.values(look, given)), look, given, request)
@@ -84,7 +84,7 @@ class Answers:
         """Run a handler that does more than read, and return its response."""
         given, body, reader = parameters_of(request), await request.body(), _Reader(self, request, token)
 
-        def write(answer: Any, at: Look | FinalBlock) -> bytes:
+        def write(answer: Any, at: ReadContext | FinalBlock) -> bytes:
             return _written(resource, answer, at, given, request)
 
         if resource.needs_names:
@@ -148,7 +148,7 @@ class _Reader:
         """Make the next ``look`` wait for this height."""
         self._min_height = max(self._min_height, height)
 
-    async def look(self, do: Callable[[Look], Any]) -> Any:
+    async def look(self, do: Callable[[ReadContext], Any]) -> Any:
         """Like ``look_now``, but first wait for the blocks that the request must see, or else mark
         the response stale.
         """
@@ -169,7 +169,7 @@ class _Reader:
             request.state.stale = Staleness(answers.shelf.config.name, "index_behind", max(0, reached))
         return await self.look_now(do)
 
-    async def look_now(self, do: Callable[[Look], Any], min_height: int = 0) -> Any:
+    async def look_now(self, do: Callable[[ReadContext], Any], min_height: int = 0) -> Any:
         """Call a function with a read context, in a thread and within the time limit."""
         shelf, limiter = self._answers.shelf, self._answers.limiter
 
@@ -212,10 +212,10 @@ def _tags(request: Request, header: str) -> set[str]:
 
 
 def _written(
-    resource: Resource, answer: Any, at: Look | FinalBlock, given: Mapping[str, str], request: Request
+    resource: Resource, answer: Any, at: ReadContext | FinalBlock, given: Mapping[str, str], request: Request
 ) -> bytes:
     """Return a response as JSON, with its schema and the state that it describes."""
-    told = json_of(answer, at if isinstance(at, Look) else NO_NAMES)
+    told = json_of(answer, at if isinstance(at, ReadContext) else NO_NAMES)
     if "next" in told and resource.is_paged:
         told["next"] = _next(resource, answer, given, at.height, quote(request.scope["path"], "/@%"))
     place = {"height": at.height, "block": at.block_id.hex(), "time": moment(at.time_ms)}
@@ -230,4 +230,4 @@ def _next(resource: Resource, answer: Any, given: Mapping[str, str], height: int
         return None
     asked = {name: text for name, text in given.items() if f"{{{name}}}" not in resource.path}
     at = {} if resource.is_errand else {"at": height}
-    return f"{path}?{urlencode({**asked, 'after': plain_of(answer.next), **at})}"
+    return f"{path}?{urlencode({**asked, 'after': to_json_value(answer.next), **at})}"

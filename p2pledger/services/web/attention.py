@@ -49,7 +49,7 @@ from p2pledger.primitives.schema.forms import within
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.web.instructions import IN_TIME, QUEUED
 from p2pledger.services.web.network import validators
-from p2pledger.services.web.read_context import Look, TooLong
+from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Limit, Resource, read
 
 MAX_ROWS: Final = 10_000
@@ -121,14 +121,14 @@ _Own: TypeAlias = set[bytes] | None
 _Items: TypeAlias = Iterator[AttentionItem]
 
 
-def _defaults(look: Look, own: _Own) -> _Items:
+def _defaults(look: ReadContext, own: _Own) -> _Items:
     for _, row in look.read.books.rows(DefaultRow):
         is_recent = not row.ended.time_ms or look.time_ms - row.ended.time_ms < _RECENT_MS
         if is_recent and look.visible("losses_page", row.market, row.account, b"") is not None:
             yield AttentionItem("market", row.market, row.market, row.account, since_ms=row.declared.time_ms)
 
 
-def _losses(look: Look, own: _Own) -> _Items:
+def _losses(look: ReadContext, own: _Own) -> _Items:
     books = look.read.books
     for _, market in books.rows(MarketRow):
         for member, _ in groupby(key[17:49] for key, _ in books.rows(Debt, Debt.prefix(market.id))):
@@ -139,13 +139,13 @@ def _losses(look: Look, own: _Own) -> _Items:
                 )
 
 
-def _quarantines(look: Look, own: _Own) -> _Items:
+def _quarantines(look: ReadContext, own: _Own) -> _Items:
     for line in look.view("money_supply").lines:
         if line.is_quarantined:
             yield _instrument(line.asset, look.asset(line.asset).issuer)
 
 
-def _breaks(look: Look, own: _Own) -> _Items:
+def _breaks(look: ReadContext, own: _Own) -> _Items:
     for line in look.view("breaks", b"", False).lines:
         name, difference = asset_text(line.asset), abs(line.held - line.stated)
         yield AttentionItem("instrument", name, name, asset=line.asset, amount=difference)
@@ -155,13 +155,13 @@ def _instrument(asset: bytes, party: bytes, money: bytes = b"", amount: int = 0,
     return AttentionItem("instrument", asset_text(asset), asset_text(asset), party, b"", money, amount, since_ms)
 
 
-def _unfunded_actions(look: Look, own: _Own) -> _Items:
+def _unfunded_actions(look: ReadContext, own: _Own) -> _Items:
     for _, row in unpaid_actions(look.read):
         if row.status is ActionStatus.RECORDED and row.missing and row.pay_ms <= look.time_ms:
             yield _instrument(row.terms.asset, row.terms.by, row.terms.money, row.missing, row.pay_ms)
 
 
-def _obligations(look: Look, own: _Own) -> _Items:
+def _obligations(look: ReadContext, own: _Own) -> _Items:
     books = look.read.books
     rows: Iterable[Obligation] = (row for _, row in books.rows(Obligation))
     if own is not None:
@@ -173,14 +173,14 @@ def _obligations(look: Look, own: _Own) -> _Items:
             yield AttentionItem("party", desk.hex(), "", row.debtor, row.creditor, row.asset, row.amount, row.since_ms)
 
 
-def _penalties(look: Look, own: _Own) -> _Items:
+def _penalties(look: ReadContext, own: _Own) -> _Items:
     for key, row in look.read.indexed(UNPAID_PENALTIES, own):
         yield AttentionItem(
             "instruction", key[1:33].hex(), "", row.debtor, row.creditor, row.money, row.amount - row.paid
         )
 
 
-def _troubled_instructions(look: Look, own: _Own, *, is_failing: bool) -> _Items:
+def _troubled_instructions(look: ReadContext, own: _Own, *, is_failing: bool) -> _Items:
     """Yield the failing instructions if ``is_failing``, and otherwise the unmatched and blocked ones.
 
     Unmatched and failed instructions are recognised by the kind of their scheduled task, and are read first. The many
@@ -218,7 +218,7 @@ def _troubled_instructions(look: Look, own: _Own, *, is_failing: bool) -> _Items
             yield AttentionItem("instruction", identifier.hex(), row.reference, *sides, deadline_ms=deadline_ms)
 
 
-def _recoveries(look: Look, own: _Own) -> _Items:
+def _recoveries(look: ReadContext, own: _Own) -> _Items:
     """Yield pending changes of keys or guardians, so that an owner can cancel one before its time lock ends."""
     recoveries = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(PENDING_RECOVERIES, own))
     changes = ((key[1:33], row.effective_ms) for key, row in look.read.indexed(GUARDIANS_CHANGES, own))
@@ -227,7 +227,7 @@ def _recoveries(look: Look, own: _Own) -> _Items:
         yield AttentionItem("party", desk.hex(), "", account, deadline_ms=effective_ms)
 
 
-def _margin_calls(look: Look, own: _Own) -> _Items:
+def _margin_calls(look: ReadContext, own: _Own) -> _Items:
     read, may_read = look.read, look.scope.may_read_any
     for _, row in read.indexed(WAITING_AGREEMENTS, own):
         terms = row.terms
@@ -247,7 +247,7 @@ def _margin_calls(look: Look, own: _Own) -> _Items:
                 yield AttentionItem("market", market.name, market.name, account, b"", market.money, missing)
 
 
-def _late_repos(look: Look, own: _Own) -> _Items:
+def _late_repos(look: ReadContext, own: _Own) -> _Items:
     for _, row in look.read.indexed(LATE_REPOS, own):
         sides = (row.buyer, row.seller) if row.delay.short == (row.buyer,) else (row.seller, row.buyer)
         yield AttentionItem("repo", row.id.hex(), "", *sides, deadline_ms=row.delay.deadline_ms)
@@ -257,7 +257,7 @@ def _late_repos(look: Look, own: _Own) -> _Items:
             yield AttentionItem("repo", debt.agreement.hex(), "", *owed, deadline_ms=debt.delay.deadline_ms)
 
 
-def _late_contracts(look: Look, own: _Own) -> _Items:
+def _late_contracts(look: ReadContext, own: _Own) -> _Items:
     for key, row in look.read.indexed(OPEN_CONTRACTS, own):
         if row.status is not ContractStatus.RUNNING and look.scope.may_read_any((row.terms.by, row.terms.other)):
             owed = [(each.payer, row.other(each.payer), each.asset, each.total) for each in row.owed]
@@ -266,12 +266,12 @@ def _late_contracts(look: Look, own: _Own) -> _Items:
             )
 
 
-def _waiting_bonds(look: Look, own: _Own) -> _Items:
+def _waiting_bonds(look: ReadContext, own: _Own) -> _Items:
     for key, row in look.read.indexed(WAITING_BONDS, own):
         yield _instrument(key[1:17], row.terms.by)
 
 
-def _queued_payments(look: Look, own: _Own) -> _Items:
+def _queued_payments(look: ReadContext, own: _Own) -> _Items:
     for _, row in look.read.indexed(WAITING_PAYMENTS, own):
         sides = row.payer, row.payee
         if look.scope.may_read_any(sides, row.source_asset):
@@ -281,7 +281,7 @@ def _queued_payments(look: Look, own: _Own) -> _Items:
             )
 
 
-def _parked_tasks(look: Look, own: _Own) -> _Items:
+def _parked_tasks(look: ReadContext, own: _Own) -> _Items:
     for key, row in look.read.books.rows(Parked):
         parties = [each for each in row.parties if look.scope.may_read(each)]
         if own is None or parties:
@@ -289,14 +289,14 @@ def _parked_tasks(look: Look, own: _Own) -> _Items:
             yield AttentionItem("party", party.hex(), title.lower().replace("_", " "), party, since_ms=row.time_ms)
 
 
-def _halted_books(look: Look, own: _Own) -> _Items:
+def _halted_books(look: ReadContext, own: _Own) -> _Items:
     for key, row in look.read.books.rows(BookRow):
         if row.is_halted and row.phase is not BookPhase.DELISTED:
             title = f"{row.symbol}: {row.halt_reason}" if row.halt_reason else row.symbol
             yield AttentionItem("book", key[1:33].hex(), title, row.venue, asset=row.security)
 
 
-def _orders(look: Look, own: _Own) -> _Items:
+def _orders(look: ReadContext, own: _Own) -> _Items:
     after = b""
     while True:
         page = look.view("order_records", after)
@@ -309,7 +309,7 @@ def _orders(look: Look, own: _Own) -> _Items:
             return
 
 
-def _proposals(look: Look, own: _Own) -> _Items:
+def _proposals(look: ReadContext, own: _Own) -> _Items:
     for key, _ in look.read.books.rows(PendingRow):
         if (row := look.read.books.row(ProposalRow, ProposalRow.key(key[33:41]))) is not None:
             line = row.line
@@ -318,7 +318,7 @@ def _proposals(look: Look, own: _Own) -> _Items:
             )
 
 
-def _byzantine_validators(look: Look, own: _Own) -> _Items:
+def _byzantine_validators(look: ReadContext, own: _Own) -> _Items:
     found = validators(look)
     current = [each for each in found.sets if each.epoch <= found.epoch][-1:]
     return (
@@ -326,7 +326,7 @@ def _byzantine_validators(look: Look, own: _Own) -> _Items:
     )
 
 
-KINDS: Final[Mapping[str, tuple[str, Callable[[Look, _Own], _Items]]]] = {
+KINDS: Final[Mapping[str, tuple[str, Callable[[ReadContext, _Own], _Items]]]] = {
     "default": ("critical", _defaults),
     "loss": ("critical", _losses),
     "quarantine": ("critical", _quarantines),
@@ -350,7 +350,7 @@ KINDS: Final[Mapping[str, tuple[str, Callable[[Look, _Own], _Items]]]] = {
 }
 
 
-def attention(look: Look, kind: Annotated[str, within(0, 32)] = "", limit: Limit = 3) -> Attention:
+def attention(look: ReadContext, kind: Annotated[str, within(0, 32)] = "", limit: Limit = 3) -> Attention:
     """Everything that needs attention, or one ``kind``: the count and the first ``limit`` items of each kind."""
     if kind and kind not in KINDS:
         raise InvalidInput(f"there is no kind {kind!r}", hint=f"The kinds are {', '.join(KINDS)}", code="bad_field")

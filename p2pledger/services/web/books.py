@@ -6,8 +6,8 @@ import re
 from functools import partial
 from typing import Annotated, Final
 
-from p2pledger.client.api.events import position_of
-from p2pledger.client.api.executions import Execution, execution_of
+from p2pledger.client.api.events import parse_cursor
+from p2pledger.client.api.executions import Execution, to_execution
 from p2pledger.market.history.execution_streams import account_stream, entry_of
 from p2pledger.market.index import tape
 from p2pledger.market.index.executions import executions_at, may_read_execution, settled_fills, stream_page
@@ -17,7 +17,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.executions import (
-    LABEL_FIELDS,
+    LABEL_FIELD_COUNT,
     MAX_INTERVAL_S,
     BookBars,
     BookLabel,
@@ -30,7 +30,7 @@ from p2pledger.primitives.responses.views import Settled
 from p2pledger.primitives.schema.field_types import Account, AssetName, Digest
 from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.services.web.chain import BlockName, height_named
-from p2pledger.services.web.read_context import Look, refusals
+from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Limit, Offset, Resource, page_of, read
 
 BookName = Annotated[str, within(1, 200)]
@@ -62,7 +62,7 @@ class Fills:
     next: int
 
 
-def _book_named(look: Look, text: str) -> bytes:
+def _book_named(look: ReadContext, text: str) -> bytes:
     """Return the identifier of a book, given as itself, as SYMBOL@VENUE, or by a symbol that only one venue has."""
     if re.fullmatch("[0-9a-fA-F]{64}", text):
         return bytes.fromhex(text)
@@ -79,7 +79,7 @@ def _book_named(look: Look, text: str) -> bytes:
 
 
 def books(
-    look: Look,
+    look: ReadContext,
     venue: Annotated[Account, OPTIONAL] = b"",
     security: Annotated[AssetName, OPTIONAL] = b"",
     after: Cursor = b"",
@@ -89,13 +89,13 @@ def books(
     return found
 
 
-def book(look: Look, book: BookName, levels: Annotated[int, within(0, MAX_LEVELS)] = 10) -> BookDepth:
+def book(look: ReadContext, book: BookName, levels: Annotated[int, within(0, MAX_LEVELS)] = 10) -> BookDepth:
     """One order book, by SYMBOL@VENUE or its identifier, with its depth and the indicative price of its auction."""
     found: BookDepth = look.view("book", _book_named(look, book), levels)
     return found
 
 
-def book_trades(look: Look, book: BookName, after: Cursor = b"", limit: Limit = 100) -> BookTrades:
+def book_trades(look: ReadContext, book: BookName, after: Cursor = b"", limit: Limit = 100) -> BookTrades:
     """The anonymous trades of a book, the newest first."""
     with refusals():
         fields = Fields((_book_named(look, book), limit, after), what="trades", count=3)
@@ -103,7 +103,7 @@ def book_trades(look: Look, book: BookName, after: Cursor = b"", limit: Limit = 
 
 
 def book_bars(
-    look: Look,
+    look: ReadContext,
     book: BookName,
     interval_s: Annotated[int, within(0, MAX_INTERVAL_S)] = 0,
     after: Cursor = b"",
@@ -115,22 +115,28 @@ def book_bars(
         return tape.book_bars(look.past.index, look.read, fields)
 
 
-def trading_orders(look: Look, who: Account, after: Cursor = b"") -> TradingOrders:
+def trading_orders(look: ReadContext, who: Account, after: Cursor = b"") -> TradingOrders:
     """The open trading orders of a party or an account."""
     found: TradingOrders = look.view("trading_orders", who, b"", after)
     return found
 
 
-def trading_order(look: Look, order: Digest) -> TradingOrderLine:
+def trading_order(look: ReadContext, order: Digest) -> TradingOrderLine:
     """One trading order, also after it has left the state."""
     found: TradingOrderLine = look.view("trading_order", order)
     return found
 
 
 def _execution(
-    look: Look, height: int, time_ms: int, transaction: bytes | None, cursor: str, entry: ExecutionEntry, of: BookLabel
+    look: ReadContext,
+    height: int,
+    time_ms: int,
+    transaction: bytes | None,
+    cursor: str,
+    entry: ExecutionEntry,
+    of: BookLabel,
 ) -> Execution:
-    return execution_of(
+    return to_execution(
         entry,
         of,
         (height, time_ms, transaction, cursor, look.height - height),
@@ -139,21 +145,25 @@ def _execution(
     )
 
 
-def executions(look: Look, who: Account, after: Annotated[str, within(0, 64)] = "", limit: Limit = 100) -> Executions:
+def executions(
+    look: ReadContext, who: Account, after: Annotated[str, within(0, 64)] = "", limit: Limit = 100
+) -> Executions:
     """The executions of an account's trading orders, and for a venue of all orders in its books."""
     look.require("the executions of", who)
-    position = position_of(after) if after else Position(look.past.index.base + 1)
+    position = parse_cursor(after) if after else Position(look.past.index.base + 1)
     lines = []
     for block in stream_page(look.past.index, account_stream(who), position, limit + 1).blocks:
         ids, named = dict(block.ids), f"{block.height}-{block.block[:8].hex()}"
         for place, *values in block.entries if block.height <= look.height else ():
-            entry, label = entry_of(values[:-LABEL_FIELDS]), BookLabel(*values[-LABEL_FIELDS:])
+            entry, label = entry_of(values[:-LABEL_FIELD_COUNT]), BookLabel(*values[-LABEL_FIELD_COUNT:])
             common = block.height, block.time_ms, ids.get(entry.transaction), f"{named}-{place}"
             lines.append(_execution(look, *common, entry, label))
     return Executions(tuple(lines[:limit]), lines[limit - 1].cursor if len(lines) > limit else "")
 
 
-def transaction_executions(look: Look, id: Digest, after: Offset = 0, limit: Limit = 100) -> TransactionExecutions:
+def transaction_executions(
+    look: ReadContext, id: Digest, after: Offset = 0, limit: Limit = 100
+) -> TransactionExecutions:
     """The readable executions that a transaction caused. There are none for an unknown or refused one."""
     index = look.past.index
     [outcome] = index.outcomes([id])
@@ -171,7 +181,7 @@ def transaction_executions(look: Look, id: Digest, after: Offset = 0, limit: Lim
     return TransactionExecutions(tuple(line(*each) for each in page), further)
 
 
-def block_fills(look: Look, block: BlockName, after: Offset = 0) -> Fills:
+def block_fills(look: ReadContext, block: BlockName, after: Offset = 0) -> Fills:
     """The legs of a block's order-book trades that the reader may see.
 
     A line's id is the book's, and its name is the trade's id.

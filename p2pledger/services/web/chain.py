@@ -15,11 +15,11 @@ from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.notation.operations import Names, operation_plain
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+from p2pledger.primitives.notation.operations import Names, format_operation_fields
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.schema.field_types import Digest
 from p2pledger.primitives.schema.forms import operation_name, within
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 from p2pledger.services.web.votes import Step, VoteLine, steps_of, votes_of
 
@@ -121,7 +121,7 @@ class TransactionAnswer:
     signed_for: tuple[bytes, ...] = ()
 
 
-def block_line(look: Look, height: int) -> BlockLine:
+def block_line(look: ReadContext, height: int) -> BlockLine:
     """Return the summary of one block, for a list of blocks."""
     look.past.require_state(max(0, height - 1))
     header = look.block(height).header
@@ -131,7 +131,7 @@ def block_line(look: Look, height: int) -> BlockLine:
     return BlockLine(height, header.id, header.time_ms, proposer, header.epoch, header.view, len(ids) // 32, refused)
 
 
-def blocks(look: Look, after: Height = "", limit: Limit = 50) -> Blocks:
+def blocks(look: ReadContext, after: Height = "", limit: Limit = 50) -> Blocks:
     """Final blocks, the newest first."""
     newest = min(_number(after) - 1, look.height) if after else look.height
     # A page ends with the oldest block that is kept. The next one then says from which height on one can ask.
@@ -146,7 +146,7 @@ def _number(text: str) -> int:
     return int(text)
 
 
-def height_named(look: Look, named: str) -> int:
+def height_named(look: ReadContext, named: str) -> int:
     """Return the height of a block that is given by height or identifier."""
     if re.fullmatch("[0-9a-fA-F]{64}", named):
         height = look.past.finals.height_of(bytes.fromhex(named))
@@ -160,7 +160,7 @@ def height_named(look: Look, named: str) -> int:
     return height
 
 
-def block(look: Look, block: BlockName) -> BlockAnswer:
+def block(look: ReadContext, block: BlockName) -> BlockAnswer:
     """One final block, by its height or identifier."""
     height = height_named(look, block)
     line, found = block_line(look, height), look.block(height)
@@ -178,7 +178,7 @@ def block(look: Look, block: BlockName) -> BlockAnswer:
     )
 
 
-def transactions(look: Look, block: BlockName, after: Height = "", limit: Limit = 100) -> Transactions:
+def transactions(look: ReadContext, block: BlockName, after: Height = "", limit: Limit = 100) -> Transactions:
     """The transactions of a block, with their operations and outcomes."""
     height, first = height_named(look, block), _number(after) + 1 if after else 0
     lines: list[TransactionLine] = []
@@ -192,7 +192,7 @@ def transactions(look: Look, block: BlockName, after: Height = "", limit: Limit 
     return Transactions(block_line(look, height), tuple(lines), "")
 
 
-def _signed(look: Look, height: int, first: int = 0) -> Iterator[tuple[int, int, bytes]]:
+def _signed(look: ReadContext, height: int, first: int = 0) -> Iterator[tuple[int, int, bytes]]:
     """Yield (number, batch number, signed bytes) of a block's transactions from ``first`` on."""
     index, genesis = 0, look.past.genesis
     for batch, digest in enumerate(look.block(height).digests):
@@ -202,7 +202,7 @@ def _signed(look: Look, height: int, first: int = 0) -> Iterator[tuple[int, int,
         index += columns.count
 
 
-def _line(look: Look, codes: bytes, rules: Mapping[int, str], index: int, data: bytes) -> TransactionLine:
+def _line(look: ReadContext, codes: bytes, rules: Mapping[int, str], index: int, data: bytes) -> TransactionLine:
     signed = SignedTransaction.decode(data, limit_bytes=len(data))
     code, operation = (int.from_bytes(codes[4 * index + at : 4 * index + at + 2], "big") for at in (0, 2))
     body = signed.transaction
@@ -210,7 +210,7 @@ def _line(look: Look, codes: bytes, rules: Mapping[int, str], index: int, data: 
         index,
         signed.id,
         Reason(code).title,
-        sentence_of(code),
+        reason_message(code),
         None if not code or operation == WHOLE_TRANSACTION else operation,
         rules.get(index, ""),
         body.fee_payer,
@@ -221,10 +221,10 @@ def _line(look: Look, codes: bytes, rules: Mapping[int, str], index: int, data: 
 
 def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[OperationLine, ...]:
     """Convert operations to their names and readable fields."""
-    return tuple([OperationLine(operation_name(type(one)), operation_plain(one, names)) for one in operations])
+    return tuple([OperationLine(operation_name(type(one)), format_operation_fields(one, names)) for one in operations])
 
 
-def transaction(look: Look, id: Digest) -> TransactionAnswer:
+def transaction(look: ReadContext, id: Digest) -> TransactionAnswer:
     """The outcome of a transaction, and the time of each step."""
     [outcome] = look.past.index.outcomes([id])
     if outcome is None or outcome.height > look.height:
@@ -238,11 +238,11 @@ def transaction(look: Look, id: Digest) -> TransactionAnswer:
     told = _line(look, codes, rules, index, data) if concerns(look.scope, data) else None
     steps = steps_of(look, look.block(outcome.height).header, batch)
     signed_for = () if told is None else _signed_for(look.at(outcome.height - 1), data)
-    words = Reason(outcome.code).title, sentence_of(outcome.code), outcome.rule
+    words = Reason(outcome.code).title, reason_message(outcome.code), outcome.rule
     return TransactionAnswer(id, *words, block_line(look, outcome.height), told, steps, signed_for)
 
 
-def _signed_for(look: Look, data: bytes) -> tuple[bytes, ...]:
+def _signed_for(look: ReadContext, data: bytes) -> tuple[bytes, ...]:
     """Return the accounts that a transaction needs as signers and that have a key among its signatures.
 
     Accounts that the reader may not see are left out.

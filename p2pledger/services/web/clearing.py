@@ -12,7 +12,7 @@ from p2pledger.market.features.netting.views import losses
 from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
 __all__ = ["RESOURCES"]
@@ -32,7 +32,7 @@ class Markets:
     lines: tuple[MarketLine, ...]
 
 
-def markets(look: Look) -> Markets:
+def markets(look: ReadContext) -> Markets:
     """The markets that have netting terms."""
     defaults: dict[str, list[bytes]] = defaultdict(list)
     for _, default in look.read.books.rows(DefaultRow):

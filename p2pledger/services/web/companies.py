@@ -7,7 +7,7 @@ from typing import Annotated, Final, TypeVar
 
 import trio
 
-from p2pledger.client.api.cap_table import Chain, Viewer, chain_of
+from p2pledger.client.api.cap_table import Chain, ViewSource, fetch_certificate_chain
 from p2pledger.client.api.queries import Viewed
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.conditions.certificates import class_of
@@ -22,7 +22,7 @@ from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import within
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.ocf.replay import replayed
-from p2pledger.services.web.read_context import Look, TooLong
+from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Offset, Resource, read
 
 _T = TypeVar("_T")
@@ -57,7 +57,7 @@ class CompanyHistory:
 class _Viewer:
     """Adapts a read context to the client's interface. It leaves half of the time limit for processing answers."""
 
-    look: Look
+    look: ReadContext
 
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
         if self.look.is_late:
@@ -68,12 +68,12 @@ class _Viewer:
             raise RequestFailed(error.what, code=error.code) from None
 
 
-def _asked(look: Look, ask: Callable[[Viewer], Awaitable[_T]]) -> _T:
+def _asked(look: ReadContext, ask: Callable[[ViewSource], Awaitable[_T]]) -> _T:
     """Run a function of the library in this worker thread."""
     return trio.run(ask, _Viewer(look))
 
 
-def _on_day(look: Look, company: bytes, day: int, kind: type[_T], name: str, *arguments: Value) -> _T:
+def _on_day(look: ReadContext, company: bytes, day: int, kind: type[_T], name: str, *arguments: Value) -> _T:
     """Return a view of a company as it is, or from its journal as it was at the end of an earlier day."""
     if 0 < day < look.time_ms // DAY_MS:
         return _asked(look, lambda source: replayed(source, company, day)).respond(kind, name, company, *arguments)
@@ -81,33 +81,33 @@ def _on_day(look: Look, company: bytes, day: int, kind: type[_T], name: str, *ar
     return found
 
 
-def cap_table(look: Look, company: Account, day: Day = 0, after: Cursor = b"") -> CapTable:
+def cap_table(look: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> CapTable:
     """A cap table, now or at the end of an earlier UTC day. The latter needs the right to read the whole journal."""
     return _on_day(look, company, day, CapTable, "cap_table", after)
 
 
-def grants(look: Look, company: Account, day: Day = 0, after: Cursor = b"") -> Grants:
+def grants(look: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> Grants:
     """The option grants that are open, now or at the end of another UTC day, with what has vested by then."""
     return _on_day(look, company, day, Grants, "option_grants", day, after)
 
 
-def records(look: Look, company: Account, day: Day = 0, after: Cursor = b"") -> Records:
+def records(look: ReadContext, company: Account, day: Day = 0, after: Cursor = b"") -> Records:
     """The open SAFEs, notes, warrants and vesting shares, now or at the end of another UTC day."""
     return _on_day(look, company, day, Records, "cap_table_records", day, after)
 
 
-def vesting(look: Look, company: Account, label: Label) -> Vesting:
+def vesting(look: ReadContext, company: Account, label: Label) -> Vesting:
     """An option grant with its instalments."""
     found: Vesting = look.view("grant_vesting", company, label, 0)
     return found
 
 
-def certificate_chain(look: Look, company: Account, label: Label) -> Chain:
+def certificate_chain(look: ReadContext, company: Account, label: Label) -> Chain:
     """A share certificate with all its predecessors and successors."""
-    return _asked(look, lambda source: chain_of(source, company, label)).statement
+    return _asked(look, lambda source: fetch_certificate_chain(source, company, label)).statement
 
 
-def company_history(look: Look, company: Account, after: Offset = 0) -> CompanyHistory:
+def company_history(look: ReadContext, company: Account, after: Offset = 0) -> CompanyHistory:
     """The changes of a cap table, the newest first."""
     head: JournalPage | None = look.visible("cap_table_journal", company, 2**63)
     if head is None:
@@ -119,7 +119,7 @@ def company_history(look: Look, company: Account, after: Offset = 0) -> CompanyH
     return CompanyHistory(True, tuple(line for line in reversed(lines) if line.number <= last), first * (first > 1))
 
 
-def share_terms(look: Look, asset: AssetName) -> ShareTerms:
+def share_terms(look: ReadContext, asset: AssetName) -> ShareTerms:
     """The company whose cap table has this asset, its transfer restrictions, and its open sales."""
     issuer, books = look.asset(asset).issuer, look.read.books
     company = issuer if class_of(books, asset) else b""

@@ -29,7 +29,7 @@ import h11
 import trio
 from starlette.types import ASGIApp, Message, Scope
 
-from p2pledger.engine.network.transport.listening import unmapped
+from p2pledger.engine.network.transport.listening import unmap_ipv4
 from p2pledger.engine.server.monitoring import Metrics, label_set
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.services.web.problems import Problematic, response_to
@@ -291,7 +291,7 @@ class _Connection:
             ends = self._stream.socket
             if not self._addresses:
                 host, port = ends.getpeername()[:2]
-                self._addresses = (unmapped(host), port), ends.getsockname()[:2]
+                self._addresses = (unmap_ipv4(host), port), ends.getsockname()[:2]
             client, server = self._addresses
         except OSError:
             return None

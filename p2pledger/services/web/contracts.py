@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import ContractLine, Contracts
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import within
-from p2pledger.services.web.read_context import Look, TooLong
+from p2pledger.services.web.read_context import ReadContext, TooLong
 from p2pledger.services.web.resources import Limit, Offset, Resource, read
 
 __all__ = ["RESOURCES", "projected"]
@@ -78,7 +78,7 @@ def _words(said: Said) -> Words:
     return Words(said.english, said.chinese)
 
 
-def contract(look: Look, contract: Reference, assume: Annotated[str, within(0, 1_000)] = "") -> ContractAnswer:
+def contract(look: ReadContext, contract: Reference, assume: Annotated[str, within(0, 1_000)] = "") -> ContractAnswer:
     """One contract with its term sheet and projected payments. ``assume`` supplies unknown values, separated by commas,
     such as SHIBOR-3M=0.018."""
     found: Contracts = look.view("contract_with_progress", contract)
@@ -114,7 +114,7 @@ def _assumed(text: str) -> Observed:
     return Observed().assuming(values)
 
 
-def projected(look: Look, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
+def projected(look: ReadContext, line: ContractLine, terms: Terms, assumed: Observed) -> list[Event]:
     """Return the remaining events of a contract, from the side of ``by``."""
     return reports.projected(
         look.read.books, terms, line.state, line.exercised, line.rules_version, assumed, line.progress
@@ -130,7 +130,7 @@ def _rounded(payoff: str) -> str:
     return amount_text(number_of(payoff)).replace(",", "")
 
 
-def contracts(look: Look, who: Account) -> Contracts:
+def contracts(look: ReadContext, who: Account) -> Contracts:
     """The open contracts of a party, by their next event."""
     found: Contracts = look.whole(Contracts, "contracts_page", who)
     return found
@@ -164,7 +164,7 @@ class ContractTrail:
     next: int
 
 
-def contract_trail(look: Look, contract: Reference, after: Offset = 0, limit: Limit = 50) -> ContractTrail:
+def contract_trail(look: ReadContext, contract: Reference, after: Offset = 0, limit: Limit = 50) -> ContractTrail:
     """The audit trail of a contract after a height, the oldest block first."""
     look.view("contract", contract)  # It refuses a reader who is not entitled.
     subject = find_subject(look.read, contract.hex(), "contract", look.past)

@@ -10,7 +10,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.services.web.extensions import EXPLORERS
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Offset, Resource, page_of, read
 
 _PAGE: Final = 50
@@ -54,7 +54,7 @@ class OpenDecisions:
     next: int
 
 
-def decisions(look: Look, who: Account, after: Offset = 0) -> OpenDecisions:
+def decisions(look: ReadContext, who: Account, after: Offset = 0) -> OpenDecisions:
     """A party's open elections, votes, withdrawals, sales and expiring options, the most urgent first."""
     tasks, following = page_of(
         tuple(each for each in look.view("tasks", who).lines if each.what in _KINDS), after, _PAGE
@@ -62,14 +62,14 @@ def decisions(look: Look, who: Account, after: Offset = 0) -> OpenDecisions:
     return OpenDecisions(look.time_ms, tuple(_decision(look, each) for each in tasks), following)
 
 
-def _word(look: Look, account: bytes) -> str:
+def _word(look: ReadContext, account: bytes) -> str:
     """Return an account's name if commands read it as that account and no shell interprets it; else its identifier."""
     name = look.called(account)
     is_plain = re.fullmatch(r"[A-Za-z][A-Za-z0-9_.-]*", name) and look.names.accounts.get(name) == account
     return name if is_plain else account.hex()
 
 
-def _decision(look: Look, task: TaskLine) -> OpenDecision:
+def _decision(look: ReadContext, task: TaskLine) -> OpenDecision:
     kind = _KINDS[task.what]
     subject, commands = kind.explain(look, task, _word(look, task.account))
     answers = tuple(DecisionAnswer(choice, f"p2pledger {line}") for choice, line in commands.items())

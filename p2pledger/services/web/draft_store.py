@@ -20,7 +20,7 @@ from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import Names
 from p2pledger.services.web.problems import Problematic
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 
 __all__ = ["MOST_DRAFTS", "MOST_DRAFTS_EACH", "Tray", "Waiting"]
 
@@ -46,7 +46,7 @@ class Tray:
         self._decoded: dict[bytes, Draft] = {}
         """Small drafts by the contents of their files, which are still read each time. They are never modified."""
 
-    def put(self, look: Look, proposer: bytes, draft: Draft) -> Waiting:
+    def put(self, look: ReadContext, proposer: bytes, draft: Draft) -> Waiting:
         """Store a draft, merging the signatures of a stored copy. InvalidInput ``wrong_network`` or ``expired``;
         Problematic ``too_many_drafts`` or ``not_stored``."""
         draft.check(look.past.genesis.network_id, look.height)
@@ -79,7 +79,7 @@ class Tray:
         self._remember(data, draft)
         return waiting
 
-    def waiting(self, look: Look, identifier: bytes = b"") -> list[Waiting]:
+    def waiting(self, look: ReadContext, identifier: bytes = b"") -> list[Waiting]:
         """Return the drafts that can still settle, or the one with this identifier. Delete the files of ended ones."""
         found = []
         with self.changing:
@@ -97,7 +97,7 @@ class Tray:
                     self.remove(one.draft.id)
         return found
 
-    def _load(self, path: str, look: Look) -> Draft:
+    def _load(self, path: str, look: ReadContext) -> Draft:
         with open(path, "rb") as file:
             data = file.read(MAX_DRAFT_BYTES + 1)
         if data not in self._decoded:

@@ -12,9 +12,9 @@ from collections.abc import Collection
 from dataclasses import replace
 from typing import Annotated, Any, Final
 
-from p2pledger.client.api.drafts import Draft, agreed_drafts, require_shown
-from p2pledger.client.api.ledger import no_signers
-from p2pledger.client.api.references import INSTRUCTION
+from p2pledger.client.api.drafts import Draft, posted_drafts_signed_by, require_posted_contents
+from p2pledger.client.api.ledger import no_signers_error
+from p2pledger.client.api.references import INSTRUCTION_KIND
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.deferred import dataclass
@@ -22,12 +22,12 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import operation_kind
 from p2pledger.primitives.responses.views import Signers
 from p2pledger.primitives.schema.field_types import Account, Digest, PublicKey, Signature
-from p2pledger.primitives.schema.forms import OPTIONAL, form_of
-from p2pledger.primitives.text.parsers import parse_json, unique_names
-from p2pledger.primitives.text.saved_tables import folded
+from p2pledger.primitives.schema.forms import OPTIONAL, schema_of
+from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
+from p2pledger.primitives.text.saved_tables import normalise_column_name
 from p2pledger.services.web.chain import OperationLine, operation_lines
 from p2pledger.services.web.draft_store import Waiting
-from p2pledger.services.web.read_context import NO_KEY, Look
+from p2pledger.services.web.read_context import NO_KEY, ReadContext
 from p2pledger.services.web.records import json_of
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand, File
@@ -78,16 +78,16 @@ def _answer(waiting: Waiting) -> DraftAnswer:
         SignerLine(account, policy.satisfied_by(there), tuple([key for key, _ in policy.keys if key not in there]))
         for account, policy in found.asked.items()
     ]
-    shown = (*body.operations, *(one for *_, operations in agreed_drafts(found) for one in operations))
+    shown = (*body.operations, *(one for *_, operations in posted_drafts_signed_by(found) for one in operations))
     terms = body.valid_until, body.fee_payer, str(body.max_fee), operation_lines(shown, found.names)
     return DraftAnswer(found.id, waiting.proposer, *terms, tuple(signers), not found.missing, body.message)
 
 
-def _visible(errand: Errand, look: Look, identifier: bytes = b"") -> list[Waiting]:
+def _visible(errand: Errand, look: ReadContext, identifier: bytes = b"") -> list[Waiting]:
     return [one for one in errand.tray.waiting(look, identifier) if look.scope.may_read_any(one.draft.asked)]
 
 
-def _one(errand: Errand, look: Look, identifier: bytes) -> Waiting:
+def _one(errand: Errand, look: ReadContext, identifier: bytes) -> Waiting:
     for found in _visible(errand, look, identifier):
         return found
     hint = "It may have been sent or declined, or have expired"
@@ -103,7 +103,7 @@ def _signer(found: Draft, keys: Collection[bytes]) -> bytes | None:
 async def drafts(errand: Errand, who: Annotated[Account, OPTIONAL] = b"") -> Drafts:
     """The drafts at this node. With ``who``, those that await the signature of that party or account."""
 
-    def listed(look: Look) -> Drafts:
+    def listed(look: ReadContext) -> Drafts:
         lines = [_answer(one) for one in _visible(errand, look)]
         if who:
             own = look.read.accounts(who)
@@ -131,10 +131,10 @@ async def propose(errand: Errand) -> DraftAnswer:
         made, height = await errand.desk.transaction_of(await _operations(errand))
         errand.require_height(height)  # The node may know accounts and assets that the index does not have yet.
 
-    def keep(look: Look) -> DraftAnswer:
+    def keep(look: ReadContext) -> DraftAnswer:
         given = Draft.decode(errand.body) if made is None else Draft(made, {})
         found = _as_the_ledger_asks(look, given, has_payer=made is None)
-        require_shown(found)
+        require_posted_contents(found)
         signer = _signer(found, [look.scope.key]) or _signer(found, found.signatures)
         if signer is None:
             hint = f"Sign the file first, or send {_TOKEN}"
@@ -144,7 +144,7 @@ async def propose(errand: Errand) -> DraftAnswer:
     return await errand.answer(keep)
 
 
-def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
+def _as_the_ledger_asks(look: ReadContext, given: Draft, *, has_payer: bool) -> Draft:
     """Return the draft with the signers that the ledger requires.
 
     If it has no fee payer, the first signer that the reader may know pays.
@@ -153,7 +153,7 @@ def _as_the_ledger_asks(look: Look, given: Draft, *, has_payer: bool) -> Draft:
     signers: Signers = look.view("signers", tuple([encode(one.values()) for one in body.operations]))
     if not has_payer:
         if not signers.accounts:
-            raise no_signers(body.operations if look.scope.reads_all else ())
+            raise no_signers_error(body.operations if look.scope.reads_all else ())
         body = replace(body, fee_payer=signers.accounts[0])
     for account in (body.fee_payer, *signers.accounts):
         row = look.read.books.account(account)
@@ -169,14 +169,14 @@ def _refuse_ignored(given: Collection[str], terms: Collection[str], hint: str) -
     Other unknown names are allowed, since they only describe.
     """
     for name in given:
-        if folded(name) in map(folded, terms):
+        if normalise_column_name(name) in map(normalise_column_name, terms):
             raise InvalidInput(f"there is no field {name[:80]!a} here", hint=hint, code="unknown_field")
 
 
 async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
     """Parse the operations of ``{"operations": [{"operation": "transfer", "fields": {...}}]}``."""
     try:
-        given = parse_json(errand.body, make_object=unique_names)
+        given = parse_json(errand.body, make_object=reject_duplicate_keys)
         found = [(line["operation"], dict(line["fields"].items())) for line in given["operations"]]
         if len(found) > _MOST_OPERATIONS or not all(type(name) is str for name, _ in found):
             raise ValueError(f"a draft may have at most {_MOST_OPERATIONS} operations, each named by a string")
@@ -191,9 +191,9 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
     _refuse_ignored(given, _FILE_TERMS, "Upload a draft file to set it")
     for line, (name, fields) in zip(given["operations"], found, strict=True):
         if beside := line.keys() - {"operation", "fields"}:
-            _refuse_ignored(beside, [one.name for one in form_of(operation_kind(name))], "Move it into fields")
+            _refuse_ignored(beside, [one.name for one in schema_of(operation_kind(name))], "Move it into fields")
         # The node would look a reference up with its operator's rights, and so tell of the trades of others.
-        if INSTRUCTION in fields and not re.fullmatch("[0-9a-fA-F]{64}", named := str(fields[INSTRUCTION])):
+        if INSTRUCTION_KIND in fields and not re.fullmatch("[0-9a-fA-F]{64}", named := str(fields[INSTRUCTION_KIND])):
             if not await errand.look(lambda look: look.scope.reads_all):
                 hint = "In a closed network give the 64 digits; /api/v1/instructions?reference= finds them"
                 raise InvalidInput(f"{named[:80]!r} is not an identifier", hint=hint, code="bad_field")
@@ -203,7 +203,7 @@ async def _operations(errand: Errand) -> list[tuple[str, dict[str, Any]]]:
 async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature) -> DraftAnswer:
     """Add a signature that this key has made over the draft's message."""
 
-    def add(look: Look) -> DraftAnswer:
+    def add(look: ReadContext) -> DraftAnswer:
         with errand.tray.changing:
             signed = errand.tray.sign(_one(errand, look, id), {key: signature})
         return _answer(signed)
@@ -214,7 +214,7 @@ async def sign(errand: Errand, id: Digest, key: PublicKey, signature: Signature)
 async def decline(errand: Errand, id: Digest) -> DraftAnswer:
     """Remove a draft, as one of its signers. Signatures in copies stay valid until it expires."""
 
-    def remove(look: Look) -> DraftAnswer:
+    def remove(look: ReadContext) -> DraftAnswer:
         found = _one(errand, look, id)
         if _signer(found.draft, [look.scope.key]) is None:
             raise InvalidInput("only its signers may decline a draft", hint=f"Send {_TOKEN}", code="not_entitled")
@@ -227,7 +227,7 @@ async def decline(errand: Errand, id: Digest) -> DraftAnswer:
 async def send(errand: Errand, id: Digest, seconds: Seconds = 30) -> OutcomeAnswer:
     """Submit a fully signed draft, and wait up to ``seconds`` for finality."""
 
-    def signed(look: Look) -> bytes:
+    def signed(look: ReadContext) -> bytes:
         found = _one(errand, look, id)
         if errand.body and _is_edited(errand.body, json_of(_answer(found), look)):
             hint = "Create a new draft with POST /drafts"

@@ -8,7 +8,7 @@ from typing import Final
 
 import trio
 
-from p2pledger.engine.rpc.failover import SILENCE_S, NodeStanding
+from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S, NodeFreshness
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.services.web.node_files import Shelf
@@ -93,8 +93,8 @@ class Watch:
             return None
         return Staleness(name, "index_behind", max(0, height))
 
-    async def _standing(self) -> NodeStanding | None:
-        with trio.move_on_after(SILENCE_S), suppress(P2PLedgerError):
+    async def _standing(self) -> NodeFreshness | None:
+        with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
             if (client := await self._desk.client_if_running()) is not None:
                 return await client.standing()
         return None

@@ -16,7 +16,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, MomentLine, ReasonLine, ReasonList
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL, within
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 from p2pledger.services.web.searching import instruction_named
 from p2pledger.services.web.votes import Step, steps_of
@@ -48,7 +48,7 @@ class InstructionAnswer:
 
 
 def instructions(
-    look: Look,
+    look: ReadContext,
     party: MaybeAccount = b"",
     by: MaybeAccount = b"",
     reference: Word = "",
@@ -73,7 +73,9 @@ def instructions(
         after = page.next
 
 
-def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iterator[tuple[bytes, InstructionReasons]]:
+def open_of(
+    look: ReadContext, accounts: Collection[bytes], after: bytes = b""
+) -> Iterator[tuple[bytes, InstructionReasons]]:
     """Yield each open trade that the reader may see, once, with the key of its scheduled task.
 
     With ``accounts``, yield only their trades, and of a matched pair their own instruction. The search goes through the
@@ -99,7 +101,7 @@ def open_of(look: Look, accounts: Collection[bytes], after: bytes = b"") -> Iter
             yield key, found
 
 
-def _queue(look: Look, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
+def _queue(look: ReadContext, party: bytes, after: bytes, limit: int, *, is_stuck: bool) -> ReasonList:
     accounts = set(look.read.accounts(party)) if party else set()
 
     def lines() -> Iterator[tuple[bytes, ReasonLine]]:
@@ -113,17 +115,17 @@ def _queue(look: Look, party: bytes, after: bytes, limit: int, *, is_stuck: bool
     return ReasonList(tuple([line for _, line in page[:limit]]), page[limit - 1][0] if len(page) > limit else b"")
 
 
-def exceptions(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+def exceptions(look: ReadContext, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
     """Failing, unmatched and blocked trades with their reasons, each once, the most urgent first."""
     return _queue(look, party, after, limit, is_stuck=True)
 
 
-def due(look: Look, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
+def due(look: ReadContext, party: MaybeAccount = b"", after: AfterDue = b"", limit: Limit = 100) -> ReasonList:
     """Trades that only await their settlement time, each once, the earliest first."""
     return _queue(look, party, after, limit, is_stuck=False)
 
 
-def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
+def instruction(look: ReadContext, instruction: Annotated[str, within(1, 64)]) -> InstructionAnswer:
     """One instruction by identifier or reference, with its lifecycle, each side's reason code, any shortfall, and a
     settlement forecast."""
     identifier = instruction_named(look, instruction)
@@ -139,7 +141,7 @@ def instruction(look: Look, instruction: Annotated[str, within(1, 64)]) -> Instr
     return InstructionAnswer(found, forecast, tuple(steps), way, height < look.height)
 
 
-def _matched(look: Look, identifier: bytes, last: int) -> MomentLine:
+def _matched(look: ReadContext, identifier: bytes, last: int) -> MomentLine:
     """Find the height of matching in the row's history, since the row does not record it."""
 
     def is_matched(height: int) -> bool:

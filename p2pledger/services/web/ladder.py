@@ -15,7 +15,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import within
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
 __all__ = ["RESOURCES"]
@@ -68,7 +68,7 @@ class Ladders:
     left_out_bonds: tuple[bytes, ...] = ()
 
 
-def ladder(look: Look, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
+def ladder(look: ReadContext, who: Account, days: Annotated[int, within(1, 36_500)] = 90) -> Ladders:
     """The cash ladder of a party for the given number of days."""
     accounts = set(look.read.accounts_for("the cash ladder of", who))
     calendar = calendar_of(look.read.version)

@@ -22,7 +22,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
-from p2pledger.client.api.events import position_of
+from p2pledger.client.api.events import parse_cursor
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.responses.freshness import Staleness
 from p2pledger.primitives.responses.history import Position
@@ -226,7 +226,7 @@ class Live:
             account = look.value(Account("account"), who) if who else b""
             if account:
                 look.require("the events of", account)
-            position = Position(look.height, b"", _WHOLE_BLOCK) if after == "now" else position_of(after)
+            position = Position(look.height, b"", _WHOLE_BLOCK) if after == "now" else parse_cursor(after)
             return _Asked(account, token), position
 
     def _read(self, asked: _Asked, position: Position) -> tuple[str, Position]:
@@ -256,7 +256,7 @@ class Live:
             for height in range(first, min(newest, first + _BLOCKS - 1) + 1):
                 while events and events[0].height == height:
                     event = events.pop(0)
-                    position = position_of(event.cursor)
+                    position = parse_cursor(event.cursor)
                     told = {"event": type(event).__name__.lower(), **json_of(event, look)}
                     parts.append(_event(told["event"], event.cursor, told))
                 if not events and not is_whole:
@@ -264,7 +264,7 @@ class Live:
                 block = past.index.block_at(height) or b""
                 cursor = f"{height}-{block[:8].hex()}-{_WHOLE_BLOCK}"
                 parts.append(_event("block", cursor, json_of(block_line(look, height), look)))
-                position = position_of(cursor)
+                position = parse_cursor(cursor)
             return "".join(parts), position
 
 

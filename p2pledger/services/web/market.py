@@ -13,7 +13,7 @@ from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.responses.views import Actions
 from p2pledger.primitives.schema.field_types import AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import After, Limit, Resource, read
 
 __all__ = ["RESOURCES"]
@@ -114,21 +114,21 @@ class Parties:
     next: bytes
 
 
-def _instrument(look: Look, asset: bytes, row: Asset) -> InstrumentLine:
+def _instrument(look: ReadContext, asset: bytes, row: Asset) -> InstrumentLine:
     told = look.read.books.row(InstrumentRow, asset)
     status = "active" if told is None else told.status.name.lower()
     amounts = row.issued, row.redeemed, circulating(look.read.books, asset)
     return InstrumentLine(asset, row.kind, row.name, row.issuer, row.decimals, *amounts, status)
 
 
-def instruments(look: Look, after: AfterAsset = b"", limit: Limit = 100) -> Instruments:
+def instruments(look: ReadContext, after: AfterAsset = b"", limit: Limit = 100) -> Instruments:
     """All instruments and monies, by register entry."""
     found = list(islice(look.read.books.rows(Asset, after=after or None), limit + 1))
     lines = tuple([_instrument(look, asset, row) for asset, row in found[:limit]])
     return Instruments(lines, lines[-1].asset if len(found) > limit else b"")
 
 
-def instrument(look: Look, asset: AssetName) -> InstrumentAnswer:
+def instrument(look: ReadContext, asset: AssetName) -> InstrumentAnswer:
     """One instrument, with its reference data."""
     line, told = _instrument(look, asset, look.asset(asset)), look.read.books.row(InstrumentRow, asset)
     if told is None:
@@ -139,7 +139,7 @@ def instrument(look: Look, asset: AssetName) -> InstrumentAnswer:
     )
 
 
-def holders(look: Look, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
+def holders(look: ReadContext, asset: AssetName, after: After = b"", limit: Limit = 100) -> Holders:
     """The holders of an instrument, by account. In a closed network, for its issuer and depository."""
     row = _readable(look, asset)
     page = look.read.version.scan(Table.HOLDINGS, asset, asset + after if after else None, limit + 1)
@@ -149,7 +149,7 @@ def holders(look: Look, asset: AssetName, after: After = b"", limit: Limit = 100
     return Holders(asset, row.decimals, total, lines, lines[-1].account if len(page) > limit else b"")
 
 
-def concentration(look: Look, asset: AssetName) -> Concentration:
+def concentration(look: ReadContext, asset: AssetName) -> Concentration:
     """The concentration of an instrument's holdings, for readers of its register."""
     row = _readable(look, asset)
     largest: list[tuple[int, int, bytes]] = []
@@ -166,21 +166,21 @@ def concentration(look: Look, asset: AssetName) -> Concentration:
     return Concentration(asset, row.decimals, total, count, squares / (total * total or 1), not page, lines)
 
 
-def _readable(look: Look, asset: bytes) -> Asset:
+def _readable(look: ReadContext, asset: bytes) -> Asset:
     row = look.asset(asset)
     if not look.scope.may_read_asset(asset):
         raise look.scope.refusal(f"who holds {asset_text(asset)}")
     return row
 
 
-def parties(look: Look, after: After = b"", limit: Limit = 100) -> Parties:
+def parties(look: ReadContext, after: After = b"", limit: Limit = 100) -> Parties:
     """All parties, in the order of their accounts."""
     found = list(islice(look.read.books.rows(Party, after=after or None), limit + 1))
     lines = tuple([PartyLine(key, row.name, row.roles, row.lei, row.country) for key, row in found[:limit]])
     return Parties(lines, lines[-1].account if len(found) > limit else b"")
 
 
-def actions(look: Look, asset: AssetName) -> Actions:
+def actions(look: ReadContext, asset: AssetName) -> Actions:
     """The corporate actions of an instrument, with their amounts, dates and next steps."""
     look.asset(asset)
     found: Actions = look.whole(Actions, "actions_page", asset)

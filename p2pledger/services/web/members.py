@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from p2pledger.client.api.events import Changed, Event, Moved, events_of, position_of
+from p2pledger.client.api.events import Changed, Event, Moved, events_of, parse_cursor
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Party
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.primitives.deferred import dataclass
@@ -21,7 +21,7 @@ from p2pledger.primitives.responses.views import (
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 from p2pledger.primitives.schema.fields import Blob
 from p2pledger.primitives.schema.forms import OPTIONAL, within
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 
 __all__ = ["RESOURCES", "happened"]
@@ -58,7 +58,7 @@ class Happenings:
     next: str
 
 
-def party(look: Look, who: Account) -> PartyAnswer:
+def party(look: ReadContext, who: Account) -> PartyAnswer:
     """A party or an account, with its owner and signing policy."""
     row, owner = look.read.books.account(who), party_of(look.read.known, who)
     if row is None:
@@ -71,26 +71,26 @@ def party(look: Look, who: Account) -> PartyAnswer:
     return PartyAnswer(who, owner or b"", *words, policy, tuple(accounts))
 
 
-def positions(look: Look, who: Account) -> Positions:
+def positions(look: ReadContext, who: Account) -> Positions:
     """The holdings of a party or an account by bucket, with their encumbrances and regulatory orders."""
     found: Positions = look.view("positions", who)
     return found
 
 
-def tasks(look: Look, who: Account) -> Tasks:
+def tasks(look: ReadContext, who: Account) -> Tasks:
     """The tasks of a party, the most urgent first."""
     found: Tasks = look.view("tasks", who)
     return found
 
 
-def income(look: Look, who: Account) -> Income:
+def income(look: ReadContext, who: Account) -> Income:
     """The expected income of a party from unpaid corporate actions."""
     found: Income = look.whole(Income, "income_page", who)
     return found
 
 
 def obligations(
-    look: Look, who: Account, after: Annotated[bytes, Blob("after", 0, PART_KEY_WIDTH)] = b""
+    look: ReadContext, who: Account, after: Annotated[bytes, Blob("after", 0, PART_KEY_WIDTH)] = b""
 ) -> Obligations:
     """The open debts of a party, then the debts to it."""
     found: Obligations = look.view("obligations", who, after)
@@ -98,13 +98,17 @@ def obligations(
 
 
 def events(
-    look: Look, who: Account, asset: MaybeAsset = b"", after: Annotated[str, within(0, 64)] = "", limit: Limit = 100
+    look: ReadContext,
+    who: Account,
+    asset: MaybeAsset = b"",
+    after: Annotated[str, within(0, 64)] = "",
+    limit: Limit = 100,
 ) -> Happenings:
     """The movements and status changes of an account, in order. With ``asset``, only the movements of that asset."""
     look.require("the events of", who, asset)
     if asset:
         look.asset(asset)
-    position = position_of(after) if after else Position(look.past.index.base + 1)
+    position = parse_cursor(after) if after else Position(look.past.index.base + 1)
     lines: list[Moved | Changed] = []
     while True:
         page = happened(look, who, position, _EVENTS_AT_ONCE if asset else limit + 1)
@@ -113,10 +117,10 @@ def events(
             return Happenings(who, tuple(lines[:limit]), lines[limit - 1].cursor if len(lines) > limit else "")
         if look.is_late:
             return Happenings(who, tuple(lines), page[-1].cursor)
-        position = position_of(page[-1].cursor)
+        position = parse_cursor(page[-1].cursor)
 
 
-def happened(look: Look, account: bytes, position: Position, limit: int) -> list[Moved | Changed]:
+def happened(look: ReadContext, account: bytes, position: Position, limit: int) -> list[Moved | Changed]:
     """Return the events of an account after a position, up to the request's height."""
     found: list[Event] = []
 
@@ -135,7 +139,7 @@ def happened(look: Look, account: bytes, position: Position, limit: int) -> list
     return [event for event in found if isinstance(event, Moved | Changed)]
 
 
-def orders(look: Look, after: AfterReference = b"") -> OrderRecords:
+def orders(look: ReadContext, after: AfterReference = b"") -> OrderRecords:
     """Regulatory orders, with their authority, scope, dates and outcome."""
     found: OrderRecords = look.view("order_records", after)
     return found

@@ -7,7 +7,7 @@ from typing import Final
 
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.services.iso20022.inbox import exceptions
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Offset, Resource, do
 from p2pledger.services.web.services import Errand
 
@@ -36,7 +36,7 @@ class Messages:
 async def refused_messages(errand: Errand, after: Offset = 0, limit: Limit = 100) -> Messages:
     """The open messages in the inbox of this node's cluster, the oldest first."""
 
-    def page(look: Look) -> Messages:
+    def page(look: ReadContext) -> Messages:
         found = exceptions(look.directory.resolve().parent.parent, look.past.genesis.network_id, look.scope)
         lines = [
             MessageLine(

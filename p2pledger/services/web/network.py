@@ -11,7 +11,7 @@ from p2pledger.client.access.directory import clocks_ahead_ms
 from p2pledger.engine.ledger.parameters_in_force import parameters_in_force
 from p2pledger.engine.ledger.tables import EvidenceRow, Register, ValidatorsRow
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, do, read
 from p2pledger.services.web.services import Errand
 
@@ -95,7 +95,7 @@ class NetworkAnswer:
     registers: tuple[RegisterLine, ...]
 
 
-def status(look: Look) -> Status:
+def status(look: ReadContext) -> Status:
     """The status of the network and of this node."""
     genesis, told = look.past.genesis, look.view("readers")
     now_ms = time.time_ns() // 1_000_000
@@ -107,7 +107,7 @@ def status(look: Look) -> Status:
         genesis.profile,
         look.node,
         __version__,
-        look.past.finals.newest(),
+        look.past.finals.newest_height(),
         now_ms,
         told.is_closed,
         told.all_because,
@@ -116,10 +116,10 @@ def status(look: Look) -> Status:
     )
 
 
-def network(look: Look) -> NetworkAnswer:
+def network(look: ReadContext) -> NetworkAnswer:
     """The engine, parameters and registers of the network."""
     genesis = look.past.genesis
-    values = parameters_in_force(look.read.version).stated()
+    values = parameters_in_force(look.read.version).values_by_name()
     registers = [
         RegisterLine(code.rstrip(b"\0").decode(), row.depository, row.name)
         for code, row in look.read.books.rows(Register)
@@ -128,7 +128,7 @@ def network(look: Look) -> NetworkAnswer:
     return NetworkAnswer(genesis.name, genesis.network_id, genesis.time_ms, *words, values, tuple(registers))
 
 
-def validators(look: Look) -> ValidatorsAnswer:
+def validators(look: ReadContext) -> ValidatorsAnswer:
     """The validator sets, by epoch."""
     books, spec = look.read.books, look.read.place.spec
     guilty = {key[:32] for key, _ in books.rows(EvidenceRow)}

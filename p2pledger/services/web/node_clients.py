@@ -10,7 +10,7 @@ import trio
 
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.outbox import Kept
+from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import Names
@@ -22,30 +22,30 @@ class Relay(Client):
 
     @property
     def is_connected(self) -> bool:
-        return self._session.ending is None
+        return self._session.close_reason is None
 
-    def _end(self) -> None:
+    def _end_session(self) -> None:
         """Forget the session's outcomes, since the node may restart from a snapshot that lacks them.
 
         The node reports a repeated transaction itself.
         """
-        super()._end()
-        self._take(set(), {})
+        super()._end_session()
+        self._collect_outcomes(set(), {})
         self._outcomes.clear()
 
-    async def relay(self, transactions: Sequence[Kept], timeout_s: float) -> dict[bytes, Outcome]:
+    async def relay(self, transactions: Sequence[OutboxEntry], timeout_s: float) -> dict[bytes, Outcome]:
         """Like ``submit_and_wait``, but return the outcomes that are known by then, by identifier."""
         found: dict[bytes, Outcome] = {}
         with trio.move_on_after(timeout_s):
             await self._deliver(transactions, found)
             return found
         pushed: dict[bytes, Outcome] = {}  # Some may have settled while the node was too busy for the others.
-        self._take({each.id for each in transactions}, pushed)
+        self._collect_outcomes({each.id for each in transactions}, pushed)
         return found | {identifier: outcome for identifier, outcome in pushed.items() if outcome.ok}
 
 
 class Drafter(Ledger):
-    def _note(self, note: str) -> None:
+    def _log_units_warning(self, note: str) -> None:
         """Refuse a time given in seconds or as a date instead of milliseconds.
 
         The sender would not see the library's logged warning.
@@ -64,10 +64,10 @@ class Drafter(Ledger):
 
         Unlike ``draft_of``, it looks up neither the signers nor the directory of all parties.
         """
-        plain, window = self._plain(operations), self.client.genesis.parameters.replay_window
+        plain, window = self._normalise_operations(operations), self.client.genesis.parameters.replay_window
 
         async def make(names: Names) -> Transaction:
-            made = [await self._operation(name, fields, names) for name, fields in plain]
+            made = [await self._build_operation(name, fields, names) for name, fields in plain]
             return await self.client.draft(made, bytes(32), valid_heights=window)
 
-        return await self._answered(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)
+        return await self._read_with_retry(lambda: self._resolver.run(make, to_sign=True), ANSWER_S)

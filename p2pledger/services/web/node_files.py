@@ -21,7 +21,7 @@ from p2pledger.oversight.reports.period import read_height
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.text.typed_times import read_day, read_time
-from p2pledger.services.web.read_context import ANSWER_S, NO_KEY, Look
+from p2pledger.services.web.read_context import ANSWER_S, NO_KEY, ReadContext
 from p2pledger.services.web.tokens import Token
 
 __all__ = ["Shelf", "height_of"]
@@ -88,7 +88,7 @@ class Shelf:
             return past.index.height
         return -1
 
-    def look(self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False) -> Look:
+    def look(self, past: Past, height: int, token: Token | None, *, is_for_all: bool = False) -> ReadContext:
         """Return the read context of a token or an anonymous reader. InvalidInput ``late_token`` or ``no_member``."""
         hint = "Create a token on a machine with a member's key: p2pledger node web token --as NAME"
         if token is not None and token.until_ms <= time.time_ns() // 1_000_000:
@@ -96,11 +96,11 @@ class Shelf:
         key, name = (NO_KEY, "") if token is None else (token.key, token.name)
         if self.members_only and not is_for_all and not self._admits(past, key, name):
             raise InvalidInput("only members of the network may read here", hint=hint, code="no_member")
-        return Look(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
+        return ReadContext(past, height, until_s=time.monotonic() + ANSWER_S, config=self.config, key=key, session=name)
 
     def _admits(self, past: Past, key: bytes, name: str) -> bool:
         def is_validator(key: bytes) -> bool:
-            return validators_in_force(past.index.at(past.index.height), U64_MAX).signer_of(key) is not None
+            return validators_in_force(past.index.at(past.index.height), U64_MAX).signer_index(key) is not None
 
         admission = Admission(
             self._genesis,
@@ -109,7 +109,7 @@ class Shelf:
             lambda: past.index.at(past.index.height),
             serves_parties=self.config.serves_parties,
         )
-        return admission.judge(Identity(key, CLIENT, name)) is None
+        return admission.check_identity(Identity(key, CLIENT, name)) is None
 
     def close(self) -> None:
         with self._taking:
@@ -126,7 +126,7 @@ def height_of(past: Past, at: str, register: bytes = b"") -> int:
         return past.index.height
     try:
         if re.fullmatch(r"[0-9]{1,20}", at):
-            meant = "height", read_height(at, past.finals.newest_durable())
+            meant = "height", read_height(at, past.finals.newest_durable_height())
         elif ":" in at:
             # A blank in an address is a plus that somebody forgot to write as %2B.
             meant = "time", read_time(re.sub(r"(:[\d.]+) (\d\d:?\d\d)$", r"\1+\2", at))
@@ -137,7 +137,7 @@ def height_of(past: Past, at: str, register: bytes = b"") -> int:
         raise InvalidInput(
             f"{at[:80]!r} is not a height, time or date", why=str(error)[:200], hint=hint, code="bad_at"
         ) from None
-    final, until_s = past.finals.newest_durable(), time.monotonic() + _INDEX_WITHIN_S
+    final, until_s = past.finals.newest_durable_height(), time.monotonic() + _INDEX_WITHIN_S
     while True:
         try:
             return past.moment(*meant, register, final=final).height

@@ -15,10 +15,10 @@ from typing import Any, Final
 import trio
 
 from p2pledger.client.access.node_selection import health_of
-from p2pledger.client.api.client import CannotConnect, Client, NodeRefused, Outcome, Place
+from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused, Outcome
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.index import Index, index_of
-from p2pledger.client.api.outbox import Kept
+from p2pledger.client.api.index import IndexClient, connect_index
+from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.cluster.index_folder import places_of
 from p2pledger.cluster.node_health import NO_ANSWER
 from p2pledger.engine.directory.config import load_config, load_genesis, load_keypair
@@ -75,7 +75,7 @@ class Desk:
         self._next_block: trio.Event | None = None
         self._times_lost = 0
         """The session's count of lost connections when the cached block and height were last confirmed."""
-        self._index: Index | None = None
+        self._index: IndexClient | None = None
         self._trouble: P2PLedgerError = CannotConnect("the node was not reached yet", hint="Try again in a second")
 
     async def run(self) -> None:
@@ -102,7 +102,7 @@ class Desk:
             self._tried.set()
             await trio.sleep(_PAUSE_S)
 
-    def _places(self) -> Sequence[Place]:
+    def _places(self) -> Sequence[Endpoint]:
         return places_of(self._config, self._keypair.public_key)
 
     async def client_if_running(self) -> Client | None:
@@ -124,7 +124,9 @@ class Desk:
             return self._client
         if self._client is None:
             raise self._trouble
-        raise CannotConnect("the node does not answer", why=self._client.unreachable, hint="Try again in a second")
+        raise CannotConnect(
+            "the node does not answer", why=self._client.unreachable_reason, hint="Try again in a second"
+        )
 
     async def health(self) -> tuple[bool, str]:
         """Return whether the node is healthy, and its state. All who ask within a second share one query."""
@@ -139,7 +141,7 @@ class Desk:
             return self._health
 
     @contextmanager
-    def room_for(self, transactions: Sequence[Kept]) -> Iterator[None]:
+    def room_for(self, transactions: Sequence[OutboxEntry]) -> Iterator[None]:
         """Count transactions as waiting. Problematic ``busy`` if too many wait already.
 
         Urgent ones have a reserve, so that queued trades do not keep a vote from the node.
@@ -156,7 +158,7 @@ class Desk:
         finally:
             self._waiting, self._waiting_bytes = self._waiting - count, self._waiting_bytes - size_bytes
 
-    async def deliver(self, transactions: Sequence[Kept], timeout_s: float) -> dict[bytes, Outcome]:
+    async def deliver(self, transactions: Sequence[OutboxEntry], timeout_s: float) -> dict[bytes, Outcome]:
         """Submit transactions, and return the outcomes that arrive in time. The client paces itself for a busy node."""
         await self.client()
         assert self._client is not None
@@ -207,19 +209,19 @@ class Desk:
         """Return the index's height as soon as it is greater, or after half a second. None if it does not answer."""
         with trio.move_on_after(_PAUSE_S), suppress(P2PLedgerError), allow_stale():
             if self._index is None and (client := await self.client_if_running()) is not None:
-                self._keep_index(await index_of(client))
+                self._keep_index(await connect_index(client))
             if self._index is not None:
-                return (await self._index.reach(height + 1, wait_ms=_INDEX_WAIT_MS)).height
+                return (await self._index.wait_for_height(height + 1, wait_ms=_INDEX_WAIT_MS)).height
         if self._index is not None:
-            self._index.hang_up()
+            self._index.disconnect()
             self._index = None
         return None
 
-    def _keep_index(self, opened: Index) -> None:
+    def _keep_index(self, opened: IndexClient) -> None:
         if self._index is None:
             self._index = opened
         else:  # Another request was faster.
-            opened.hang_up()
+            opened.disconnect()
 
     async def drafted(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Draft:
         """Return a draft of operations that are given by names and decimal amounts."""

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from p2pledger import __version__
-from p2pledger.primitives.notation.descriptions import expected
+from p2pledger.primitives.notation.descriptions import describe_expected
 from p2pledger.primitives.schema.forms import Choice, Field, Number, Switch, Text
 from p2pledger.services.web.freshness import MIN_HEIGHT_HEADER
 from p2pledger.services.web.problems import MEDIA_TYPE, Problem
@@ -166,7 +166,11 @@ def _content(one: Resource) -> Schema:
 
 def _parameter(resource: Resource, one: Field) -> dict[str, Any]:
     in_path = resource.is_in_path(one)
-    told: dict[str, Any] = {"name": one.name, "in": "path" if in_path else "query", "description": expected(one)}
+    told: dict[str, Any] = {
+        "name": one.name,
+        "in": "path" if in_path else "query",
+        "description": describe_expected(one),
+    }
     if in_path or one.name not in resource.defaults:
         told["required"] = True
     return {**told, "schema": _schema(one)}

@@ -8,10 +8,10 @@ from functools import partial
 from itertools import takewhile
 from typing import Annotated, Final
 
-from p2pledger.client.api.program_files import MAX_GETTERS, asset_in, interface_of
-from p2pledger.client.api.program_history import run_of
-from p2pledger.client.programs.interface import Entry
-from p2pledger.client.programs.values import Coder, signature_text, value_text
+from p2pledger.client.api.program_files import MAX_GETTERS, asset_from_output, parse_interface
+from p2pledger.client.api.program_history import to_run
+from p2pledger.client.programs.interface import AbiEntry
+from p2pledger.client.programs.values import AbiCoder, signature_text, value_text
 from p2pledger.market.features.programs.host import accounts_at
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -19,7 +19,7 @@ from p2pledger.primitives.responses.programs import ProgramLine, ProgramRun, Pro
 from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import within
-from p2pledger.services.web.read_context import Look, refusals
+from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Resource, read
 
 
@@ -71,7 +71,7 @@ class ProgramCalls:
     next: str
 
 
-def program(look: Look, program: Account) -> ProgramDetail:
+def program(look: ReadContext, program: Account) -> ProgramDetail:
     """A program with its state, its functions and its published source."""
     line: ProgramLine = look.view("program", program)
     active = _last_active(look, line)
@@ -79,14 +79,14 @@ def program(look: Look, program: Account) -> ProgramDetail:
     getters = coder.interface.getters[:MAX_GETTERS]
     for getter in takewhile(lambda _: not look.is_late, getters):
         if (run := _got(active, program, getter)) is not None:
-            state.append(GetterLine(getter.name, value_text(coder.result(getter, run.data, run.output))))
+            state.append(GetterLine(getter.name, value_text(coder.decode_result(getter, run.data, run.output))))
     functions = tuple(signature_text(each) for each in coder.interface.functions if each not in getters)
     source = _file(active, program, "source").decode(errors="replace")
     return ProgramDetail(line, active.height, tuple(state), functions, source)
 
 
 def program_calls(
-    look: Look,
+    look: ReadContext,
     program: Account,
     after: Annotated[str, within(0, 24)] = "",
     limit: Annotated[int, within(1, 100)] = 25,
@@ -101,7 +101,7 @@ def program_calls(
         page = unpack(ProgramRuns, look.past.view_at("program_runs", arguments, look.height, look.scope)[1])
     lines = []
     for each in page.lines:
-        run, told = each.run, run_of(each, program, coder)
+        run, told = each.run, to_run(each, program, coder)
         line = coder.interface.line_at(run.pc, in_constructor=run.kind == "deploy") if run.failure else 0
         place = told.id, each.height, each.time_ms, each.transaction
         ending = run.gas_used, told.failure, line, tuple(map(str, told.events))
@@ -110,7 +110,7 @@ def program_calls(
     return ProgramCalls(tuple(lines), page.next.hex())
 
 
-def _last_active(look: Look, line: ProgramLine) -> Look:
+def _last_active(look: ReadContext, line: ProgramLine) -> ReadContext:
     """Return the context of a program's last active height, since a finished one's storage and files are deleted."""
     if not line.heir:
         return look
@@ -119,13 +119,13 @@ def _last_active(look: Look, line: ProgramLine) -> Look:
     return look.at(heights[count - 1]) if count else look
 
 
-def _file(look: Look, program: bytes, name: str) -> bytes:
+def _file(look: ReadContext, program: bytes, name: str) -> bytes:
     with suppress(InvalidInput):
         return bytes(look.view("program_file", program, name).content)
     return b""
 
 
-def _got(look: Look, program: bytes, getter: Entry) -> ProgramRun | None:
+def _got(look: ReadContext, program: bytes, getter: AbiEntry) -> ProgramRun | None:
     caller = b"" if look.scope.may_read(program) else min(look.scope.parties(), default=b"")
     with suppress(InvalidInput):
         run: ProgramRun = look.view("program_read", program, caller, getter.selector, 0)
@@ -133,11 +133,11 @@ def _got(look: Look, program: bytes, getter: Entry) -> ProgramRun | None:
     return None
 
 
-def _coder(look: Look, program: bytes) -> Coder:
-    interface = interface_of(_file(look, program, "abi"))
+def _coder(look: ReadContext, program: bytes) -> AbiCoder:
+    interface = parse_interface(_file(look, program, "abi"))
     getters = takewhile(lambda _: not look.is_late, interface.asset_getters[:MAX_GETTERS])
-    assets = {each.name: asset_in(run) for each in getters if (run := _got(look, program, each))}
-    return Coder(interface, look.names, assets, accounts_at=partial(accounts_at, look.read.books))
+    assets = {each.name: asset_from_output(run) for each in getters if (run := _got(look, program, each))}
+    return AbiCoder(interface, look.names, assets, accounts_at=partial(accounts_at, look.read.books))
 
 
 RESOURCES: Final[tuple[Resource, ...]] = (

@@ -8,8 +8,8 @@ from functools import partial
 from typing import Annotated, Final
 
 from p2pledger.cluster.proofs import fetch_holding_proof
-from p2pledger.engine.ledger.finality import FinalityProof, Turn, check_finality
-from p2pledger.engine.ledger.proofs import shown_by
+from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, check_finality
+from p2pledger.engine.ledger.proofs import proved_keys
 from p2pledger.market.index.record_proofs import record_proof as proof_of_record
 from p2pledger.market.proofs.holding_proof import HoldingProof
 from p2pledger.market.proofs.record_proof import check_record
@@ -19,7 +19,7 @@ from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.chain import BlockName, height_named
-from p2pledger.services.web.read_context import Look, refusals
+from p2pledger.services.web.read_context import ReadContext, refusals
 from p2pledger.services.web.resources import Resource, do, read
 from p2pledger.services.web.searching import instruction_named
 from p2pledger.services.web.services import Errand, File
@@ -34,13 +34,13 @@ _MOST_HEADERS: Final = 1_000
 async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
     """A proof of an account's holding, verifiable with the genesis hash."""
 
-    def allow(look: Look) -> None:
+    def allow(look: ReadContext) -> None:
         look.require("the holdings of", who, asset)
         look.asset(asset)
 
     await errand.look(allow)
     client, genesis = await errand.desk.client(), errand.desk.genesis
-    turns: tuple[Turn, ...] = ()
+    turns: tuple[ValidatorSetProof, ...] = ()
     if genesis.engine == "simplex":  # The next epoch may begin before the node has answered.
         soon = (await client.status()).final_height + genesis.parameters.epoch_blocks // 2
         turns = await errand.look(lambda look: errand.desk.turns.up_to(look, look.read.place.spec.epoch_of(soon)))
@@ -48,7 +48,7 @@ async def holding_proof(errand: Errand, who: Account, asset: AssetName) -> File:
         data = await fetch_holding_proof(client, genesis, who, asset, turns)
     except PeerFault as fault:
         raise InvalidInput(str(fault), code=fault.code) from None
-    shown = [shown_by(row) for row in HoldingProof.decode(data).rows]
+    shown = [proved_keys(row) for row in HoldingProof.decode(data).rows]
     await errand.look(lambda look: look.scope.require_proofs(shown))  # The node gave them to its operator.
     return File(f"{who.hex()[:16]}.proof", data)
 
@@ -86,7 +86,7 @@ class RecordAnswer:
     signers: tuple[str, ...]
 
 
-def record(look: Look, record: RecordName) -> RecordAnswer:
+def record(look: ReadContext, record: RecordName) -> RecordAnswer:
     """A record of any kind that has retired from the state, by its identifier; an instruction also by its reference."""
     found = check_record(_proof(look, record), look.past.genesis.hash)
     return RecordAnswer(tuple(retired_lines(found, look.scope.known(look.read.version))), found.finality.signers)
@@ -97,7 +97,7 @@ async def record_proof(errand: Errand, record: RecordName) -> File:
     return File("record.proof", await errand.look(lambda look: _proof(look, record)))
 
 
-def _proof(look: Look, name: str) -> bytes:
+def _proof(look: ReadContext, name: str) -> bytes:
     identifier = bytes.fromhex(name) if re.fullmatch("([0-9a-fA-F]{2}){32,80}", name) else instruction_named(look, name)
     with refusals():
         return proof_of_record(look.past, look.scope, identifier)

@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import Annotated, Final
 
-from p2pledger.client.api.proposals import change_plain, option_names
+from p2pledger.client.api.proposals import change_to_table, option_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.changes import SetVotingRule
 from p2pledger.primitives.responses.governance import ProposalLine, Proposals, ProposalStatement, VoterLine
 from p2pledger.primitives.schema.forms import within
 from p2pledger.services.web.chain import OperationLine
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Offset, Resource, read
 
 
@@ -39,18 +39,18 @@ class ProposalDetail:
     winner: int
 
 
-def proposals(look: Look, after: Offset = 0) -> Proposals:
+def proposals(look: ReadContext, after: Offset = 0) -> Proposals:
     """Proposals and decrees, the oldest first."""
     found: Proposals = look.view("proposals", after)
     return found
 
 
-def proposal(look: Look, number: Annotated[int, within(1, 2**32)]) -> ProposalDetail:
+def proposal(look: ReadContext, number: Annotated[int, within(1, 2**32)]) -> ProposalDetail:
     """One proposal or decree, with its changes, voting rules, votes and time lock."""
     found: ProposalStatement = look.view("proposal", number, b"")
 
     def change(data: bytes) -> OperationLine:
-        fields = change_plain(data, look.names)
+        fields = change_to_table(data, look.names)
         return OperationLine(str(fields.pop("do")), fields)
 
     changes = [(), *(tuple(map(change, option.changes)) for option in found.options)]

@@ -1,4 +1,4 @@
-"""The read context of one request (``Look``): its height, its reader and its deadline.
+"""The read context of one request (``ReadContext``): its height, its reader and its deadline.
 
 Handlers read all state through it. The state at a height never changes, so a response is consistent however long it
 takes. Access follows ``market/reading/readers.py`` at the newest state: a reader who has lost a right has also
@@ -15,6 +15,7 @@ from difflib import get_close_matches
 from math import inf
 from typing import Any, Final, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.engine.ledger.books import Readable
 from p2pledger.engine.ledger.tables import Asset, Party
@@ -31,11 +32,11 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import value_of
-from p2pledger.primitives.responses.pages import joined
+from p2pledger.primitives.notation.operations import parse_field
+from p2pledger.primitives.responses.pages import merge_pages
 from p2pledger.primitives.schema.forms import AssetName, Field
 
-__all__ = ["ANSWER_S", "NO_KEY", "Look", "TooLong", "refusals"]
+__all__ = ["ANSWER_S", "NO_KEY", "TooLong", "refusals"]
 
 _T = TypeVar("_T")
 ANSWER_S: Final = 10.0
@@ -76,7 +77,7 @@ class _Limited:
         return page
 
 
-class Look:
+class ReadContext:
     """A request's read context. ``config`` is the node's. ``key`` and ``session``: the reader's public key and name."""
 
     def __init__(
@@ -102,14 +103,14 @@ class Look:
         state = _Limited(self.past.index.at(height), self._until_s)
         return Reading(state, self.past.place(height), self.scope.key, self.scope)
 
-    def at(self, height: int) -> Look:
+    def at(self, height: int) -> ReadContext:
         """Return this context at another height. Names stay those of the request's height."""
         other = copy(self)
         other.read = self.reading(height)
         other.height, other.time_ms = height, other.read.place.time_ms
         return other
 
-    def limited(self, max_rows: int) -> Look:
+    def limited(self, max_rows: int) -> ReadContext:
         """Return this context with a row budget. Reading raises ``TooLong`` once that is spent, or ``is_late``."""
         other = copy(self)
         state = _Limited(self.past.index.at(self.height), self._until_s - ANSWER_S / 2, max_rows)
@@ -168,7 +169,7 @@ class Look:
     def value(self, field: Field, text: str) -> Any:
         """Parse the text of a field. InvalidInput suggests a correction."""
         try:
-            return value_of(field, text, self.names)
+            return parse_field(field, text, self.names)
         except InvalidInput as error:
             if isinstance(field, AssetName):  # A wrong check digit, or an ISIN without its register.
                 error.hint = self._near_asset(text) or error.hint
@@ -250,7 +251,7 @@ class Look:
         pages = [self.view(name, *arguments, b"")]
         while pages[-1].next:
             pages.append(self.view(name, *arguments, pages[-1].next))
-        return joined(kind, pages)
+        return merge_pages(kind, pages)
 
 
 @contextmanager
@@ -264,3 +265,6 @@ def refusals() -> Iterator[None]:
         raise InvalidInput(str(refusal), code="not_entitled") from None
     except PeerFault as fault:
         raise InvalidInput(str(fault), code="bad_arguments") from None
+
+
+add_released_names(__name__)

@@ -19,9 +19,9 @@ from decimal import Decimal
 from enum import Enum
 from typing import Annotated, Any, Final, Protocol, TypeAlias, Union, get_args, get_origin, get_type_hints
 
-from p2pledger.primitives.frozen_records import once
+from p2pledger.primitives.frozen_records import cache_per_class
 from p2pledger.primitives.text.dates import day_text, time_text
-from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.display import to_json_value
 
 __all__ = ["Schema", "Telling", "components", "json_of", "schema_of"]
 
@@ -130,7 +130,7 @@ def _parts(kind: type[Any], scoped: bool) -> list[tuple[Any, bool]]:
     return found
 
 
-@once
+@cache_per_class
 def _record(kind: type[Any], scoped: bool) -> _Shape:
     """Return the JSON shape of a dataclass."""
     properties: Schema = {}
@@ -251,7 +251,7 @@ def _one_of(kinds: tuple[Any, ...], scoped: bool) -> _Shape:
 
 def _plain(hint: Any, name: str, scoped: bool) -> _Shape:
     if hint is bytes:
-        return _Shape(_HEX, lambda value, telling, decimals: plain_of(value))
+        return _Shape(_HEX, lambda value, telling, decimals: to_json_value(value))
     if hint is int and name.endswith("_ms"):
         return _Shape(_TIME, lambda value, telling, decimals: moment(value))
     if hint is int and name.endswith("day"):

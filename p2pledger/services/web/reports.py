@@ -30,7 +30,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import OPTIONAL, within
 from p2pledger.services.iso20022.financing import financing_test
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Offset, Resource, page_of, read
 
 __all__ = ["RESOURCES"]
@@ -87,16 +87,16 @@ class TransactionReport:
     next: str
 
 
-def _before(look: Look, first: str) -> int:
+def _before(look: ReadContext, first: str) -> int:
     return period_of(look.past, first)[0]
 
 
-def _assets(look: Look, text: str) -> bytes:
+def _assets(look: ReadContext, text: str) -> bytes:
     return find_assets(look.read.books, text) if text else b""
 
 
 def feed(
-    look: Look,
+    look: ReadContext,
     asset: Word = "",
     venue: MaybeAccount = b"",
     party: MaybeAccount = b"",
@@ -119,26 +119,26 @@ def feed(
     return Feed(tuple([trade for _, trade in page[:limit]]), further)
 
 
-def venues_report(look: Look, first: Word = "") -> Venues:
+def venues_report(look: ReadContext, first: Word = "") -> Venues:
     """The settlement latency of each venue's instructions."""
     return Venues(venue_times(look.past, look.read, _before(look, first)))
 
 
-def fails_report(look: Look, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
+def fails_report(look: ReadContext, first: Word = "", after: Offset = 0, limit: Limit = 100) -> Fails:
     """Settlement fails by count, value, party, reason and age. With ``first``, also those that have ended since."""
     found = fails(look.past, look.read, _before(look, first) if first else None)
     return Fails(grouped(found), *page_of(found, after, limit))
 
 
 def exposure_report(
-    look: Look, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
+    look: ReadContext, party: MaybeAccount = b"", asset: Word = "", after: Offset = 0, limit: Limit = 100
 ) -> Exposures:
     """The exposures between parties, by asset."""
     return Exposures(*page_of(exposures(look.read, party=party, asset=_assets(look, asset)), after, limit))
 
 
 def valued_exposure_report(
-    look: Look,
+    look: ReadContext,
     money: Word,
     publisher: Annotated[str, within(0, 200)] = "",
     grouping: Word = "party",
@@ -157,7 +157,7 @@ def valued_exposure_report(
 
 
 def transactions_report(
-    look: Look, party: MaybeAccount = b"", first: Word = "", after: Word = "", limit: Limit = 100
+    look: ReadContext, party: MaybeAccount = b"", first: Word = "", after: Word = "", limit: Limit = 100
 ) -> TransactionReport:
     """The ledger's part of a regulator's transaction report (MiFIR RTS 22), the newest trade first."""
     page = feed(look, party=party, first=first, after=after, limit=limit)

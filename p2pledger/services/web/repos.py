@@ -16,7 +16,7 @@ from p2pledger.primitives.responses.repos import AgreementLine, RepoLine
 from p2pledger.primitives.schema.field_types import Account, Reference
 from p2pledger.primitives.schema.forms import OPTIONAL
 from p2pledger.primitives.text.rates import rate_text
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 
 
@@ -78,7 +78,7 @@ class RepoDetail:
 
 
 def repos(
-    look: Look,
+    look: ReadContext,
     party: Annotated[Account, OPTIONAL] = b"",
     after: Annotated[Reference, OPTIONAL] = b"",
     limit: Limit = 100,
@@ -104,7 +104,7 @@ def repos(
     return RepoList(tuple(agreements), tuple(lines), b"")
 
 
-def repo(look: Look, repo: Reference) -> RepoDetail:
+def repo(look: ReadContext, repo: Reference) -> RepoDetail:
     """One repo or pledge with its master agreement and margin. The identifier may also be that of the agreement, or
     of a debt under it."""
     books, line = look.read.books, None
@@ -128,7 +128,7 @@ def repo(look: Look, repo: Reference) -> RepoDetail:
     return RepoDetail(line, agreement_line(look.read, row), margin_terms, valuation, missing_price, lines)
 
 
-def _valuation(look: Look, row: AgreementRow, opened: list[RepoRow]) -> MarginValuation:
+def _valuation(look: ReadContext, row: AgreementRow, opened: list[RepoRow]) -> MarginValuation:
     prices = Prices(look.read.books, look.read.place, row.terms)
     debtor, exposure = net_debt(prices, opened)
     pledges = pledges_of(look.read.books, row.terms, opened)

@@ -22,24 +22,24 @@ from starlette.requests import Request
 
 from p2pledger.market.overview.views import ARGUMENTS, VIEWS
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.notation.descriptions import defaults_of, meant
-from p2pledger.primitives.notation.operations import Names, value_of
+from p2pledger.primitives.notation.descriptions import defaults_of, suggest_closest
+from p2pledger.primitives.notation.operations import Names, parse_field
 from p2pledger.primitives.schema.field_types import Account
 from p2pledger.primitives.schema.forms import (
     OPTIONAL,
     Blob,
     Digest,
     Field,
-    Form,
     Number,
     PublicKey,
+    SchemaFields,
     Signature,
     Switch,
     Text,
-    form_of,
+    schema_of,
     within,
 )
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 
 __all__ = ["BYTES", "JSON", "After", "Limit", "Offset", "Resource", "do", "page_of", "read", "views"]
 
@@ -66,7 +66,7 @@ class Resource:
     path: str
     name: str
     summary: str
-    form: Form
+    form: SchemaFields
     defaults: Mapping[str, Any]
     answer: type[Any]
     respond: Callable[..., Any]
@@ -98,7 +98,7 @@ class Resource:
     def is_in_path(self, parameter: Field) -> bool:
         return f"{{{parameter.name}}}" in self.path
 
-    def values(self, look: Look | None, given: Mapping[str, str]) -> dict[str, Any]:
+    def values(self, look: ReadContext | None, given: Mapping[str, str]) -> dict[str, Any]:
         """Parse the request's parameters. Raises InvalidInput, naming the invalid parameter.
 
         ``look`` resolves names. It may be None unless ``needs_names`` is true.
@@ -106,14 +106,16 @@ class Resource:
         known = [one.name for one in self.form]
         for name in given:
             if name not in known:
-                hint = meant(name, known) or (f"The parameters are {', '.join(known)}" if known else "It has none")
+                hint = suggest_closest(name, known) or (
+                    f"The parameters are {', '.join(known)}" if known else "It has none"
+                )
                 raise InvalidInput(f"there is no parameter {name[:80]!r}", hint=hint, code="unknown_field")
         values = dict(self.defaults)
         for one in self.form:
             if one.name in given and (given[one.name] or one.name not in self.defaults):
                 try:
                     text = given[one.name]
-                    values[one.name] = value_of(one, text, Names()) if look is None else look.value(one, text)
+                    values[one.name] = parse_field(one, text, Names()) if look is None else look.value(one, text)
                 except InvalidInput as error:
                     error.where = f"parameter {one.name}"
                     raise
@@ -136,7 +138,7 @@ def read(path: str, respond: Callable[..., Any], tag: str) -> Resource:
         ],
     )
     name = respond.__name__.strip("_")
-    return Resource(path, name, _summary(respond), form_of(asked), defaults_of(asked), hints["return"], respond, tag)
+    return Resource(path, name, _summary(respond), schema_of(asked), defaults_of(asked), hints["return"], respond, tag)
 
 
 def do(method: str, path: str, respond: Callable[..., Any], tag: str, *takes: str) -> Resource:
@@ -169,7 +171,7 @@ def views() -> Iterator[Resource]:
         form = ARGUMENTS[name]
         defaults = {one.name: _default(one) for one in form if _default(one) is not None}
 
-        def answer(look: Look, _name: str = name, _form: Form = form, **values: Any) -> Any:
+        def answer(look: ReadContext, _name: str = name, _form: SchemaFields = form, **values: Any) -> Any:
             return look.view(_name, *(values[one.name] for one in _form))
 
         kind = get_type_hints(respond)["return"]

@@ -22,7 +22,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import InstructionLine
 from p2pledger.primitives.schema.forms import within
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Resource, read
 
 __all__ = ["RESOURCES", "instruction_named"]
@@ -57,7 +57,7 @@ class SearchAnswer:
     suggestions: tuple[Found, ...]
 
 
-def search(look: Look, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
+def search(look: ReadContext, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
     """Find instruments, markets, books and parties by part of their name, and other records by reference, by
     identifier, or by its first 8 digits or more. An instruction needs only 4."""
     wanted = text.strip() or text
@@ -65,7 +65,7 @@ def search(look: Look, text: Annotated[str, within(1, 200)]) -> SearchAnswer:
     return SearchAnswer(tuple(lines), () if lines else tuple(_near(look, wanted)))
 
 
-def _found(look: Look, text: str) -> Iterator[Found]:
+def _found(look: ReadContext, text: str) -> Iterator[Found]:
     if re.fullmatch("[0-9]{1,18}", text) and int(text) <= look.height:
         yield _block(look, int(text))
     if re.fullmatch("[0-9a-fA-F]{64}", text):
@@ -86,7 +86,7 @@ def _found(look: Look, text: str) -> Iterator[Found]:
     yield from _records(look, text)
 
 
-def _records(look: Look, text: str) -> Iterator[Found]:
+def _records(look: ReadContext, text: str) -> Iterator[Found]:
     """Yield the contracts with this ``contractID``, and the records with these first digits."""
     lines = []
     with suppress(InvalidInput):  # Too long for a reference, or more contracts than one query may read.
@@ -101,11 +101,11 @@ def _records(look: Look, text: str) -> Iterator[Found]:
         yield from _identified(look, line.id)
 
 
-def _retired(look: Look, text: str) -> list[tuple[InstructionLine, int]]:
+def _retired(look: ReadContext, text: str) -> list[tuple[InstructionLine, int]]:
     return look.past.retired_with_heights(text, look.height, look.scope)
 
 
-def _identified(look: Look, identifier: bytes) -> Iterator[Found]:
+def _identified(look: ReadContext, identifier: bytes) -> Iterator[Found]:
     """Yield the objects with exactly this identifier."""
     digits = identifier.hex()
     height = look.past.finals.height_of(identifier)
@@ -137,18 +137,18 @@ def _before(digits: str) -> bytes:
     return (least - 1).to_bytes(32, "big") if least else b""
 
 
-def _block(look: Look, height: int) -> Found:
+def _block(look: ReadContext, height: int) -> Found:
     block = look.past.index.block_at(height) or b""
     return Found("block", str(height), f"block {height}", block.hex())
 
 
-def _instruction(look: Look, line: InstructionLine, at: int = 0) -> Found:
+def _instruction(look: ReadContext, line: InstructionLine, at: int = 0) -> Found:
     sides = " and ".join(look.read.called(each) for each in (line.by, line.counterparty) if each)
     detail = f"{sides}; {line.settlement}"
     return Found("instruction", line.id.hex(), line.reference or line.id.hex()[:16], detail, at)
 
 
-def _named(look: Look) -> Iterator[Found]:
+def _named(look: ReadContext) -> Iterator[Found]:
     """Yield all objects that have a name."""
     for asset, row in look.read.books.rows(Asset):
         yield Found("instrument", asset_text(asset), asset_text(asset), row.name)
@@ -165,7 +165,7 @@ def _folded(text: str) -> str:
     return normalize("NFKC", text).casefold()
 
 
-def _near(look: Look, text: str) -> Iterator[Found]:
+def _near(look: ReadContext, text: str) -> Iterator[Found]:
     """Yield the nearest matches."""
     known: dict[str, Found] = {}
     for one in islice(_named(look), _MOST_COMPARED):
@@ -176,7 +176,7 @@ def _near(look: Look, text: str) -> Iterator[Found]:
     yield from (_instruction(look, line) for line in _near_instructions(look, text))
 
 
-def _near_instructions(look: Look, text: str) -> list[InstructionLine]:
+def _near_instructions(look: ReadContext, text: str) -> list[InstructionLine]:
     """Return the readable instructions with the nearest references."""
     known = {
         _folded(row.reference): key
@@ -186,7 +186,7 @@ def _near_instructions(look: Look, text: str) -> list[InstructionLine]:
     return [look.view("instruction", known[word]).line for word in get_close_matches(_folded(text), known, n=3)]
 
 
-def instruction_named(look: Look, text: str) -> bytes:
+def instruction_named(look: ReadContext, text: str) -> bytes:
     """Return the identifier of the instruction with this identifier or reference; for a matched pair, that of one side.
 
     Raises InvalidInput ``unknown_instruction`` with the nearest references, ``ambiguous`` or ``identifier_used``.

@@ -1,7 +1,7 @@
 """The context of handlers that do more than read: they submit transactions, store drafts or build proofs.
 
-Such a handler is async. It receives an ``Errand`` instead of a ``Look``, and obtains a ``Look`` from it to check
-permissions.
+Such a handler is async. It receives an ``Errand`` instead of a ``ReadContext``, and obtains a ``ReadContext`` from it
+to check permissions.
 """
 
 from __future__ import annotations
@@ -12,12 +12,12 @@ from typing import Any, TypeAlias, TypeVar
 
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.node_session import Desk, FinalBlock
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 
 __all__ = ["Errand", "File"]
 
 _T = TypeVar("_T")
-Looking: TypeAlias = Callable[[Callable[[Look], Any]], Awaitable[Any]]
+Looking: TypeAlias = Callable[[Callable[[ReadContext], Any]], Awaitable[Any]]
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,19 +44,19 @@ class Errand:
         looking: Looking,
         *,
         has_token: bool = False,
-        write: Callable[[Any, Look | FinalBlock], bytes] = lambda answer, at: b"",
+        write: Callable[[Any, ReadContext | FinalBlock], bytes] = lambda answer, at: b"",
         reach: Callable[[int], None] = lambda height: None,
     ) -> None:
         self.desk, self.tray, self.body = desk, tray, body
         self._looking, self._write, self.require_height = looking, write, reach
         self.has_token, self.written = has_token, b""
 
-    async def look(self, do: Callable[[Look], _T]) -> _T:
+    async def look(self, do: Callable[[ReadContext], _T]) -> _T:
         """Call a function with a read context of the newest state, in a thread."""
         found: _T = await self._looking(do)
         return found
 
-    async def answer(self, do: Callable[[Look], _T]) -> _T:
+    async def answer(self, do: Callable[[ReadContext], _T]) -> _T:
         """Like ``look``, for the function that returns the response. It is written with the same context."""
         found, self.written = await self.look(lambda look: (answer := do(look), self._write(answer, look)))
         return found

@@ -10,7 +10,7 @@ from typing import Final
 import trio
 
 from p2pledger.engine import system
-from p2pledger.engine.server.monitoring import Probe, Status, blocked, serving
+from p2pledger.engine.server.monitoring import Probe, Status, blocked_status, serving_status
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.services.web.app import application
 from p2pledger.services.web.connections import Traffic, serve_http
@@ -61,11 +61,11 @@ async def serve(
         live.end()
 
     async def check() -> Status:
-        return serving() if (mark := await live.mark()) is None else blocked(str(mark))
+        return serving_status() if (mark := await live.mark()) is None else blocked_status(str(mark))
 
     traffic = Traffic()
     if probe is not None:
-        probe.watch(check, traffic.measure)
+        probe.set_callbacks(check, traffic.measure)
     host, port = listener.getsockname()[:2]
     try:
         async with trio.open_nursery() as nursery:

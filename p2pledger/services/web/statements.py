@@ -13,7 +13,7 @@ from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.obligations import ObligationLine
 from p2pledger.primitives.schema.field_types import Account, AssetName
 from p2pledger.primitives.schema.forms import OPTIONAL, within
-from p2pledger.services.web.read_context import ANSWER_S, Look, TooLong
+from p2pledger.services.web.read_context import ANSWER_S, ReadContext, TooLong
 from p2pledger.services.web.resources import Resource, do
 from p2pledger.services.web.services import Errand
 
@@ -45,7 +45,7 @@ async def statement(
 ) -> StatementAnswer:
     """The statement of account of a party, from the day ``first`` to the end of the day ``last``, or until now."""
 
-    def readable(look: Look) -> frozenset[bytes] | None:
+    def readable(look: ReadContext) -> frozenset[bytes] | None:
         """Return the party's accounts that the reader may see, or None for all. The node's own key sees them all."""
         accounts = look.read.accounts_for("the statement of", who)
         if asset:
@@ -64,7 +64,7 @@ async def statement(
             balances = tuple([each for each in made.balances if shows(each.account)])
             owed = tuple([each for each in made.obligations if shows(each.debtor, each.creditor)])
             if len(lines) + len(owed) <= MOST_LINES:
-                return StatementAnswer(all(each.adds_up for each in balances), balances, lines, owed)
+                return StatementAnswer(all(each.is_reconciled for each in balances), balances, lines, owed)
     hint = "Ask for fewer days or one asset. p2pledger statement writes one of any length"
     raise TooLong(f"the statement has more than {MOST_LINES:,} lines, or takes too long", hint=hint)
 

@@ -15,7 +15,7 @@ from typing import Annotated, Final
 
 from p2pledger import core
 from p2pledger.client.api.client import Outcome
-from p2pledger.client.api.outbox import Kept
+from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.engine.node.priority import is_urgent
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import limits_of
@@ -24,11 +24,11 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.operations import MARKET_OPERATIONS
-from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, sentence_of
+from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
 from p2pledger.primitives.responses.views import Shortages, ShortLine
 from p2pledger.primitives.schema.forms import within
-from p2pledger.primitives.text.parsers import parse_json, unique_names
-from p2pledger.services.web.read_context import Look
+from p2pledger.primitives.text.parsers import parse_json, reject_duplicate_keys
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import BYTES, JSON, Resource, do
 from p2pledger.services.web.services import Errand
 
@@ -144,7 +144,7 @@ async def _write(
         errand.write(response(lines), block)
 
 
-def _require_equal_copies(given: Sequence[Kept]) -> None:
+def _require_equal_copies(given: Sequence[OutboxEntry]) -> None:
     """Refuse differing copies of a transaction. Its identifier omits the signatures, so they would share an outcome."""
     first: dict[bytes, bytes] = {}
     for number, each in enumerate(given):
@@ -159,7 +159,7 @@ def _listed(body: bytes) -> list[bytes]:
         hint = f"A request has at most {MAX_TRANSACTIONS:,}"
         raise InvalidInput("the request has too many transactions", hint=hint, code="too_large")
     try:
-        match parse_json(body, make_object=unique_names):
+        match parse_json(body, make_object=reject_duplicate_keys):
             case {"transactions": [_, *_] as texts, **others} if not others:
                 pass
             case _:
@@ -177,14 +177,14 @@ def _listed(body: bytes) -> list[bytes]:
     return transactions
 
 
-def _identified(transactions: Sequence[bytes], genesis: Genesis, *, is_list: bool) -> list[Kept]:
+def _identified(transactions: Sequence[bytes], genesis: Genesis, *, is_list: bool) -> list[OutboxEntry]:
     """Check the form of signed transactions, and compute their identifiers. The node validates the rest."""
     columns, faults = core.scan_transactions(transactions, genesis.network_id, limits_of(genesis.parameters))
     if faults:  # Some may be well-formed, such as those of another network. They get the node's refusal.
         place = "transactions[{}]" if is_list else ""
-        return [Kept(_signed(data, place.format(at)).id, data) for at, data in enumerate(transactions)]
+        return [OutboxEntry(_signed(data, place.format(at)).id, data) for at, data in enumerate(transactions)]
     ids, overtakes = columns.ids, is_urgent(columns, _URGENT)
-    return [Kept(ids[32 * at : 32 * at + 32], data, is_urgent=overtakes) for at, data in enumerate(transactions)]
+    return [OutboxEntry(ids[32 * at : 32 * at + 32], data, is_urgent=overtakes) for at, data in enumerate(transactions)]
 
 
 def _signed(data: bytes, where: str = "") -> SignedTransaction:
@@ -200,11 +200,11 @@ def _line(outcome: Outcome, state: str, seconds: float) -> OutcomeAnswer:
     reason = outcome.reason
     title = f"reason_{outcome.code}" if reason is None else reason.title
     at = None if outcome.operation == WHOLE_TRANSACTION or not outcome.code else outcome.operation
-    words = title, sentence_of(outcome.code), outcome.rule
+    words = title, reason_message(outcome.code), outcome.rule
     return OutcomeAnswer(outcome.id, state, *words, at, outcome.height, outcome.time_ms, seconds, ())
 
 
-def _with_shortfalls(look: Look, line: OutcomeAnswer, data: bytes) -> OutcomeAnswer:
+def _with_shortfalls(look: ReadContext, line: OutcomeAnswer, data: bytes) -> OutcomeAnswer:
     """Add the shortfalls that the reader may see."""
     if line.code != _SHORT or look.is_late:
         return line

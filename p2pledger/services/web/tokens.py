@@ -16,7 +16,7 @@ from p2pledger.primitives.errors import InvalidInput, PeerFault
 from p2pledger.primitives.hashing import WEB_TOKEN_TAG
 from p2pledger.primitives.keys import Keypair, verify
 from p2pledger.primitives.schema.field_types import PublicKey
-from p2pledger.primitives.schema.forms import form_of, reader_of, values_of, within
+from p2pledger.primitives.schema.forms import reader_of, schema_of, values_of, within
 from p2pledger.primitives.text.dates import time_text
 
 __all__ = ["LONGEST_MS", "Token", "read_token"]
@@ -43,7 +43,7 @@ class Token:
 
     def signed(self, keypair: Keypair) -> str:
         """Sign the token, and return the text to send as ``Authorization: Bearer TEXT``."""
-        content = encode((1, *values_of(form_of(Token), self)))
+        content = encode((1, *values_of(schema_of(Token), self)))
         return urlsafe_b64encode(keypair.sign(WEB_TOKEN_TAG + content) + content).decode().rstrip("=")
 
 
@@ -55,7 +55,7 @@ def _verified(text: str) -> Token:
         data = urlsafe_b64decode(text + "=" * (-len(text) % 4))
         signature, content = data[:_SIGNATURE_BYTES], data[_SIGNATURE_BYTES:]
         values = decode(content, limit_bytes=_MOST_LETTERS, what="token")
-        token: Token = reader_of(Token)(Fields(values[1:], what="token", count=len(form_of(Token))))
+        token: Token = reader_of(Token)(Fields(values[1:], what="token", count=len(schema_of(Token))))
         if values[0] != 1 or not verify(token.key, signature, WEB_TOKEN_TAG + content):
             raise PeerFault("its signature is wrong")
     except (PeerFault, ValueError, TypeError, IndexError) as error:

@@ -9,13 +9,13 @@ from __future__ import annotations
 import threading
 
 from p2pledger import core
-from p2pledger.engine.ledger.finality import Turn, turn_of
+from p2pledger.engine.ledger.finality import ValidatorSetProof, build_validator_proof
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.execution.transition import execute_block
 from p2pledger.oversight.reports.blocks import block_at
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.services.web.problems import Problematic
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 
 __all__ = ["Turns"]
 
@@ -25,11 +25,11 @@ class Turns:
 
     def __init__(self) -> None:
         self._working = threading.Lock()
-        self._turns: list[Turn] = []
+        self._turns: list[ValidatorSetProof] = []
         self._state: core.Version | None = None
         self._height, self._block = 0, b""
 
-    def up_to(self, look: Look, epoch: int) -> tuple[Turn, ...]:
+    def up_to(self, look: ReadContext, epoch: int) -> tuple[ValidatorSetProof, ...]:
         """Return the validator-set proofs up to an epoch. Problematic ``busy`` if they take several requests."""
         if epoch < 2:
             return ()
@@ -43,12 +43,12 @@ class Turns:
         finally:
             self._working.release()
 
-    def _execute(self, look: Look, count: int) -> None:
+    def _execute(self, look: ReadContext, count: int) -> None:
         past = look.past
         if self._state is None or past.finals.block_id(self._height) != self._block:
             self._state, self._height, self._turns = genesis_state(past.genesis), 0, []
         while len(self._turns) < count:
-            if look.is_late or self._height >= past.finals.newest():
+            if look.is_late or self._height >= past.finals.newest_height():
                 raise self._busy()
             block, batches = block_at(past, self._height + 1)
             header, wanted = block.header, len(self._turns) + 1
@@ -56,7 +56,7 @@ class Turns:
                 what = f"no finality certificate of epoch {wanted} is stored here"
                 raise Problematic(what, hint="Ask another node", code="no_certificate")
             if header.epoch == wanted and (signed := past.finals.certificate(VoteKind.FINALISE, block.id)):
-                self._turns.append(turn_of(self._state, [header], Certificate.decode(signed)))
+                self._turns.append(build_validator_proof(self._state, [header], Certificate.decode(signed)))
             self._state = execute_block(self._state, batches, header=header, spec=look.read.place.spec).version
             self._height, self._block = block.height, block.id
 

@@ -9,7 +9,7 @@ from p2pledger.engine.server.timings import read_timing
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.services.web.read_context import Look
+from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
 
 __all__ = ["RESOURCES", "Step", "VoteLine", "steps_of", "votes_of"]
@@ -77,7 +77,7 @@ class Activity:
     lines: tuple[NodeLine, ...]
 
 
-def steps_of(look: Look, header: Header, batch: int | None = None) -> tuple[Step, ...]:
+def steps_of(look: ReadContext, header: Header, batch: int | None = None) -> tuple[Step, ...]:
     """Return a block's steps towards finality; with ``batch``, those of a transaction in the batch of that number."""
     seen = read_timing(look.directory, header.height, header.id)
     times = {
@@ -90,7 +90,7 @@ def steps_of(look: Look, header: Header, batch: int | None = None) -> tuple[Step
     return tuple([Step(step, time_ms) for step, time_ms in times.items() if time_ms])
 
 
-def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
+def votes_of(look: ReadContext, header: Header) -> tuple[VoteLine, ...]:
     """Return each validator's vote on a block.
 
     It is empty if a descendant finalised the block, a restart replaced its epoch's set, or the engine has no votes.
@@ -104,7 +104,7 @@ def votes_of(look: Look, header: Header) -> tuple[VoteLine, ...]:
     return tuple([VoteLine(seat.name, seat.weight, number in signers) for number, seat in enumerate(seats)])
 
 
-def activity(look: Look, limit: Limit = 200) -> Activity:
+def activity(look: ReadContext, limit: Limit = 200) -> Activity:
     """The proposals and votes of each validator in the latest blocks, and its delay to this node."""
     heights = range(max(look.past.first_height, look.height - limit + 1), look.height + 1)
     proposed, signed, finalisations = Counter[str](), Counter[str](), 0

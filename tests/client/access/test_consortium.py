@@ -11,12 +11,12 @@ from p2pledger.client.access.consortium import (
     MemberPlan,
     load_genesis,
     load_node_key,
-    suggestion,
+    suggest_name,
     validator_names,
 )
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 
 
 def test_the_default_is_the_joint_bond_ledger() -> None:
@@ -119,8 +119,8 @@ def test_an_unknown_member_comes_with_a_suggestion() -> None:
         consortium.account("Broker1")
     assert caught.value.code == "unknown_member"
     assert caught.value.hint == "Did you mean broker-1?"
-    assert suggestion("zzz", ["a", "b"]) == "Known: a, b"
-    assert suggestion("zzz", []) == ""
+    assert suggest_name("zzz", ["a", "b"]) == "Known: a, b"
+    assert suggest_name("zzz", []) == ""
 
 
 def test_a_key_file_is_never_overwritten(tmp_path: Path) -> None:
@@ -174,4 +174,4 @@ def test_names_keep_their_first_spelling_and_match_any_spelling(kept: str, typed
     consortium = Consortium.make(1, seed=1, brokers=0, members=[MemberPlan(kept, ("broker",))])
     assert typed not in consortium.member_keys
     assert consortium.keypair(typed) == consortium.member_keys[kept]
-    assert consortium.account(typed) == account_named(kept)
+    assert consortium.account(typed) == genesis_account_id(kept)

@@ -5,15 +5,15 @@ import pytest
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.client.access.development import (
     block_ms,
-    chosen,
     development_parameters,
-    measured_difficulty,
-    needed_weight,
+    measure_difficulty,
+    resolve_profile_and_engine,
+    weight_for_finality,
 )
 from p2pledger.primitives.chain.genesis import ENGINES, PROFILES, Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.names import account_of_key, genesis_account_id
 
 
 @pytest.mark.parametrize("profile", PROFILES)
@@ -40,9 +40,9 @@ def test_under_dpos_members_delegate_in_turn() -> None:
     consortium = Consortium.make(4, seed=7, engine="dpos")
     validators = set(consortium.validators)
     voters = {stake.account for stake in consortium.genesis.stakes}
-    assert voters == {account_named(name) for name in consortium.member_keys}
+    assert voters == {genesis_account_id(name) for name in consortium.member_keys}
     by_delegate = [
-        stake.key for stake in consortium.genesis.stakes if stake.account not in map(account_named, validators)
+        stake.key for stake in consortium.genesis.stakes if stake.account not in map(genesis_account_id, validators)
     ]
     assert max(map(by_delegate.count, by_delegate)) - min(map(by_delegate.count, by_delegate)) <= 1
 
@@ -55,18 +55,18 @@ def test_the_default_network_has_the_default_parameters_and_a_quick_pace() -> No
 
 
 def test_a_profile_has_its_engine() -> None:
-    assert chosen("", "") == ("consortium", "simplex")
-    assert chosen("private", "") == ("private", "poa")
-    assert chosen("public", "") == ("public", "pow")
-    assert chosen("", "dpos") == ("consortium", "dpos")
+    assert resolve_profile_and_engine("", "") == ("consortium", "simplex")
+    assert resolve_profile_and_engine("private", "") == ("private", "poa")
+    assert resolve_profile_and_engine("public", "") == ("public", "pow")
+    assert resolve_profile_and_engine("", "dpos") == ("consortium", "dpos")
     with pytest.raises(InvalidInput, match="profile 'club'"):
-        chosen("club", "")
+        resolve_profile_and_engine("club", "")
     with pytest.raises(InvalidInput, match="engine 'raft'"):
-        chosen("", "raft")
+        resolve_profile_and_engine("", "raft")
 
 
 def test_required_weight_for_each_engine() -> None:
-    needed = {engine: needed_weight(Consortium.make(4, seed=7, engine=engine).genesis) for engine in ENGINES}
+    needed = {engine: weight_for_finality(Consortium.make(4, seed=7, engine=engine).genesis) for engine in ENGINES}
     assert needed == {"simplex": 3, "pow": 1, "pos": 1, "dpos": 3, "poa": 3}
 
 
@@ -77,4 +77,4 @@ def test_block_interval() -> None:
 
 
 def test_difficulty_is_calibrated_to_this_machine() -> None:
-    assert measured_difficulty(10) > 0
+    assert measure_difficulty(10) > 0

@@ -12,7 +12,7 @@ from p2pledger.client.access.directory import (
     NodeState,
     ProcessIdentity,
     is_cluster,
-    refuse_foreign,
+    require_no_foreign_files,
     usage_of,
 )
 from p2pledger.primitives.errors import BadConfiguration
@@ -79,21 +79,21 @@ def test_a_foreign_state_file_is_refused(tmp_path: Path, text: str) -> None:
 
 def test_leftovers_of_a_dead_supervisor_are_reported() -> None:
     dead = a_dead_process()
-    assert [node.name for node in state_of(dead, this_process()).leftovers] == ["CSDC"]
-    assert state_of(dead, dead).leftovers == ()
-    assert state_of(this_process(), this_process()).leftovers == ()
+    assert [node.name for node in state_of(dead, this_process()).orphaned_nodes] == ["CSDC"]
+    assert state_of(dead, dead).orphaned_nodes == ()
+    assert state_of(this_process(), this_process()).orphaned_nodes == ()
 
 
 def test_a_directory_of_somebody_else_is_refused(tmp_path: Path) -> None:
-    refuse_foreign(tmp_path)
-    refuse_foreign(tmp_path / "new")
+    require_no_foreign_files(tmp_path)
+    require_no_foreign_files(tmp_path / "new")
     (tmp_path / "supervisor.log").touch()
-    refuse_foreign(tmp_path)
+    require_no_foreign_files(tmp_path)
     (tmp_path / "thesis.tex").touch()
     with pytest.raises(BadConfiguration, match=r"thesis\.tex"):
-        refuse_foreign(tmp_path)
+        require_no_foreign_files(tmp_path)
     with pytest.raises(BadConfiguration, match="not a directory"):
-        refuse_foreign(tmp_path / "thesis.tex")
+        require_no_foreign_files(tmp_path / "thesis.tex")
     (tmp_path / "genesis.bin").touch()
-    refuse_foreign(tmp_path)
+    require_no_foreign_files(tmp_path)
     assert is_cluster(tmp_path)

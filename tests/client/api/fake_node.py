@@ -8,7 +8,7 @@ import trio
 from p2pledger.client.api.client import Client
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Event, Received
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.primitives.chain.messages import Message, decode_message
 from p2pledger.primitives.keys import Keypair
@@ -26,7 +26,7 @@ class FakeNode:
         self.port = 0
         self._respond = respond
         self.sessions = Sessions(
-            LocalEnd(GENESIS.hash, key or node_key(0), VALIDATOR, "fake"),
+            LocalIdentity(GENESIS.hash, key or node_key(0), VALIDATOR, "fake"),
             NodeCertificate.fresh(),
             admit=lambda identity: None,
             deliver=self._deliver,

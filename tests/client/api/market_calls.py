@@ -72,12 +72,12 @@ async def gather(*calls):
 def requests_of(ledger):
     """Count the requests that are sent, by the kind of query, the name of the view, or "submit"."""
     counted, client = Counter(), ledger.client
-    ask = client._ask  # The public counters have no kinds.
+    ask = client._send_request  # The public counters have no kinds.
 
     def counting(kind, first, *rest):
         counted[rest[0][0] if first == "view" else first if rest else "submit"] += 1
         return ask(kind, first, *rest)
 
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(client, "_ask", counting)
+        patch.setattr(client, "_send_request", counting)
         yield counted

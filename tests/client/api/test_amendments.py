@@ -6,7 +6,7 @@ from types import SimpleNamespace
 import pytest
 import trio
 
-from p2pledger.client.api.amendments import AMENDING, REPLACING, with_present_terms
+from p2pledger.client.api.amendments import AMENDING_OPERATIONS, REPLACING_OPERATIONS, with_current_terms
 from p2pledger.client.api.market import Market
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.market.cap_table import SetShareClass
@@ -40,7 +40,7 @@ def amended(world, terms, node=WorldNode, **changes):
     """Return the operation that a client sends if it is given the required fields and these."""
     defaults = {name: value for name, value in defaults_of(type(terms)).items() if name not in changes}
     named = {field.name for field in terms.form} - defaults.keys()
-    return trio.run(with_present_terms, node(world), replace(terms, **defaults, **changes), named)
+    return trio.run(with_current_terms, node(world), replace(terms, **defaults, **changes), named)
 
 
 @pytest.mark.parametrize(
@@ -93,5 +93,5 @@ def test_a_share_class_that_cannot_be_read_is_not_amended_with_defaults():
 
 
 def test_help_explains_omitted_terms():
-    for names, words in ((AMENDING, "keeps the terms"), (REPLACING, "replaces all")):
+    for names, words in ((AMENDING_OPERATIONS, "keeps the terms"), (REPLACING_OPERATIONS, "replaces all")):
         assert all(words in getattr(Market(print), name).__doc__ for name in names)

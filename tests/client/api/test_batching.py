@@ -11,7 +11,7 @@ from p2pledger import Ledger, Reason, Transfer, asset_id
 from p2pledger.client.api.client import NotFinalInTime, RequestFailed
 from p2pledger.engine.application import NoAnswer
 from p2pledger.engine.rpc import batching
-from p2pledger.primitives.responses.freshness import OF_THE_PRESENT
+from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from p2pledger.primitives.responses.queries import PartyAnswer
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, register, requests_of, send_transfer
 
@@ -235,7 +235,7 @@ async def test_queries_are_sent_singly_to_a_node_without_batched_queries(monkeyp
         raise NoAnswer("unknown_query", "there is no query 'several'")
 
     monkeypatch.setattr("p2pledger.market.serving.queries._several", lacking)
-    monkeypatch.setattr("p2pledger.engine.network.reads.OF_THE_PRESENT", OF_THE_PRESENT - {"several"})
+    monkeypatch.setattr("p2pledger.engine.network.reads.CURRENT_STATE_QUERIES", CURRENT_STATE_QUERIES - {"several"})
     async with local_cluster() as cluster:
         ledger = await cluster.ledger()
         await register(ledger, "Alice")

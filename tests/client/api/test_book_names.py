@@ -9,7 +9,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import TimeInForce
-from p2pledger.primitives.notation.operations import Names, operation_plain
+from p2pledger.primitives.notation.operations import Names, format_operation_fields
 from tests.client.api.world_node import WorldNode, resolve_operation
 from tests.market.features.exchange.venue import BOOK, FEN, LEI, SSE, TERMS, ask, enter, listed
 from tests.market.market_world import BOND, account
@@ -43,7 +43,7 @@ def test_a_replacement_keeps_the_terms_that_it_does_not_give():
     node = WorldNode(world)
     new = resolve_operation(node, "enter_trading_order", NAMES, replaces="A-1", by="alice", price="1.01")
     assert new == replace(old, salt=new.salt, price=101 * FEN, replaces=old.id)
-    plain = operation_plain(new, NAMES)
+    plain = format_operation_fields(new, NAMES)
     assert (plain["quantity"], resolve_operation(node, "enter_trading_order", NAMES, **plain)) == ("5 units", new)
     new = resolve_operation(
         node, "enter_trading_order", NAMES, replaces=old.id.hex()[:8], by="sse", time_in_force="ioc"

@@ -92,12 +92,12 @@ async def test_each_call_reads_the_keys_again():
 
 
 async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_path, monkeypatch):
-    monkeypatch.setattr(bulk, "_GROUP", 10)
+    monkeypatch.setattr(bulk, "_GROUP_SIZE", 10)
     monkeypatch.setattr(bulk, "_GROUPS_IN_FLIGHT", 1)
     items = [transfer_call(once=f"T-{at % 28}") for at in range(30)] + [transfer_call(once="T-27")]
     async with local_cluster(processes=True, directory=tmp_path / "cluster") as cluster:
         async with p2pledger.connect(cluster.directory, outbox=tmp_path / "outbox") as ledger:
-            before, carry_out = await bonds(ledger, "broker-2"), ledger.client.carry_out
+            before, carry_out = await bonds(ledger, "broker-2"), ledger.client.execute_intents
 
             async def then_pause(intents, timeout_s):
                 await carry_out(intents, 60 if intents[0].once == "T-0" else 0.3)
@@ -106,7 +106,7 @@ async def test_an_interrupted_call_reports_its_outcomes_and_can_be_repeated(tmp_
             async def no_fee():  # The second group is signed although its node is paused.
                 return 0
 
-            ledger.client.carry_out, ledger.client.least_fee = then_pause, no_fee
+            ledger.client.execute_intents, ledger.client.least_fee = then_pause, no_fee
             with pytest.raises(PartlyDone, match="21 of 31 items") as stopped:
                 await ledger.each_of(items)
             assert (stopped.value.code, stopped.value.exit_code, len(ledger.client.unfinished)) == ("timeout", 5, 10)

@@ -19,8 +19,8 @@ from p2pledger.client.api.client import (
     TimedOut,
 )
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.queries import Questions
-from p2pledger.client.api.transaction_lookup import from_index
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.transaction_lookup import outcomes_from_index
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.cluster.settle import settle
 from p2pledger.engine.ledger.tables import Table
@@ -198,7 +198,7 @@ async def settle_many(folder: Path, count: int, remembered: int, patience_s: flo
     config = make_directory(folder, GENESIS, 0, **settings)
     async with running(config, patience_s=patience_s) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)
-        client.remembered = remembered
+        client.max_cached_outcomes = remembered
         ids: list[bytes] = []
         for start in range(10, 10 + count, 1_000):
             # The second one of each thousand is refused.
@@ -218,7 +218,7 @@ async def settle_many(folder: Path, count: int, remembered: int, patience_s: flo
         if settings.get("index"):
             newest, known = max(outcome.height for outcome in outcomes.values()), 0
             while known < newest:  # The index may be behind, or late with its answer.
-                known, told = await from_index(client, ids)
+                known, told = await outcomes_from_index(client, ids)
             assert told == outcomes
             assert await client.wait_settled(ids, patience_s) == outcomes
 
@@ -246,7 +246,7 @@ async def test_a_wrong_argument_is_refused_by_its_name_and_ends_no_session(tmp_p
         await open_books(client, GENESIS)
         counters = client.counters
         everything: list[Any] = ["bank", 3.5, None, True, -1, b"short", bytes(2_000_000), 2**70, ["x"], {"a": 1}]
-        asked = [name for name in set(dir(Questions)) - set(dir(Failover)) if name[0] != "_"]
+        asked = [name for name in set(dir(Queries)) - set(dir(Failover)) if name[0] != "_"]
         assert {"holdings", "vote"} <= set(asked)
         for wrong in everything:
             for name in {*asked, "submit", "submit_and_wait"} - {"status", "head", "forks", "supply", "money_supply"}:
@@ -276,7 +276,7 @@ async def test_another_event_loop_is_refused_and_nothing_hangs(tmp_path: Path) -
                 client.follow,
                 client.reconnect,
                 client.finish,
-                outcomes.next_as_told,
+                outcomes.next_raw_message,
                 partial(client.submit, []),
                 partial(client.wait_settled, [bytes(32)], 60),
                 partial(client.transact, [Issue(CASH, BANK, 1)], BANK, [BANK_KEY]),

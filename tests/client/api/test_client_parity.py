@@ -11,18 +11,19 @@ import pytest
 import p2pledger
 from p2pledger import Transfer, aio, asset_id, sync
 from p2pledger.client.api.index import Earlier
-from p2pledger.client.api.outbox import Kept, Outbox
+from p2pledger.client.api.outbox import Outbox, OutboxEntry
 from p2pledger.client.api.outcomes import Outcome
-from p2pledger.engine.rpc.staleness import is_allowed
+from p2pledger.engine.rpc.staleness import is_stale_allowed
 from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.relay.relayer import Relayer
 from tests.client.styles import close, first, in_each_style, listed, result, using
 from tests.engine.server.small_node import BANK, BANK_KEY, CASH, genesis_of, signed
 
-INTERNAL = {"beside", "check_loop", "forget", "hang_up_soon", "start_task"}
+INTERNAL = {"check_loop", "disconnect_soon", "open_secondary", "start_task", "unregister_stream"}
+INTERNAL |= {"beside", "forget", "hang_up_soon"}  # Their released names.
 ONLY_IN_TRIO = {
     "Client": INTERNAL,
     "Earlier": {*INTERNAL, "connect"},
@@ -77,8 +78,8 @@ async def test_the_low_level_client_its_streams_and_the_light_client(library):
         seller, buyer, key = people.account("broker-4"), people.account("broker-6"), people.keypair("broker-4")
         host, port = await result(cluster.address(cluster.nodes[0]))
         async with using(library.Client.connect(host, port, cluster.genesis, key, name="broker-4")) as client:
-            client.submitted_at_once = 8
-            assert getattr(client, "inner", client).submitted_at_once == 8
+            client.submit_batch_size = 8
+            assert getattr(client, "inner", client).submit_batch_size == 8
             settlements, progress = await result(client.settlements()), await result(client.follow())
             outcome = await result(client.transact([Transfer(seller, buyer, asset_id(BOND), 13)], seller, [key]))
             assert await first(settlements) == (outcome,)
@@ -126,7 +127,7 @@ def test_a_connection_for_asyncio_opens_within_the_callers_allow_stale():
     seen = []
 
     def keys():
-        seen.append(is_allowed())
+        seen.append(is_stale_allowed())
         yield from ()
 
     async def main():
@@ -143,11 +144,11 @@ async def test_an_outbox_remembers_what_a_successful_transaction_created(tmp_pat
     opening = Open(BANK, bytes(16), Policy.of(BANK_KEY.public_key))
     identifier, data = signed(genesis_of(1), 1, Issue(CASH, BANK, 5), opening)
     box = Outbox(tmp_path / "box")
-    await box.keep([Kept.of(data, "T-17")])
-    await box.settle([Outcome(identifier, 7, 1, code, 0)])
+    await box.store([OutboxEntry.from_signed(data, "T-17")])
+    await box.record_outcomes([Outcome(identifier, 7, 1, code, 0)])
     box.close()
     box = Outbox(tmp_path / "box")
-    outcome = box.named("T-17").outcome
+    outcome = box.find_by_key("T-17").outcome
     box.close()
-    account = account_opened(BANK, bytes(16), opening.policy.values()).hex()
+    account = opened_account_id(BANK, bytes(16), opening.policy.values()).hex()
     assert (outcome.made, outcome.objects) == (("", ()) if code else (account, ("", account)))

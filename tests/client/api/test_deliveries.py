@@ -9,10 +9,10 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.client.api.client import Client, NotFinalInTime, Outcome, Place, Refused
+from p2pledger.client.api.client import Client, Endpoint, NotFinalInTime, Outcome, Refused
 from p2pledger.client.api.ledger import Ledger
-from p2pledger.client.api.outbox import Kept, Outbox
-from p2pledger.client.api.transaction_lookup import judged
+from p2pledger.client.api.outbox import Outbox, OutboxEntry
+from p2pledger.client.api.transaction_lookup import classify_refusal
 from p2pledger.engine.server import ServerConfig, serve
 from p2pledger.engine.server.serve import RunningServer
 from p2pledger.primitives.chain.parameters import Parameters
@@ -59,8 +59,8 @@ class Node:
         await self._ended.wait()
         self._server = None
 
-    def places(self) -> list[Place]:
-        return [] if self._server is None else [Place("127.0.0.1", self._server.port)]
+    def places(self) -> list[Endpoint]:
+        return [] if self._server is None else [Endpoint("127.0.0.1", self._server.port)]
 
     def connect(self) -> "AsyncIterator[Client]":
         [place] = self.places()
@@ -136,8 +136,8 @@ async def test_an_outcome_beyond_the_replay_window_is_read_from_the_blocks(tmp_p
         assert (other.height, other.reason) == (0, Reason.EXPIRED)
         # A block had this copy too late.
         late = Outcome(identifier, height, 5, int(Reason.EXPIRED), WHOLE_TRANSACTION)
-        assert (await judged(client, late, data)).code == first.code
-        assert await judged(client, replace(late, id=other.id), never) == replace(late, id=other.id)
+        assert (await classify_refusal(client, late, data)).code == first.code
+        assert await classify_refusal(client, replace(late, id=other.id), never) == replace(late, id=other.id)
 
 
 async def test_an_outcome_reports_whether_the_transaction_can_still_execute(tmp_path: Path) -> None:
@@ -160,7 +160,7 @@ async def test_a_crashed_program_recovers_its_transactions_from_the_outbox(tmp_p
     path = tmp_path / "orders.outbox"
     identifier, data = signed(GENESIS, 7, Issue(CASH, BANK, 5))
     before = Outbox(path)
-    await before.keep([Kept(identifier, data)])
+    await before.store([OutboxEntry(identifier, data)])
     with pytest.raises(InvalidInput, match="this outbox is already in use"):
         Outbox(path)
     before.close()
@@ -179,8 +179,8 @@ async def test_an_outbox_keeps_pending_transactions_and_refuses_other_files(tmp_
     orders = dict(signed(GENESIS, salt, Issue(CASH, BANK, 5)) for salt in range(5))
     first, *others = orders
     box = Outbox(tmp_path / "box")
-    await box.keep([Kept(identifier, data) for identifier, data in orders.items()])
-    await box.settle([Outcome(identifier, 7, 1, 0, 65535) for identifier in (first, bytes(32))])
+    await box.store([OutboxEntry(identifier, data) for identifier, data in orders.items()])
+    await box.record_outcomes([Outcome(identifier, 7, 1, 0, 65535) for identifier in (first, bytes(32))])
     box.close()
     again = Outbox(tmp_path / "box")
     assert again.transactions == {identifier: orders[identifier] for identifier in others}
@@ -196,7 +196,7 @@ async def test_an_idempotency_key_from_an_older_outbox_keeps_its_outcome(tmp_pat
     identifier, data = signed(GENESIS, 7, order)
     before = Outbox(path)
     # As outboxes were written when the payer still counted.
-    await before.keep([Kept(identifier, data, "T-17", sha256(encode((BANK, order.values()))).digest())])
+    await before.store([OutboxEntry(identifier, data, "T-17", sha256(encode((BANK, order.values()))).digest())])
     before.close()
     async with running(make_directory(tmp_path, GENESIS, 0)) as [server], connect(server, GENESIS) as client:
         await open_books(client, GENESIS)

@@ -11,13 +11,13 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, SignedTransaction, Transaction, delivery_versus_payment
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.notation.operations import Names
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.server.small_node import BANK_KEY, connect, genesis_of, make_directory, running
 
-ALICE, BOB = account_named("alice"), account_named("bob")
+ALICE, BOB = genesis_account_id("alice"), genesis_account_id("bob")
 KEYS = [Keypair.from_seed(bytes([number]) * 32) for number in range(1, 6)]
 BOND, MONEY = asset_id("CND100000017@CSDC"), asset_id("CNY@ICBC")
 NAMES = Names({"alice": ALICE, "bob": BOB}, {BOND: 0, MONEY: 2})

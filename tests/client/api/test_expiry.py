@@ -2,8 +2,8 @@
 
 import pytest
 
-from p2pledger.client.api.expiry import FUTURE_TIMES, with_expiry
-from p2pledger.primitives.notation.values import NAMES
+from p2pledger.client.api.expiry import DEADLINE_FIELDS, with_expiry
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.schema.forms import TimeMs
 
 
@@ -14,6 +14,6 @@ def test_a_duration_counts_from_now_and_other_text_stays(field):
 
 
 def test_every_future_time_takes_a_duration():
-    times = {field.name for kind in NAMES.values() for field in kind.form if isinstance(field, TimeMs)}
+    times = {field.name for kind in OPERATIONS_BY_NAME.values() for field in kind.form if isinstance(field, TimeMs)}
     # Two lie in the past, and all parties of a trade across ledgers must state the same deadline.
-    assert times - {"as_of_ms", "checkpoint_ms", "deadline_ms"} == set(FUTURE_TIMES)
+    assert times - {"as_of_ms", "checkpoint_ms", "deadline_ms"} == set(DEADLINE_FIELDS)

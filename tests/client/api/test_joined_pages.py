@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.features.instruments import views as instrument_views
 from p2pledger.market.overview import views
@@ -15,7 +15,7 @@ from tests.market.small_market import key
 from tests.market.trading import dvp, instruct
 
 
-class Local(Questions):
+class Local(Queries):
     """Answers views from a world, as a node of this release or of an earlier one."""
 
     def __init__(self, world, has_pages=True):

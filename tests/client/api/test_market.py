@@ -6,14 +6,14 @@ from typing import Any
 import pytest
 
 from p2pledger.client.api.market import Market
-from p2pledger.primitives.notation.values import NAMES
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 
 
 def test_every_operation_is_a_method_that_explains_its_fields() -> None:
     asked: list[tuple[str, dict[str, Any]]] = []
     market = Market(lambda name, **fields: asked.append((name, fields)))
-    assert set(dir(market)) == set(NAMES)
-    for name, kind in NAMES.items():
+    assert set(dir(market)) == set(OPERATIONS_BY_NAME)
+    for name, kind in OPERATIONS_BY_NAME.items():
         method = getattr(market, name)
         fields = [field.name for field in kind.form] + ["zone"] * (name == "set_calendar")
         assert [*signature(method).parameters] == [*fields, "once", "timeout_s"]

@@ -67,7 +67,7 @@ async def test_transactions_that_meet_full_blocks_return_a_window_at_a_time_and_
         node.passing = set(deferred)
 
     async with client_of(heard) as client:
-        client.submitted_at_once = 300
+        client.submit_batch_size = 300
         outcomes, _ = await gather(client.submit_and_wait(deferred), meanwhile())
     assert [outcome.id for outcome in outcomes if outcome.ok] == [node.ids[data] for data in deferred]
 
@@ -79,7 +79,7 @@ async def test_a_transaction_that_waits_for_a_busy_node_is_not_sent_after_a_rest
 
     async def restore():
         await trio.sleep(0.25)
-        await client.go_back(0)
+        await client.roll_back(0)
         assert (node.attempts, client.unfinished) == (1, {})
         node.passing = set(node.ids)
         await trio.sleep(2)

@@ -9,12 +9,12 @@ import pytest
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.transaction_lookup import from_blocks
+from p2pledger.client.api.transaction_lookup import outcome_from_blocks
 from p2pledger.cluster.proofs import fetch_holding_proof
 from p2pledger.engine.ledger.tables import Table, holding_key
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import OBSERVER
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Refused, connect, open_session
 from p2pledger.engine.server import ServerConfig
 from p2pledger.engine.server.serve import RunningServer
@@ -26,7 +26,7 @@ from p2pledger.primitives.chain.transactions import Issue, Operation, Transactio
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.server.small_node import (
@@ -46,7 +46,7 @@ AUDITOR = "Joint Commission of the Auditors of Both Depositories and of the Inte
 """A name that does not fit a session."""
 KEYS = {name: Keypair.from_seed(name.encode()[:32].ljust(32)) for name in ("alice", "bob", "carol", AUDITOR)}
 KEYS["bank"] = BANK_KEY
-ALICE, BOB, CAROL = (account_named(name) for name in ("alice", "bob", "carol"))
+ALICE, BOB, CAROL = (genesis_account_id(name) for name in ("alice", "bob", "carol"))
 ROLES = {"bank": ("central_bank", "depository"), AUDITOR: ("auditor",)}
 GENESIS = genesis_of(
     2,
@@ -67,7 +67,7 @@ def session(server: RunningServer, who: str) -> Any:
 
 
 async def transact_checked(client: Client, payer: str, *operations: Operation) -> Any:
-    outcome = await client.transact(list(operations), account_named(payer), [KEYS[payer]])
+    outcome = await client.transact(list(operations), genesis_account_id(payer), [KEYS[payer]])
     return outcome.check()
 
 
@@ -98,8 +98,8 @@ async def test_only_unrestricted_readers_may_run_an_observer(configs: list[Serve
         await trio.lowlevel.checkpoint()
 
     async def observe(server: RunningServer, who: str) -> None:
-        name = account_named(who).hex() if len(who) > 64 else who
-        local = LocalEnd(GENESIS.hash, KEYS[who], OBSERVER, name)
+        name = genesis_account_id(who).hex() if len(who) > 64 else who
+        local = LocalIdentity(GENESIS.hash, KEYS[who], OBSERVER, name)
         raw = await connect(("127.0.0.1", server.port))
         opened = await open_session(raw, local, NodeCertificate.fresh(), is_server=False, admit=lambda node: None)
         opened.end("closed", "this was all")
@@ -214,10 +214,10 @@ async def test_a_forgotten_outcome_is_found_in_blocks_that_one_may_not_read(conf
                            (Transfer(BOB, ALICE, CASH, 1),))  # fmt: skip
         signed = body.sign([KEYS["bob"]])
         [told] = await bob.submit_and_wait([signed])
-        found = await from_blocks(bob, body.id, signed)
+        found = await outcome_from_blocks(bob, body.id, signed)
         assert (found.id, found.height, found.code, found.time_ms) == (told.id, told.height, 0, told.time_ms)
         never = Transaction(GENESIS.network_id, body.valid_until, bytes([1] * 16), BOB, body.operations)
-        assert (await from_blocks(bob, never.id, never.sign([KEYS["bob"]]))).code == Reason.EXPIRED
+        assert (await outcome_from_blocks(bob, never.id, never.sign([KEYS["bob"]]))).code == Reason.EXPIRED
 
 
 async def test_a_proof_verifies_for_a_party_that_could_not_request_it(configs: list[ServerConfig]) -> None:

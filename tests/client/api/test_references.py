@@ -6,8 +6,8 @@ from functools import cache, partial
 import pytest
 import trio
 
-from p2pledger.client.api.ledger import signed_by
-from p2pledger.client.api.references import identifier_named, instruction_named, record_kinds
+from p2pledger.client.api.ledger import find_payer_and_keys
+from p2pledger.client.api.references import record_kinds, resolve_identifier, resolve_instruction
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.overview.identifiers import KINDS
@@ -16,7 +16,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.operations import NAMES
+from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from tests.client.api.world_node import ALICE, BOB, PARTIES, WorldNode, resolve_operation
 from tests.market.features.netting.house import house
 from tests.market.market_world import BOND, CASH
@@ -43,12 +43,12 @@ def crowded():
     )
     trades = prefix_collision(instruct("alice", dvp(), "bob"))
     world.do([*escrows, *trades], "alice")
-    world.do(NAMES["cancel"](trades[1].id, ALICE), "alice")
+    world.do(OPERATIONS_BY_NAME["cancel"](trades[1].id, ALICE), "alice")
     return WorldNode(world), {"return_escrow": escrows, "cancel": trades}
 
 
 def test_every_identifier_field_of_an_operation_has_a_kind() -> None:
-    assert {kind for each in NAMES.values() for kind in record_kinds(each).values()} <= set(KINDS)
+    assert {kind for each in OPERATIONS_BY_NAME.values() for kind in record_kinds(each).values()} <= set(KINDS)
 
 
 @pytest.mark.parametrize("kind", ["account", "action", "contract", "draft", "obligation", "order", "proposal"])
@@ -61,7 +61,7 @@ def test_a_prefix_finds_each_record(kind: str) -> None:
     found = [each for each in found if not each.startswith(b"p2pl.")]  # All pools' accounts begin alike.
     assert len(found) >= 3
     for identifier in filter(any, found):
-        assert trio.run(identifier_named, WorldNode(world), kind, identifier.hex()[:9].upper()) == identifier
+        assert trio.run(resolve_identifier, WorldNode(world), kind, identifier.hex()[:9].upper()) == identifier
 
 
 @pytest.mark.parametrize(("name", "field"), [("return_escrow", "escrow"), ("cancel", "instruction")])
@@ -132,7 +132,7 @@ def test_a_reference_that_copies_a_prefix_captures_no_command() -> None:
     wanted = instruct("alice", dvp(), "bob")
     digits = wanted.id.hex()[:16]
     node = market_with(("alice", wanted), ("carol", instruct("carol", dvp("carol", "bob"), "bob", reference=digits)))
-    node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
+    node.world.do(OPERATIONS_BY_NAME["cancel"](wanted.id, ALICE), "alice")
     with pytest.raises(InvalidInput, match="matches 2 instructions"):
         resolve_operation(node, "affirm", account="bob", instruction=digits, legs="00" * 32)
 
@@ -142,7 +142,7 @@ def test_a_short_reference_never_names_the_instruction_that_begins_with_it() -> 
     digits = other.id.hex()[:4]
     wanted = instruct("alice", dvp(), "bob", reference=digits)
     node = market_with(("alice", other), ("alice", wanted))
-    node.world.do(NAMES["cancel"](wanted.id, ALICE), "alice")
+    node.world.do(OPERATIONS_BY_NAME["cancel"](wanted.id, ALICE), "alice")
     with pytest.raises(InvalidInput, match="matches 2 instructions"):
         resolve_operation(node, "cancel", by="alice", instruction=digits)
 
@@ -153,7 +153,7 @@ def test_the_identifiers_of_other_parties_do_not_disturb_a_reference() -> None:
     wanted = instruct("alice", dvp(), "bob", reference=digits)
     node = market_with(("carol", other), ("alice", wanted))
     assert resolve_operation(node, "affirm", account="bob", instruction=digits, legs="00" * 32).instruction == wanted.id
-    assert trio.run(partial(instruction_named, node, PARTIES, digits, by=ALICE)) == wanted.id
+    assert trio.run(partial(resolve_instruction, node, PARTIES, digits, by=ALICE)) == wanted.id
 
 
 class ReleasedNode(WorldNode):
@@ -184,7 +184,7 @@ def test_a_contract_is_named_by_its_reference() -> None:
     ]
     world.do(loans, "alice", "bob")
     assert resolve_operation(WorldNode(world), "end_contract", contract="贷款 7").contract == loans[0].id
-    assert trio.run(identifier_named, WorldNode(world), "contract", "123456") == loans[1].id
+    assert trio.run(resolve_identifier, WorldNode(world), "contract", "123456") == loans[1].id
     for text, error in (
         ("twice", "matches several contracts"),
         ("贷款", "no such contract"),
@@ -199,7 +199,7 @@ def test_a_seizure_accepts_the_identifiers_that_positions_print() -> None:
     escrows = prefix_collision(
         OpenEscrow(ALICE, bytes(16), BOND, 1, BOB, after_height=10**6, expires_ms=at(TODAY + 5, 9))
     )
-    world.do([*escrows, NAMES["lock"](ALICE, BOND, 5, BOB)], "alice")
+    world.do([*escrows, OPERATIONS_BY_NAME["lock"](ALICE, BOND, 5, BOB)], "alice")
     names = replace(PARTIES, accounts={"alice": ALICE, "Heron, Crane & Co.": BOB})
     order = {"authority": "alice", "approver": "alice", "power": "forced_transfer", "party": "alice", "asset": BOND}
     found = resolve_operation(
@@ -214,7 +214,9 @@ def test_a_seizure_accepts_the_identifiers_that_positions_print() -> None:
 def test_a_fulfilment_without_signers_reports_it() -> None:
     node, pairs = crowded()
     with pytest.raises(InvalidInput, match="no signer is given"):
-        trio.run(signed_by, node, [NAMES["fulfil_escrow"](pairs["return_escrow"][0].id)], (), PARTIES)
+        trio.run(
+            find_payer_and_keys, node, [OPERATIONS_BY_NAME["fulfil_escrow"](pairs["return_escrow"][0].id)], (), PARTIES
+        )
 
 
 def test_a_part_of_a_name_is_suggested() -> None:

@@ -12,7 +12,7 @@ import trio
 
 import p2pledger
 from p2pledger import Ledger, Reason
-from p2pledger.client.api.outbox import Kept, Outbox
+from p2pledger.client.api.outbox import Outbox, OutboxEntry
 from p2pledger.primitives.chain.transactions import Issue
 from tests.client.api.market_calls import BOND, CASH, bonds, gather, local_cluster, send_transfer
 from tests.engine.server import small_node
@@ -31,7 +31,7 @@ async def ledger_with_running_clock(cluster):
 
 
 def let_next_transaction_expire(ledger, other, monkeypatch):
-    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 5)
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALIDITY_BLOCKS", 5)
 
     async def make_blocks():
         ledger.client.before_submit = None
@@ -100,18 +100,18 @@ async def test_a_settled_payment_is_not_reported_as_unsent_when_the_disk_fills(t
 async def test_a_refusal_that_met_a_full_disk_is_not_sent_again_after_a_restart(tmp_path):
     """The program has replaced the refused transaction, and both could settle."""
     genesis, issue = small_node.genesis_of(1), Issue(small_node.CASH, small_node.BANK, 5)
-    refused, *later = (Kept.of(small_node.signed(genesis, n, issue)[1], f"T-{n}") for n in (1, 2, 3))
+    refused, *later = (OutboxEntry.from_signed(small_node.signed(genesis, n, issue)[1], f"T-{n}") for n in (1, 2, 3))
     limits = resource.getrlimit(resource.RLIMIT_FSIZE)
     with closing(Outbox(tmp_path / "outbox")) as box:
-        await box.keep([refused])
+        await box.store([refused])
         resource.setrlimit(resource.RLIMIT_FSIZE, (1, limits[1]))
         try:
-            await box.settle([p2pledger.Outcome(refused.id, 0, 0, int(Reason.CANNOT_PAY_FEE), 0)])
-            [error] = await gather(box.keep(later[:1]))
+            await box.record_outcomes([p2pledger.Outcome(refused.id, 0, 0, int(Reason.CANNOT_PAY_FEE), 0)])
+            [error] = await gather(box.store(later[:1]))
         finally:
             resource.setrlimit(resource.RLIMIT_FSIZE, limits)
         assert error.code == "outbox_failed"
-        await box.keep(later[1:])
+        await box.store(later[1:])
     with closing(Outbox(tmp_path / "outbox")) as box:
         assert [*box.transactions] == [later[1].id]
-        assert box.named("T-1").outcome.reason is Reason.CANNOT_PAY_FEE
+        assert box.find_by_key("T-1").outcome.reason is Reason.CANNOT_PAY_FEE

@@ -6,13 +6,13 @@ import trio
 import p2pledger
 from p2pledger import KeyFile, Reason, asset_id
 from p2pledger.client.api.client import RequestFailed, TimedOut
-from p2pledger.client.api.ledger_base import _plain_transfer
+from p2pledger.client.api.ledger_base import _build_simple_transfer
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.bench.capacity_vote import put_in_force
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember
-from p2pledger.primitives.notation.operations import Names, operation_of
+from p2pledger.primitives.notation.operations import Names, parse_operation
 from tests.client.api.market_calls import (
     BOND,
     CASH,
@@ -36,8 +36,8 @@ from tests.client.api.market_calls import (
 def test_the_shortcut_for_transfers_agrees_with_the_schema(amount, asset):
     names = Names({"a": b"a" * 32, "b": b"b" * 32}, {asset_id(CASH): 2})
     fields = {"source": "a", "target": "b", "asset": asset, "amount": amount}
-    if (transfer := _plain_transfer(fields, names)) is not None:
-        assert transfer == operation_of("transfer", fields, names)
+    if (transfer := _build_simple_transfer(fields, names)) is not None:
+        assert transfer == parse_operation("transfer", fields, names)
     else:
         assert (asset, amount) != (CASH, "1.5")
 
@@ -218,7 +218,7 @@ async def test_payments_follow_a_new_owner_and_a_porting():
 
 @pytest.mark.slow
 async def test_an_old_height_or_a_higher_fee_fails_no_call(monkeypatch):
-    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALIDITY_BLOCKS", 12)
     async with local_cluster(profile="public", engine="simplex") as cluster:
         ledger, other = await cluster.ledger(), await cluster.ledger()
         before = await bonds(ledger, "broker-2")
@@ -266,7 +266,7 @@ async def suspend(other, key):
 @pytest.mark.slow
 @pytest.mark.parametrize("index", [False, True])
 async def test_a_payment_is_made_after_a_recovery_that_outlasts_its_validity(monkeypatch, index):
-    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALIDITY_BLOCKS", 12)
     async with local_cluster(index=index) as cluster:
         key = new_key()
         ledger, other = await ledger_with(cluster, key), await cluster.ledger()
@@ -287,7 +287,7 @@ async def test_a_payment_is_made_after_a_recovery_that_outlasts_its_validity(mon
 @pytest.mark.slow
 @pytest.mark.parametrize("index", [False, True])
 async def test_a_payment_that_settled_with_new_keys_is_not_replaced_after_a_crash(tmp_path, monkeypatch, index):
-    monkeypatch.setattr("p2pledger.client.api.deliveries._VALID_HEIGHTS", 12)
+    monkeypatch.setattr("p2pledger.client.api.deliveries._VALIDITY_BLOCKS", 12)
     async with local_cluster(directory=tmp_path / "cluster", index=index) as cluster:
         key, outbox = new_key(), tmp_path / "outbox"
         other, options = await ledger_with(cluster, key), {"member": "broker-2", "keys": [key], "outbox": outbox}

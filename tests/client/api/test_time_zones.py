@@ -10,8 +10,8 @@ import pytest
 
 from p2pledger.client.api.zones import offsets_of, with_offsets
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.calendars import MOST_OFFSET_CHANGES, NO_OFFSET, OffsetChange, SetCalendar
-from p2pledger.primitives.notation.operations import Names, operation_of
+from p2pledger.primitives.market.calendars import MAX_OFFSET_CHANGES, NO_OFFSET, OffsetChange, SetCalendar
+from p2pledger.primitives.notation.operations import Names, parse_operation
 
 
 def ms(year: int, month: int, day: int, hour: int = 0) -> int:
@@ -29,7 +29,7 @@ def test_summer_time_is_written_down_as_dated_offsets() -> None:
         OffsetChange(ms(2026, 10, 25, 1), NO_OFFSET + 60),
         OffsetChange(ms(2027, 3, 28, 1), NO_OFFSET + 120),
     )
-    assert len(berlin.changes) == MOST_OFFSET_CHANGES
+    assert len(berlin.changes) == MAX_OFFSET_CHANGES
     assert str(berlin) == (
         "Europe/Berlin is +01:00, with 256 changes of the clock until 2153-10-28: set the calendar anew before that"
     )
@@ -93,7 +93,7 @@ def test_a_calendar_may_name_its_zone_instead_of_its_offsets() -> None:
         "cut_off_minute": "18:00", "settlement_minute": "16:00", "half_days": "2026-12-30 14:00",
     }  # fmt: skip
     given, told = with_offsets("set-calendar", fields, NOW_MS)
-    made = operation_of("set-calendar", given, Names())
+    made = parse_operation("set-calendar", given, Names())
     assert isinstance(made, SetCalendar)
     berlin = offsets_of("Europe/Berlin", NOW_MS)
     assert (made.utc_offset, made.offset_changes, told) == (berlin.utc_offset, berlin.changes, str(berlin))

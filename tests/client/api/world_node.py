@@ -4,11 +4,11 @@ from contextlib import nullcontext
 
 import trio
 
-from p2pledger.client.api.queries import Questions
-from p2pledger.client.api.references import completed
+from p2pledger.client.api.queries import Queries
+from p2pledger.client.api.references import expand_references
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.market.overview.views import NoView, view
-from p2pledger.primitives.notation.operations import Names, operation_of
+from p2pledger.primitives.notation.operations import Names, parse_operation
 from p2pledger.primitives.responses.queries import ViewAnswer
 from tests.market.market_world import BOND, account
 from tests.market.small_market import key
@@ -17,11 +17,11 @@ ALICE, BOB = account("alice"), account("bob")
 PARTIES = Names({"alice": ALICE, "bob": BOB}, {BOND: 0})
 
 
-class WorldNode(Questions):
+class WorldNode(Queries):
     """Answers views from a world."""
 
     def __init__(self, world):
-        self.world, self._viewing = world, nullcontext()
+        self.world, self._view_lock = world, nullcontext()
 
     def check_loop(self):
         pass
@@ -35,5 +35,5 @@ class WorldNode(Questions):
 
 
 def resolve_operation(node, name, names=PARTIES, **fields):
-    given, names = trio.run(completed, node, names, name, fields)
-    return operation_of(name, given, names, bytes(16))
+    given, names = trio.run(expand_references, node, names, name, fields)
+    return parse_operation(name, given, names, bytes(16))

@@ -9,8 +9,8 @@ from functools import cache
 from hashlib import sha256
 
 from p2pledger.client.confidential.keys import ViewingKey
-from p2pledger.client.confidential.legs import offset_of, prove_leg, spent_notes
-from p2pledger.client.confidential.notes import Contents, new_ticket, seal
+from p2pledger.client.confidential.legs import blinding_offset, prove_leg, spent_notes
+from p2pledger.client.confidential.notes import NoteContents, new_ticket, seal
 from p2pledger.primitives.responses.confidential import PoolKeys
 
 
@@ -33,14 +33,14 @@ def cheap_leg(inputs, outputs, keys):
     ``inputs`` maps note identifiers to contents, and ``outputs`` are two pairs of a ticket and an amount. The balance
     is not checked, so this also makes legs that the ledger must refuse.
     """
-    made = tuple(Contents(ticket, amount, bytes([place]) * 32) for place, (ticket, amount) in enumerate(outputs))
+    made = tuple(NoteContents(ticket, amount, bytes([place]) * 32) for place, (ticket, amount) in enumerate(outputs))
     leg = _proved(made[0].amount, made[1].amount, replace(keys, version=1))
     notes = tuple(seal(contents, keys) for contents in made)
-    return replace(leg, inputs=spent_notes(inputs), outputs=notes, offset=offset_of(inputs, made)), made
+    return replace(leg, inputs=spent_notes(inputs), outputs=notes, offset=blinding_offset(inputs, made)), made
 
 
 @cache
 def _proved(first, second, keys):
     ticket = new_ticket(bytes(32), bytes(32), bytes(32))
-    outputs = Contents(ticket, first, bytes(32)), Contents(ticket, second, b"\1" * 32)
+    outputs = NoteContents(ticket, first, bytes(32)), NoteContents(ticket, second, b"\1" * 32)
     return prove_leg({}, outputs, keys, entering=first + second)

@@ -8,8 +8,8 @@ import trio
 
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.client.access.remote import open_wallet
-from p2pledger.client.api.ledger import Ledger, signed_by
-from p2pledger.client.confidential.oversight import next_key
+from p2pledger.client.api.ledger import Ledger, find_payer_and_keys
+from p2pledger.client.confidential.oversight import next_pool_key
 from p2pledger.cluster.local import Cluster
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.confidential import OpenPool
@@ -27,9 +27,9 @@ async def open_pools(cluster: Cluster, *assets: str) -> None:
     keypairs, regulator = list(consortium.member_keys.values()), consortium.account("CSRC")
     for asset in assets:
         keeper, named = consortium.account(asset.partition("@")[2]), asset_id(asset)
-        keys = [await next_key(client, named, reader, keypairs) for reader in (regulator, keeper)]
+        keys = [await next_pool_key(client, named, reader, keypairs) for reader in (regulator, keeper)]
         opening = [OpenPool(named, regulator, *keys)]
-        (await client.transact(opening, *await signed_by(client, opening, keypairs, Names()))).check()
+        (await client.transact(opening, *await find_payer_and_keys(client, opening, keypairs, Names()))).check()
 
 
 class Desk:

@@ -7,8 +7,8 @@ import pytest
 from p2pledger import core
 from p2pledger.client.confidential.group import scalar
 from p2pledger.client.confidential.legs import prove_leg
-from p2pledger.client.confidential.notes import Contents, commitment_of, new_ticket
-from p2pledger.client.confidential.proofs import Half, encrypt, prove_range
+from p2pledger.client.confidential.notes import NoteContents, commitment_of, new_ticket
+from p2pledger.client.confidential.proofs import HalfAmountWitness, encrypt, prove_range
 from p2pledger.primitives.errors import InvalidInput
 from tests.client.confidential.cheap import cheap_leg, pool_keys, seed_of, viewing_key
 
@@ -17,7 +17,7 @@ TICKET = new_ticket(seed_of("owner"), bytes(32))
 
 
 def notes(*amounts):
-    return [Contents.new(TICKET, amount) for amount in amounts]
+    return [NoteContents.new(TICKET, amount) for amount in amounts]
 
 
 def held(*amounts):
@@ -63,7 +63,7 @@ def test_equal_legs_share_no_proof_element():
 
 @pytest.mark.parametrize("value", [-2, 2**32])
 def test_a_value_out_of_range_gets_no_valid_proof(value):
-    halves = [Half(value, scalar(5)), *(Half(1, scalar(blinder)) for blinder in (6, 7, 8))]
+    halves = [HalfAmountWitness(value, scalar(5)), *(HalfAmountWitness(1, scalar(blinder)) for blinder in (6, 7, 8))]
     commitments = b"".join(encrypt(half, ()) for half in halves)
     data = core.range_statement(commitments) + prove_range(halves, commitments)
     assert core.verify_proofs([(core.ProofKind.RANGE, data)]) == b"\0"

@@ -9,7 +9,7 @@ import pytest
 from p2pledger import core
 from p2pledger.client.confidential.keys import ViewingKey, wallet_seed
 from p2pledger.client.confidential.notes import (
-    Contents,
+    NoteContents,
     SignedTicket,
     check_note,
     decrypt_amount,
@@ -33,8 +33,8 @@ NETWORK, ACCOUNT, SEED = b"network1", seed_of("account"), seed_of("owner")
 REGULATOR, KEEPER = viewing_key("regulator"), viewing_key("keeper")
 KEYS = pool_keys(REGULATOR, KEEPER)
 SIGNERS = [Keypair.from_seed(seed_of(f"signer {number}")) for number in range(5)]
-TICKET = new_ticket(SEED, ACCOUNT).signed(NETWORK, SIGNERS[:2])
-CONTENTS = Contents.new(TICKET, 5 * 2**32 + 77)
+TICKET = new_ticket(SEED, ACCOUNT).with_signatures(NETWORK, SIGNERS[:2])
+CONTENTS = NoteContents.new(TICKET, 5 * 2**32 + 77)
 NOTE = seal(CONTENTS, KEYS)
 
 
@@ -52,7 +52,9 @@ def test_derivations_never_change():
     """A wallet is rebuilt from its key alone, so a change here loses notes."""
     seed = wallet_seed(SIGNERS[0], NETWORK)
     ticket, key = new_ticket(seed, ACCOUNT, bytes(32)), ViewingKey.derive(seed, 2, bytes(16))
-    note = seal(Contents(ticket.signed(NETWORK, SIGNERS[:1]), 2**40 + 1, bytes(32)), pool_keys(key, KEEPER))
+    note = seal(
+        NoteContents(ticket.with_signatures(NETWORK, SIGNERS[:1]), 2**40 + 1, bytes(32)), pool_keys(key, KEEPER)
+    )
     assert (
         seed_of((note.key + note.ticket + note.low + note.high + note.box).hex()).hex()[:32]
         == "c2b6c2f7467a4e801d311ff34ca5ff92"
@@ -95,44 +97,44 @@ def test_a_ticket_needs_the_accounts_policy():
     policy = Policy.of(*keys, threshold=3)
     assert refusal(TICKET.check, NETWORK, policy) == "bad_ticket"
     assert refusal(replace(TICKET, approvals=TICKET.approvals * 2).check, NETWORK, policy) == "bad_ticket"
-    complete = SignedTicket.decode(TICKET.encode()).signed(NETWORK, SIGNERS[2:3])
+    complete = SignedTicket.decode(TICKET.encode()).with_signatures(NETWORK, SIGNERS[2:3])
     complete.check(NETWORK, policy)
     assert refusal(complete.check, b"network2", policy) == "bad_ticket"
     for name in ("account", "key", "salt", "reader"):
         assert refusal(replace(complete, **{name: bytes(32)}).check, NETWORK, policy) == "bad_ticket"
-    assert refusal(complete.signed, NETWORK, SIGNERS) == "too_many_signers"
+    assert refusal(complete.with_signatures, NETWORK, SIGNERS) == "too_many_signers"
 
 
 @pytest.mark.parametrize(("signers", "amount"), [(0, 0), (1, 1), (4, 2**64 - 1)])
 def test_all_three_readers_decrypt_a_fixed_size_box(signers, amount):
-    contents = Contents.new(new_ticket(SEED, ACCOUNT).signed(NETWORK, SIGNERS[:signers]), amount)
+    contents = NoteContents.new(new_ticket(SEED, ACCOUNT).with_signatures(NETWORK, SIGNERS[:signers]), amount)
     note = seal(contents, KEYS)
     assert len(note.box) == BOX_BYTES
     assert read_as_owner(note, SEED) == read_as_viewer(note, KEEPER) == read_as_viewer(note, REGULATOR) == contents
     assert note_keypair(SEED, contents.ticket).public_key == note.key
-    assert Contents.decode(contents.encode()) == contents
+    assert NoteContents.decode(contents.encode()) == contents
     check_note(note, contents, KEYS)
 
 
 def test_a_payer_reads_its_payment_without_having_stored_it():
     payer, inputs = seed_of("payer"), [b"\2" * 32, b"\1" * 32]
-    contents = Contents.paid(TICKET, 9, payer, inputs)
+    contents = NoteContents.for_payment(TICKET, 9, payer, inputs)
     note = seal(contents, KEYS)
     assert read_as_payer(note, payer, sorted(inputs)) == read_as_owner(note, SEED) == contents
     assert read_as_payer(note, payer, inputs[:1]) is read_as_payer(note, SEED, inputs) is None
     # A second attempt with another amount reuses neither a blinder nor the key stream of the body.
-    again = seal(Contents.paid(TICKET, 10, payer, inputs), KEYS)
+    again = seal(NoteContents.for_payment(TICKET, 10, payer, inputs), KEYS)
     assert again.low[32:] != note.low[32:]
     assert again.high[32:] != note.high[32:]
     assert again.box[256:288] != note.box[256:288]
-    assert Contents.paid(TICKET, 9, payer, []) != Contents.paid(TICKET, 9, payer, [])
+    assert NoteContents.for_payment(TICKET, 9, payer, []) != NoteContents.for_payment(TICKET, 9, payer, [])
 
 
 @pytest.mark.parametrize("change", [{"approvals": TICKET.approvals[:1]}, {"reader": KEEPER.box_key}])
 def test_a_ticket_that_is_signed_again_gets_another_key_stream(change):
     """Two bodies under one key stream would show the keys that only one of them has, and so the receiver."""
     first, second = (
-        seal(Contents.paid(each, 9, SEED, [ACCOUNT]), KEYS) for each in (TICKET, replace(TICKET, **change))
+        seal(NoteContents.for_payment(each, 9, SEED, [ACCOUNT]), KEYS) for each in (TICKET, replace(TICKET, **change))
     )
     assert first.box[256:288] != second.box[256:288]
 
@@ -179,7 +181,7 @@ def test_a_viewer_proves_the_amount_of_a_note_whose_box_lies(viewer):
 
 
 def test_bad_values_are_refused():
-    assert refusal(Contents.new, TICKET, -1) == refusal(Contents.new, TICKET, 2**64) == "bad_amount"
+    assert refusal(NoteContents.new, TICKET, -1) == refusal(NoteContents.new, TICKET, 2**64) == "bad_amount"
     for data in (b"", TICKET.encode()[:-1], replace(TICKET, approvals=TICKET.approvals * 3).encode()):
         with pytest.raises(PeerFault):
             SignedTicket.decode(data)

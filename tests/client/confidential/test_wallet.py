@@ -113,7 +113,7 @@ async def test_a_half_signed_trade_is_withdrawn_and_its_repetition_spends_the_sa
     async with open_desk(BOND, CNY) as desk:
         (await desk.ledger.enter_pool(A, BOND, 100)).check()
         (await desk.ledger.enter_pool(B, CNY, 100)).check()
-        ask, cosigned, stopped = Channel.ask, [], trio.Event()
+        ask, cosigned, stopped = Channel.send_request, [], trio.Event()
 
         async def stop_before_signing(channel, request, kind):
             if isinstance(request, messages.Cosign):
@@ -126,7 +126,7 @@ async def test_a_half_signed_trade_is_withdrawn_and_its_repetition_spends_the_sa
         def trade():
             return desk.ledger.trade(A, B, BOND, 7, price=f"9.50 {CNY}", once="T-1", confidential=True)
 
-        monkeypatch.setattr(Channel, "ask", stop_before_signing)
+        monkeypatch.setattr(Channel, "send_request", stop_before_signing)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(trade)
             await stopped.wait()
@@ -148,7 +148,7 @@ async def test_a_lying_keeper_can_neither_have_a_payment_repeated_nor_hide_a_not
     async with open_desk(BOND) as desk:
         (await desk.ledger.enter_pool(A, BOND, 100)).check()
         await desk.ledger.lodge_tickets(B, BOND)
-        ask, positions, paid, asked_again = Channel.ask, [], [], trio.Event()
+        ask, positions, paid, asked_again = Channel.send_request, [], [], trio.Event()
 
         async def lie(channel, request, kind):
             response = await ask(channel, request, kind)
@@ -163,7 +163,7 @@ async def test_a_lying_keeper_can_neither_have_a_payment_repeated_nor_hide_a_not
             notes = tuple(replace(note, is_frozen=len(positions) > 3) for note in response.notes)
             return replace(response, notes=notes, settled=None)
 
-        monkeypatch.setattr(Channel, "ask", lie)
+        monkeypatch.setattr(Channel, "send_request", lie)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(code_of, desk.own(A).transfer(A, B, BOND, 10, confidential=True))
             await asked_again.wait()

@@ -21,7 +21,7 @@ async def test_a_light_client_verifies_a_pruned_node_with_small_monotonic_state(
     path = tmp_path / "light.state"
     light = LightClient(GENESIS, path)
     async with started(grown(tmp_path, keep_blocks=20)) as server, client_of(server) as client:
-        assert (await light.sync(client)).id.hex() == server.standing().block
+        assert (await light.sync(client)).id.hex() == server.chain_status().block
         assert [(each.epoch, each.members[0].name) for each in light.validators] == [(0, "node-0"), (2, "node-1")]
         await trade(server, 10)
         light = LightClient(GENESIS, path)

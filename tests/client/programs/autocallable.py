@@ -2,7 +2,7 @@
 
 from p2pledger.client.api.program_calls import prepare_deployment
 from p2pledger.client.programs.compiler import template
-from p2pledger.client.programs.values import allowances_of
+from p2pledger.client.programs.values import parse_allowances
 from p2pledger.market.features.programs.rows import program_of
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.programs import CallProgram
@@ -26,7 +26,7 @@ class Deployed:
     def call(self, who, function, *arguments, allow=(), reverts=None):
         coder = self.prepared.coder
         data = coder.encode(coder.interface.function(function, len(arguments)), arguments)
-        operation = CallProgram(account(who), self.id, data, allowances=allowances_of(allow, NAMES))
+        operation = CallProgram(account(who), self.id, data, allowances=parse_allowances(allow, NAMES))
         if reverts is None:
             self.world.do(operation, who)
         else:

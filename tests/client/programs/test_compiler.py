@@ -8,7 +8,7 @@ import pytest
 
 from p2pledger import core
 from p2pledger.client.programs.compiler import TEMPLATE_FOLDER, compile_file, compile_source, template
-from p2pledger.client.programs.values import Coder
+from p2pledger.client.programs.values import AbiCoder
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.values import Names
 
@@ -55,10 +55,10 @@ def f():
     prices: decimal[2] = [1.5, -2.0]
     raw_revert(abi_encode(0.125, prices, method_id=method_id("TooLow(int168,int168[2])")))
 """
-    coder = Coder(compile_source(source.encode(), "jar").interface, Names())
+    coder = AbiCoder(compile_source(source.encode(), "jar").interface, Names())
     words = (each.to_bytes(32, "big", signed=True) for each in (125 * 10**7, 15 * 10**9, -2 * 10**10))
     output = core.keccak256(b"TooLow(int168,int168[2])")[:4] + b"".join(words)
-    assert coder.reason(output, "") == "TooLow(share=12.5%, prices=[1.5, -2])"
+    assert coder.describe_failure(output, "") == "TooLow(share=12.5%, prices=[1.5, -2])"
 
 
 @pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])

@@ -2,7 +2,13 @@
 
 import pytest
 
-from p2pledger.client.programs.compiler import SUPERSEDED, TEMPLATE_FOLDER, TEMPLATES, compile_file, compile_source
+from p2pledger.client.programs.compiler import (
+    SUPERSEDED_TEMPLATES,
+    TEMPLATE_FOLDER,
+    TEMPLATES,
+    compile_file,
+    compile_source,
+)
 
 
 def recompiled(name):
@@ -10,6 +16,6 @@ def recompiled(name):
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED])
+@pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED_TEMPLATES])
 def test_a_shipped_template_is_what_its_source_compiles_to(name):
     assert compile_file(TEMPLATE_FOLDER / f"{name}.vy") == recompiled(name)

@@ -7,20 +7,20 @@ from decimal import Decimal
 import pytest
 
 from p2pledger.client.programs.interface import Interface
-from p2pledger.client.programs.values import Coder, amount_of, value_text
+from p2pledger.client.programs.values import AbiCoder, amount_of, value_text
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.programs import ProgramEvent
 
 CNY, BOND = asset_id("CNY@ICBC"), asset_id("CND100000017@CSDC")
-NAMES = Names({name: account_named(name) for name in ("ann", "Smith, Jones")}, {CNY: 2, BOND: 0})
+NAMES = Names({name: genesis_account_id(name) for name in ("ann", "Smith, Jones")}, {CNY: 2, BOND: 0})
 NOW = datetime(2027, 3, 2, 12, tzinfo=UTC)
 
 
 def function(*inputs):
     interface = Interface.decode(json.dumps([{"name": "f", "inputs": inputs}]).encode())
-    return Coder(interface, NAMES, {"money": CNY}, int(NOW.timestamp()) * 1_000), interface.functions[0]
+    return AbiCoder(interface, NAMES, {"money": CNY}, int(NOW.timestamp()) * 1_000), interface.functions[0]
 
 
 def abi_parameter(kind, unit="", name="x", **more):
@@ -46,7 +46,7 @@ def abi_parameter(kind, unit="", name="x", **more):
         (abi_parameter("uint256", "time"), "today+1", int(NOW.timestamp()) + 43_200, "2027-03-03"),
         (abi_parameter("uint256", "time"), date(2027, 3, 3), int(NOW.timestamp()) + 43_200, "2027-03-03"),
         (abi_parameter("uint256", "time"), "2027-03-02T20:00+08:00", int(NOW.timestamp()), "2027-03-02T12:00:00Z"),
-        (abi_parameter("address"), "ann", int.from_bytes(account_named("ann")[:20], "big"), "ann"),
+        (abi_parameter("address"), "ann", int.from_bytes(genesis_account_id("ann")[:20], "big"), "ann"),
         (abi_parameter("bytes16"), "CNY@ICBC", int.from_bytes(CNY, "big") << 128, "CNY@ICBC"),
         (abi_parameter("bool"), "yes", 1, "true"),
         (abi_parameter("uint8"), "255", 255, "255"),
@@ -87,7 +87,7 @@ def test_an_amount_is_of_the_asset_beside_it_in_each_struct():
     ]
     coder, entry = function(abi_parameter("tuple[]", components=members))
     data = coder.encode(entry, {"x": '"Smith, Jones",5,CNY@ICBC; ann,5,CND100000017@CSDC'})
-    first, second = coder.arguments(entry, data[4:])["x"]
+    first, second = coder.decode_arguments(entry, data[4:])["x"]
     assert (first["to"], str(first["amount"]), str(second["amount"])) == ("Smith, Jones", "5.00", "5")
 
 
@@ -155,23 +155,25 @@ def test_data_that_is_not_exactly_the_arguments_stays_hexadecimal():
     for data in (coder.encode(entry, [1]) + b"\1", entry.selector + b"\xff" * 32, entry.selector):
         assert coder.call_text(data) == f"0x{data.hex()}"
     coder, entry = function(abi_parameter("uint256[][][][]"))
-    assert coder.arguments(entry, (32).to_bytes(32, "big") * 512) is None
+    assert coder.decode_arguments(entry, (32).to_bytes(32, "big") * 512) is None
 
 
 def test_overloads_are_never_guessed():
     abi = [{"name": "f", "inputs": [abi_parameter(kind)]} for kind in ("uint8", "uint256", "address")]
-    coder = Coder(Interface.decode(json.dumps(abi).encode()), NAMES)
-    chosen = [coder.call(*each)[0].signature for each in (("f", ["ann"]), ("f", [256]), ("f(uint8)", [1]))]
+    coder = AbiCoder(Interface.decode(json.dumps(abi).encode()), NAMES)
+    chosen = [coder.encode_call(*each)[0].signature for each in (("f", ["ann"]), ("f", [256]), ("f(uint8)", [1]))]
     assert chosen == ["f(address)", "f(uint256)", "f(uint8)"]
     with pytest.raises(InvalidInput, match=r"Name one: f\(uint256\) or f\(uint8\)"):
-        coder.call("f", [1])
+        coder.encode_call("f", [1])
 
 
 def test_an_anonymous_event_is_named_if_only_one_fits():
     fields = [abi_parameter("uint8", indexed=True), abi_parameter("bool", name="y")]
     abi = [{"type": "event", "name": name, "inputs": fields, "anonymous": True} for name in "AB"]
     event = ProgramEvent(b"", ((7).to_bytes(32, "big"),), bytes(32))
-    one, both = (Coder(Interface.decode(json.dumps(each).encode()), NAMES).event(event) for each in (abi[:1], abi))
+    one, both = (
+        AbiCoder(Interface.decode(json.dumps(each).encode()), NAMES).decode_event(event) for each in (abi[:1], abi)
+    )
     assert (str(one), both.name) == ("A(x=7, y=false)", "")
 
 
@@ -184,7 +186,7 @@ def test_quotes_keep_an_amount_of_a_list_whole(given):
     interface = Interface.decode(
         json.dumps([{"name": "f", "inputs": [abi_parameter("uint256[]", "CNY@ICBC")]}]).encode()
     )
-    _, data = Coder(interface, NAMES).call("f", [given])
+    _, data = AbiCoder(interface, NAMES).encode_call("f", [given])
     assert data[4:] == b"".join(each.to_bytes(32, "big") for each in (32, 2, 125_000, 300))
 
 

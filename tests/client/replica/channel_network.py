@@ -3,7 +3,7 @@
 from contextlib import asynccontextmanager
 
 from p2pledger import Client, Ledger
-from p2pledger.client.api.client import Place
+from p2pledger.client.api.client import Endpoint
 from p2pledger.engine.network.peer import Peer
 from p2pledger.primitives.chain.parameters import Parameters
 from tests.engine.server.lying_node import lying
@@ -25,7 +25,7 @@ async def network(tmp_path, count, lie=None, **settings):
 
     @asynccontextmanager
     async def connect(known=count):
-        places = [Place("127.0.0.1", each.port, node_key(at).public_key) for at, each in enumerate(servers)][:known]
+        places = [Endpoint("127.0.0.1", each.port, node_key(at).public_key) for at, each in enumerate(servers)][:known]
         async with Client.connect("127.0.0.1", places[0].port, genesis, BANK_KEY, places=lambda: places) as client:
             yield Ledger(client, [BANK_KEY])
 

@@ -10,7 +10,7 @@ from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica import feed
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.client.replica.feed import Feed
-from p2pledger.primitives.codec import decode_own, encode
+from p2pledger.primitives.codec import decode_trusted, encode
 from p2pledger.replication import EntriesPruned, ReplicaStopped, TimedOut, account_id, replicate
 from tests.client.replica.channel_network import CHANNEL, LINES, network
 from tests.client.replica.journal import Journal
@@ -24,7 +24,7 @@ def alter_field(index, change):
 
 
 def with_payment(record):
-    return encode((*decode_own(record, what="entry")[:-1], [(bytes(32), bytes(32), bytes(16), 1)]))
+    return encode((*decode_trusted(record, what="entry")[:-1], [(bytes(32), bytes(32), bytes(16), 1)]))
 
 
 LIES = {
@@ -59,7 +59,7 @@ async def test_false_entries_are_never_applied_and_an_honest_node_takes_over(tmp
 
 @pytest.mark.slow
 async def test_a_replica_fails_over_from_a_node_that_withholds_entries(tmp_path, monkeypatch):
-    monkeypatch.setattr(feed, "PATIENCE_S", 1.0)
+    monkeypatch.setattr(feed, "REQUEST_TIMEOUT_S", 1.0)
     answers = []
 
     def repeat_the_first(*values):
@@ -87,7 +87,7 @@ async def test_the_next_node_continues_a_download_unless_it_was_corrupted(tmp_pa
         answers.append(entries)
         if len(answers) > 1:
             return ()
-        height = decode_own(entries[0], what="entry")[1]
+        height = decode_trusted(entries[0], what="entry")[1]
         return proof, headers, signed, first_height, (entries[0].replace(b"one", word),), height, 1
 
     async with (

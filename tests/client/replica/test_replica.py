@@ -9,7 +9,7 @@ import trio
 import p2pledger
 from p2pledger import Refused, Transfer, aio, asset_id, sync
 from p2pledger.client.replica import feed
-from p2pledger.client.replica.link import Link
+from p2pledger.client.replica.link import LedgerLink
 from p2pledger.client.replica.replica import SNAPSHOT_FILE
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.reasons import Reason
@@ -128,7 +128,7 @@ async def test_an_entry_and_its_payment_settle_together(ledger, channel):
 
 @pytest.mark.parametrize("amount", [5, 6])
 async def test_a_repeat_at_a_replica_that_lags_pays_nothing(cluster, ledger, channel, monkeypatch, amount):
-    read, append, is_refused, feeds = feed.Feed.read, Link.append, trio.Event(), []
+    read, append, is_refused, feeds = feed.Feed.read, LedgerLink.append, trio.Event(), []
 
     async def read_late(self):
         feeds.append(self)
@@ -151,7 +151,7 @@ async def test_a_repeat_at_a_replica_that_lags_pays_nothing(cluster, ledger, cha
     ):
         async with replicate(ledger, Journal(), **channel, by="broker-2") as first:
             assert await first.submit(b"ticket", once="T", pay=Payment("broker-1", CASH, 5)) == b"1"
-        monkeypatch.setattr(Link, "append", append_and_release)
+        monkeypatch.setattr(LedgerLink, "append", append_and_release)
         with (
             nullcontext()
             if amount == 5

@@ -11,7 +11,7 @@ from p2pledger.client.light.client import LightClient
 from p2pledger.client.replica import feed
 from p2pledger.client.replica.entries import Cursor
 from p2pledger.cluster.readers import decision
-from p2pledger.engine.network.reads import Reads
+from p2pledger.engine.network.reads import FreshReads
 from p2pledger.engine.node.node import Node
 from p2pledger.market.features.channels.rules import MAX_CHANNELS
 from p2pledger.replication import TimedOut, replicate
@@ -31,7 +31,7 @@ def uncertified():
     try_build = Node._try_build
 
     def build_unless_loaded(node):
-        return not (node._build and node.chain.get(node._build.parent.id).digests) and try_build(node)
+        return not (node._build_request and node.chain.get(node._build_request.parent.id).digests) and try_build(node)
 
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(Node, "_try_build", build_unless_loaded)
@@ -72,7 +72,7 @@ async def test_a_start_waits_for_the_certificate_of_a_write_within_its_time_limi
 @pytest.mark.parametrize("fault", ["old proof", "silence"])
 async def test_a_start_leaves_a_node_that_withholds_a_write(tmp_path, monkeypatch, fault):
     monkeypatch.setattr(feed, "MAX_LAG_S", 0.1)
-    answers, take = [], Reads.take
+    answers, take = [], FreshReads.on_query
 
     def ignore_logs(reads, session, query, size_bytes):
         if query.kind != "log" or reads._host.node.keypair.public_key != node_key(0).public_key:
@@ -86,7 +86,7 @@ async def test_a_start_leaves_a_node_that_withholds_a_write(tmp_path, monkeypatc
         await ledger.client.query("log", ledger.client.genesis.members[0].account + b"store", 0, 0, True)
         if fault == "silence":
             monkeypatch.setattr(feed, "TIMEOUT_S", 0.5)
-            monkeypatch.setattr(Reads, "take", ignore_logs)
+            monkeypatch.setattr(FreshReads, "on_query", ignore_logs)
         (await ledger.market.append_entry(**CHANNEL, by="bank", data=b"four".hex())).check()
         assert await lines_at_start(ledger, **CHANNEL) == [*LINES, b"four"]
         with pytest.raises(TimedOut):

@@ -3,8 +3,8 @@
 import pytest
 
 from p2pledger.client.replica.entries import Cursor, Diverged, Entry, MachineFailed
-from p2pledger.client.replica.state import BARRIER, DIGEST, KEYS_OF_AUTHOR, ReplicaState
-from p2pledger.primitives.market.channels import COMMAND_ONCE
+from p2pledger.client.replica.state import BARRIER_TAG, DIGEST_TAG, MAX_KEYS_PER_AUTHOR, ReplicaState
+from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG
 from tests.client.replica.journal import Journal
 
 ALICE, BOB = b"a" * 32, b"b" * 32
@@ -17,26 +17,26 @@ def advance(state, author, header, data=b""):
 
 
 def once(number):
-    return COMMAND_ONCE + number.to_bytes(16)
+    return IDEMPOTENT_COMMAND_TAG + number.to_bytes(16)
 
 
 def test_an_author_displaces_only_its_own_oldest_keys():
     state, restored = (ReplicaState(Journal(), b"channel", 10**6) for _ in range(2))
     advance(state, ALICE, once(0))
-    for number in range(KEYS_OF_AUTHOR + 1):
+    for number in range(MAX_KEYS_PER_AUTHOR + 1):
         advance(state, BOB, once(number))
     restored.restore(state.export())
     assert restored.export() == state.export()
     repeats = [advance(restored, *each) for each in ((ALICE, once(0)), (BOB, once(1)), (BOB, once(0)))]
-    assert list(map(int, repeats)) == [1, 3, KEYS_OF_AUTHOR + 3]
+    assert list(map(int, repeats)) == [1, 3, MAX_KEYS_PER_AUTHOR + 3]
 
 
 @pytest.mark.parametrize("data", [b"", (1).to_bytes(8), (1).to_bytes(8) + bytes(33), (2).to_bytes(8) + bytes(32)])
 def test_a_malformed_or_misplaced_digest_is_ignored(data):
     state = ReplicaState(Journal(), b"channel", 1)
     advance(state, ALICE, b"")
-    advance(state, ALICE, DIGEST, data)
-    assert (state.is_sound, list(state.disagreements)) == (True, [])
+    advance(state, ALICE, DIGEST_TAG, data)
+    assert (state.is_consistent, list(state.disagreements)) == (True, [])
 
 
 @pytest.mark.parametrize("method", ["apply", "snapshot"])
@@ -45,16 +45,16 @@ def test_a_result_must_be_bytes(method):
     state = ReplicaState(machine, b"channel", 1)
     with pytest.raises(MachineFailed, match=f"{method} failed at position 1: TypeError: it returned str"):
         advance(state, ALICE, b"")
-    assert not state.is_sound
+    assert not state.is_consistent
 
 
 def test_a_false_snapshot_cannot_move_the_checkpoints_out_of_comparison():
     honest, source, restored = (ReplicaState(Journal(), b"channel", 10) for _ in range(3))
-    advance(honest, ALICE, BARRIER)
+    advance(honest, ALICE, BARRIER_TAG)
     advance(source, ALICE, b"", b"invented")
     restored.restore(source.export())
     for state in (honest, restored):
         for _ in range(15):
             advance(state, ALICE, b"")
     with pytest.raises(Diverged):
-        advance(restored, ALICE, DIGEST, honest.checkpoints[-1].announcement)
+        advance(restored, ALICE, DIGEST_TAG, honest.checkpoints[-1].announcement)

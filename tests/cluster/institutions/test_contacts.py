@@ -17,7 +17,9 @@ def test_an_address_that_was_announced_with_a_clock_ahead_is_replaced(market: Ma
     market.found(list("AB"))
     keypair, known = load_keypair(market.folder("A")), Contacts.load(market.folder("B"))
     early = replace(known.by_key[keypair.public_key], region="former", time_ms=2**45)
-    assert known.learn(early.signed(keypair, (network_id := load_genesis(market.home / "A").network_id)), network_id)
+    assert known.add_if_newer(
+        early.with_signature(keypair, (network_id := load_genesis(market.home / "A").network_id)), network_id
+    )
     known.save(market.folder("B"))
     market.start(*"AB")
     eventually(lambda: Contacts.load(market.folder("B")).by_key[keypair.public_key].region == "")

@@ -5,15 +5,15 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.client.access.cards import Card
-from p2pledger.client.access.founding import Founding, agreed
+from p2pledger.client.access.cards import InstitutionCard
+from p2pledger.client.access.founding import FoundingFile, verify_founder_signatures
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.network_file import NetworkFile
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from tests.cluster.institutions.market import Market, ok, p2pledger
 from tests.engine.network import small_network
 
@@ -85,14 +85,14 @@ def test_whoever_joins_checks_the_network_file(drafted: Market) -> None:
         assert why in str(refusal(*join).values())
     assert drafted.tried("Alpha", "holdings", "Alpha", "--json").values["code"] == "not_joined"
     outsider = Keypair.from_seed(bytes(32))
-    added = replace(good.nodes[0], key=outsider.public_key, time_ms=1).signed(outsider, good.genesis.network_id)
+    added = replace(good.nodes[0], key=outsider.public_key, time_ms=1).with_signature(outsider, good.genesis.network_id)
     drafted.network.write_bytes(replace(good, nodes=(*good.nodes, added), height=2**62).encode())
     ok(*join)
     assert Institution.load(drafted.home / "Alpha").contacts() == list(good.nodes)
 
 
 def test_bad_founding_files_are_refused_by_field(drafted: Market) -> None:
-    text, [alpha, bank, _] = drafted.founding.read_text("utf-8"), Founding.load(drafted.founding).members
+    text, [alpha, bank, _] = drafted.founding.read_text("utf-8"), FoundingFile.load(drafted.founding).members
     for old, new, said in (
         ("epoch_blocks", "epoch_block", "Did you mean epoch_blocks?"),
         ("epoch_blocks = 20", "epoch_blocks = 0", "epoch_blocks must be a positive integer"),
@@ -120,27 +120,36 @@ def test_init_writes_nothing_for_bad_input_and_overwrites_nothing(market: Market
 
 def test_the_signed_text_never_changes() -> None:
     """Network files that exist would stop loading."""
-    card = Card("A", roles=("bank",), member_key="01" * 32, node_key="02" * 32, address="a.example:1", registers=("R",))
-    founding = Founding.make({"name": "m", "time_ms": 1, "rules": 4}, {}, [card])
+    card = InstitutionCard(
+        "A", roles=("bank",), member_key="01" * 32, node_key="02" * 32, address="a.example:1", registers=("R",)
+    )
+    founding = FoundingFile.make({"name": "m", "time_ms": 1, "rules": 4}, {}, [card])
     assert founding.message[8:16].hex() == "6f0e44d3421e19b2"
 
 
 @pytest.mark.slow
 def test_thirty_banks_from_one_file_take_turns_and_need_21(market: Market, monkeypatch: pytest.MonkeyPatch) -> None:
-    cards = [Card(f"bank-{at}", roles=("bank",), address=f"bank-{at}.example:7400") for at in range(30)]
+    cards = [InstitutionCard(f"bank-{at}", roles=("bank",), address=f"bank-{at}.example:7400") for at in range(30)]
     banks = [Institution.make(market.home / card.name, card) for card in cards]
     (listed := market.home / "banks.toml").write_text("".join(bank.card.toml() for bank in banks))
     assert ok("genesis", "draft", market.founding, listed, "--name", "thirty")["quorum"] == 21
-    founding = Founding.load(market.founding)
-    assert len(agreed(founding, [founding.signed_by(bank.card, bank.keypairs()) for bank in banks])) == 60
+    founding = FoundingFile.load(market.founding)
+    assert (
+        len(
+            verify_founder_signatures(
+                founding, [founding.sign_as_founder(bank.card, bank.keypairs()) for bank in banks]
+            )
+        )
+        == 60
+    )
     genesis, member = founding.genesis, banks[0].keypairs()[0]
     monkeypatch.setattr(small_network, "NODE_KEYS", [bank.keypairs()[1] for bank in banks])
     network = small_network.SmallNetwork(genesis, now_ms=genesis.time_ms + 1)
-    first, payer = network.peers[0], account_named("bank-0")
+    first, payer = network.peers[0], genesis_account_id("bank-0")
 
     def becomes_final(within_ms: int) -> bool:
         before, salt = first.node.transactions_final, network.now_ms.to_bytes(16)
-        transfer = Transfer(payer, account_named("bank-1"), asset_id("EUR@BANK"), 1)
+        transfer = Transfer(payer, genesis_account_id("bank-1"), asset_id("EUR@BANK"), 1)
         network.submit(0, Transaction(genesis.network_id, 1_000, salt, payer, (transfer,)).sign([member]))
         network.run(within_ms)
         return first.node.transactions_final > before
@@ -150,7 +159,7 @@ def test_thirty_banks_from_one_file_take_turns_and_need_21(market: Market, monke
     proposers = {Block.decode(network.disks[0].final_block(height)).header.proposer for height in range(1, 31)}
     assert proposers == {seat.key for seat in genesis.validators}
     # Those whose turn comes last go down, so that the quorum alone decides.
-    seats = [genesis.validator_set.signer_of(keypair.public_key) for keypair in small_network.NODE_KEYS]
+    seats = [genesis.validator_set.signer_index(keypair.public_key) for keypair in small_network.NODE_KEYS]
     *up, tenth = sorted(range(1, 30), key=lambda number: (seats[number] - first.node.view) % 30)[:20]
     for number in set(range(1, 30)) - {*up, tenth}:
         network.crash(number)

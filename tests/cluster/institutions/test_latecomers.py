@@ -10,8 +10,8 @@ from p2pledger.client.api.names import node_names
 from p2pledger.engine.directory.config import ServerConfig
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_named, account_of_key
-from p2pledger.primitives.notation.operations import Names, operation_of
+from p2pledger.primitives.names import account_of_key, genesis_account_id
+from p2pledger.primitives.notation.operations import Names, parse_operation
 from tests.cluster.institutions.market import PATIENCE_S, Market, p2pledger
 
 BOND = "DE0001102580@LATE"
@@ -45,12 +45,12 @@ def written(market: Market, *changes: str) -> Path:
 
 def test_one_resolver_knows_parties_former_names_and_nodes() -> None:
     old, new, reader, party = (bytes([number]) * 32 for number in range(1, 5))
-    accounts = {"B Ltd": account_named("B"), "node B": party, "Alder": party}
+    accounts = {"B Ltd": genesis_account_id("B"), "node B": party, "Alder": party}
     names = Names(accounts, nodes=node_names("simplex", [(old, "B"), (new, "B"), (reader, "R")], [(party, "B")]))
     found = [names.find_account(text) for text in ("B", "node B", "R", "Alder", old.hex(), "C")]
-    assert found == [account_named("B"), account_of_key(new), account_of_key(reader), party, old, None]
+    assert found == [genesis_account_id("B"), account_of_key(new), account_of_key(reader), party, old, None]
     assert (names.name_of(account_of_key(old)), names.node_name(old)) == ("node B", "B")
-    assert operation_of("stake", {"account": "B", "amount": 1, "key": "B"}, names, bytes(16)).key == new
+    assert parse_operation("stake", {"account": "B", "amount": 1, "key": "B"}, names, bytes(16)).key == new
     assert Names(nodes=node_names("pos", [(old, "B")], [(new, "B")])).node_key("B") == new
     with pytest.raises(InvalidInput, match="there is no node 'C'"):
         names.node_key("C")
@@ -95,7 +95,9 @@ def test_options_without_effect_are_named(market: Market) -> None:
     ):
         done = market.tried(who, *command.split()) if who else p2pledger(*command.split())
         assert (done.code, said in done.talk) == (code, True), done.talk
-    assert ServerConfig(market.home, "A", index_keep_days=3).unused() == ["index_keep_days has no effect without index"]
+    assert ServerConfig(market.home, "A", index_keep_days=3).unused_setting_warnings() == [
+        "index_keep_days has no effect without index"
+    ]
 
 
 @pytest.mark.slow

@@ -199,7 +199,9 @@ def test_two_of_four_validators_are_destroyed_under_load(market: Market, monkeyp
     eventually(lambda: market.healthy("Delta")["height"] >= final[-1].height)
     market.stop("Delta")
     genesis = load_genesis(home / "Delta")
-    with Store.read(market.folder("Delta"), network_id=genesis.network_id, node_key=None, name="test") as store:
+    with Store.open_read_only(
+        market.folder("Delta"), network_id=genesis.network_id, node_key=None, name="test"
+    ) as store:
         steps = [(step.block.height, step.after.receipts()) for step in walk(genesis, store)]
     settled = {(height, each.id) for height, receipts in steps for each in receipts if each.succeeded}
     assert {(outcome.height, outcome.id) for outcome in final} <= settled

@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.client.access.founding import Founding
+from p2pledger.client.access.founding import FoundingFile
 from tests.cluster.institutions.market import Market, eventually, p2pledger
 
 
@@ -23,13 +23,13 @@ def test_a_genesis_that_could_halt_needs_confirmation(market: Market, setting: s
 def test_a_draft_has_voted_powers_unless_told_otherwise(market: Market, options: tuple, expected: int) -> None:
     market.init("A", "--role", "bank")
     market.draft(["A"], *options)
-    assert Founding.load(market.founding).genesis.parameters.voted_powers == expected
+    assert FoundingFile.load(market.founding).genesis.parameters.voted_powers == expected
 
 
 def test_a_pos_draft_limits_the_coin_age_that_a_minority_can_hoard(market: Market) -> None:
     market.init("A", "--role", "bank")
     market.draft(["A"], "--engine", "pos")
-    parameters = Founding.load(market.founding).genesis.parameters
+    parameters = FoundingFile.load(market.founding).genesis.parameters
     assert parameters.coin_age_cap == parameters.finality_depth == 30
     shown = p2pledger("genesis", "assemble", market.founding, market.sign("A"), "--out", market.network).data
     assert "30 blocks deep, even without a quorum" in shown

@@ -14,7 +14,7 @@ from prometheus_client.parser import text_string_to_metric_families
 import p2pledger
 from p2pledger import sync
 from p2pledger.client.access.institution import Institution
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.engine.directory.contacts import host_and_port
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Native, Table
@@ -49,7 +49,7 @@ def test_a_validator_joins_and_another_is_restored_with_a_new_key(market: Market
     market.found(list("ABC"), *QUICK)
     market.init("D", "--role", "broker", "--metrics", market.address())
     market.at("D", "node", "join", market.network)
-    assert "D" in Remote(market.home / "D").consortium.node_keys  # It signs for the account that earns D's fees.
+    assert "D" in RemoteNetwork(market.home / "D").consortium.node_keys  # It signs for the account that earns D's fees.
     market.set("C", snapshot_every=2)
     market.start(*"ABCD")
     for name in "ABC":
@@ -179,7 +179,7 @@ def test_anybody_follows_a_public_network_and_finds_its_own_state_forged(market:
     market.healthy("A")
     issue_cash(market)
     institution = Institution.load(market.home / name)
-    genesis, place = institution.network().genesis, institution.place()
+    genesis, place = institution.network().genesis, institution.local_endpoint()
     snapshots = Snapshots(market.folder(name) / "snapshots", network_id=genesis.network_id)
     last = market.at("A", "market", "issue", "--asset", CASH, "--target", "A", "--amount", 1)["height"] + 1
     eventually(lambda: market.healthy(name)["height"] == last and snapshots.heights()[:1] == [last])

@@ -3,16 +3,16 @@
 from collections.abc import Iterable, Sequence
 from typing import Any
 
-from p2pledger.engine.consensus.chain import ChainEngine, Recovered
+from p2pledger.engine.consensus.chain import ChainEngine, RecoveredState
 from p2pledger.engine.consensus.engine import (
-    Accepted,
+    BlockAccepted,
     BlockArrived,
+    BlockChecked,
+    BlockExecuted,
     BlockRef,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Effect,
-    Executed,
     Input,
     Offence,
     TimerFired,
@@ -61,7 +61,7 @@ class ChainHarness:
     def __init__(
         self,
         toy: FakeLedger | None = None,
-        recovered: Recovered | None = None,
+        recovered: RecoveredState | None = None,
         *,
         lazy: bool = False,
         now_ms: int = NOW_MS,
@@ -81,7 +81,7 @@ class ChainHarness:
             "genesis_time_ms": GENESIS_MS,
             "slot_ms": SLOT_MS,
             "keypair": None,
-            "recovered": recovered or Recovered.at_genesis(GENESIS),
+            "recovered": recovered or RecoveredState.at_genesis(GENESIS),
             "ask": lambda name: self.toys[name].standing() if name in self.toys else None,
             "finality_depth": DEPTH,
             "max_drift_ms": DRIFT_MS,
@@ -109,22 +109,24 @@ class ChainHarness:
 
     def execute(self, ref: BlockRef) -> list[Effect]:
         self.toys[ref.id] = self.toys[ref.parent].after(self.blocks[ref.id])
-        return self.step(Executed(ref.id))
+        return self.step(BlockExecuted(ref.id))
 
     def _apply(self, effects: Sequence[Effect]) -> None:
         self.effects += effects
         for effect in effects:
-            if isinstance(effect, Check):
+            if isinstance(effect, CheckBlock):
                 self.blocks[effect.block.id] = effect.block
                 ok = BAD_DIGEST not in effect.block.digests
                 if not self.lazy:
-                    self._apply(self.engine.step(Checked(effect.block.header.view, effect.block.id, ok), self.now_ms))
-            elif isinstance(effect, Accepted):
+                    self._apply(
+                        self.engine.step(BlockChecked(effect.block.header.view, effect.block.id, ok), self.now_ms)
+                    )
+            elif isinstance(effect, BlockAccepted):
                 if self.lazy:
                     self.executable.append(effect.block)
                 else:
                     self.toys[effect.block.id] = self.toys[effect.block.parent].after(self.blocks[effect.block.id])
-                    self._apply(self.engine.step(Executed(effect.block.id), self.now_ms))
+                    self._apply(self.engine.step(BlockExecuted(effect.block.id), self.now_ms))
 
 
 def offences(effects: Iterable[Effect]) -> list[str]:

@@ -16,40 +16,47 @@ from itertools import count
 from typing import Any
 
 from p2pledger import core
-from p2pledger.engine.consensus.chain import ChainEngine, Recovered
+from p2pledger.engine.consensus.chain import ChainEngine, RecoveredState
 from p2pledger.engine.consensus.dpos import DposProof, DposRule
-from p2pledger.engine.consensus.eligibility import DposStanding, PoaStanding, PosStanding, PowStanding, Stake, Standing
+from p2pledger.engine.consensus.eligibility import (
+    DposEligibility,
+    Eligibility,
+    PoaEligibility,
+    PosEligibility,
+    PowEligibility,
+    Stake,
+)
 from p2pledger.engine.consensus.engine import (
-    Accepted,
     Announce,
+    BlockAccepted,
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
+    BlockExecuted,
     BlockRef,
     BranchArrived,
-    Build,
-    Built,
-    Check,
-    Checked,
+    BuildBlock,
+    CheckBlock,
     Contradiction,
     Effect,
     Evidence,
-    Executed,
     Finalised,
     HeadMoved,
     Input,
+    NonceSearchDone,
     Offence,
     Persist,
     RivalSeen,
+    SearchNonces,
     SetTimer,
     TimerFired,
     WantBranch,
-    Work,
     WorkChanged,
-    WorkDone,
 )
 from p2pledger.engine.consensus.poa import PoaRule
-from p2pledger.engine.consensus.pos import PosRule, kernel, next_modifier
+from p2pledger.engine.consensus.pos import PosRule, kernel_hash, next_modifier
 from p2pledger.engine.consensus.pow import PowRule
-from p2pledger.engine.consensus.rule import Clock, Rule
+from p2pledger.engine.consensus.rule import ProducerRule, SlotClock
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import BlockRecord, Record
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -65,7 +72,7 @@ MODIFIER_DEPTH = 3
 AGE_CAP = 50
 BAD_DIGEST = b"\xba" * 32
 """A batch that no node finds right."""
-CLOCK = Clock(GENESIS_MS, SLOT_MS)
+CLOCK = SlotClock(GENESIS_MS, SLOT_MS)
 
 Message = Block | WantBranch | tuple[Block, ...]
 
@@ -108,9 +115,9 @@ def make_block(parent: BlockRef, keypair: Keypair, proof: bytes, *, slot: int | 
 class FakeLedger:
     """What a ledger knows for a rule after one block; ``after`` gives the next one."""
 
-    rule: Rule
+    rule: ProducerRule
 
-    def standing(self) -> Standing:
+    def standing(self) -> Eligibility:
         raise NotImplementedError
 
     def after(self, block: Block) -> FakeLedger:
@@ -124,8 +131,8 @@ class FakePowLedger(FakeLedger):
         self.rule = PowRule()
         self.target = 2**256 // hashes - 1
 
-    def standing(self) -> PowStanding:
-        return PowStanding(self.target)
+    def standing(self) -> PowEligibility:
+        return PowEligibility(self.target)
 
     def after(self, block: Block) -> FakePowLedger:
         return self
@@ -143,9 +150,9 @@ class FakePosLedger(FakeLedger):
         self.modifiers = (ZERO_HASH,) * (MODIFIER_DEPTH + 1)
         self.base_target = 2**256 // (every * sum(amounts))
 
-    def standing(self) -> PosStanding:
+    def standing(self) -> PosEligibility:
         rows = self.rows
-        return PosStanding(
+        return PosEligibility(
             self.base_target,
             self.modifiers[1],
             AGE_CAP,
@@ -160,7 +167,7 @@ class FakePosLedger(FakeLedger):
         after.rule, after.base_target = self.rule, self.base_target
         row = self.rows[header.proof]
         after.rows = {**self.rows, header.proof: Stake(row.amount, header.height, row.key)}
-        lot = kernel(self.modifiers[1], header.proof, header.view)
+        lot = kernel_hash(self.modifiers[1], header.proof, header.view)
         after.modifiers = (*self.modifiers[1:], next_modifier(self.modifiers[-1], lot))
         return after
 
@@ -194,9 +201,11 @@ class FakeDposLedger(FakeLedger):
     def producer(self, slot: int) -> bytes:
         return self.order(slot // len(self.delegates))[slot % len(self.delegates)]
 
-    def standing(self) -> DposStanding:
+    def standing(self) -> DposEligibility:
         n = len(self.delegates)
-        return DposStanding(self.delegates, self.producer, lambda key, slot: self.commitments.get((key, slot // n - 2)))
+        return DposEligibility(
+            self.delegates, self.producer, lambda key, slot: self.commitments.get((key, slot // n - 2))
+        )
 
     def after(self, block: Block) -> FakeDposLedger:
         header = block.header
@@ -220,8 +229,8 @@ class FakePoaLedger(FakeLedger):
         self.validators = Validators.of(0, [Validator(keypair.public_key) for keypair in keypairs])
         self.rule = PoaRule(CLOCK, self.validators)
 
-    def standing(self) -> PoaStanding:
-        return PoaStanding(self.validators)
+    def standing(self) -> PoaEligibility:
+        return PoaEligibility(self.validators)
 
     def after(self, block: Block) -> FakePoaLedger:
         kept = [member for member in self.validators.members if (member.key,) != block.digests]
@@ -336,7 +345,7 @@ class ChainWorld:
             genesis_time_ms=GENESIS_MS,
             slot_ms=SLOT_MS,
             keypair=seat.keypair,
-            recovered=Recovered.of(final, seat.disk),
+            recovered=RecoveredState.from_records(final, seat.disk),
             ask=lambda name: seat.toys[name].standing() if name in seat.toys else None,
             finality_depth=self.depth,
             max_drift_ms=DRIFT_MS,
@@ -397,7 +406,7 @@ class ChainWorld:
             seat.told_work = has_work
             self.apply_effects(seat, seat.engine.step(WorkChanged(has_work), self.now_ms + seat.skew_ms))
 
-    def build(self, seat: Seat, build: Build) -> Block:
+    def build(self, seat: Seat, build: BuildBlock) -> Block:
         assert seat.keypair is not None
         digests = self.unordered(seat) if seat.batches else ()
         block = make_block(
@@ -412,7 +421,7 @@ class ChainWorld:
             if block.header.parent in seat.toys:
                 seat.accepted.remove(name)
                 seat.toys[name] = seat.toys[block.header.parent].after(block)
-                self._inject(seat, Executed(name))
+                self._inject(seat, BlockExecuted(name))
 
     # --- effects ----------------------------------------------------------------------------------------------------
 
@@ -446,14 +455,14 @@ class ChainWorld:
                 seat.timer = at_ms
                 if at_ms is not None:
                     self.at(max(0, at_ms - self.now_ms - seat.skew_ms), self._timer(seat, at_ms, seat.generation))
-            case Check(block):
+            case CheckBlock(block):
                 seat.blocks[block.id] = block
-                self._inject(seat, Checked(block.header.view, block.id, BAD_DIGEST not in block.digests))
-            case Build(view, _):
-                self._inject(seat, Built(view, self.build(seat, effect)))
-            case Work():
+                self._inject(seat, BlockChecked(block.header.view, block.id, BAD_DIGEST not in block.digests))
+            case BuildBlock(view, _):
+                self._inject(seat, BlockBuilt(view, self.build(seat, effect)))
+            case SearchNonces():
                 self._mine(seat, effect)
-            case Accepted(ref):
+            case BlockAccepted(ref):
                 seat.accepted.append(ref.id)
                 self.execute(seat)
             case HeadMoved():
@@ -474,7 +483,7 @@ class ChainWorld:
             case _:
                 raise AssertionError(f"an unknown effect: {effect!r}")
 
-    def _mine(self, seat: Seat, work: Work) -> None:
+    def _mine(self, seat: Seat, work: SearchNonces) -> None:
         """Found after a time that is drawn by the seat's power; work has no memory, so a new template costs nothing."""
         seat.mining += 1
         turn, generation = seat.mining, seat.generation
@@ -486,7 +495,7 @@ class ChainWorld:
         def find() -> None:
             if seat.generation == generation and seat.mining == turn:
                 nonce = core.pow_search(work.prefix, self.random.getrandbits(60), 1_000_000, work.target)
-                self.step(seat, WorkDone(work.view, nonce))
+                self.step(seat, NonceSearchDone(work.view, nonce))
 
         self.at(delay_ms, find)
 
@@ -565,7 +574,7 @@ def disagreement(seats: Iterable[Seat]) -> str | None:
     return None
 
 
-def broken_promise(rule: Rule, key: bytes, disk: Iterable[Record]) -> str | None:
+def broken_promise(rule: ProducerRule, key: bytes, disk: Iterable[Record]) -> str | None:
     """A key that sealed two blocks in one slot, or confirmed a height twice, over all its lives."""
     slots: set[int] = set()
     confirmed: set[int] = set()

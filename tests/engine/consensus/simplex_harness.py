@@ -16,7 +16,7 @@ from p2pledger.engine.consensus.engine import (
     VoteArrived,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
@@ -50,7 +50,7 @@ class SimplexHarness:
         self,
         signer: int = 0,
         *,
-        recovered: Recovered | None = None,
+        recovered: RecoveredState | None = None,
         keypair: Keypair | None = None,
         may_vote: bool = True,
         observer: bool = False,
@@ -59,7 +59,7 @@ class SimplexHarness:
             network_id=NETWORK,
             validators=VALIDATORS,
             keypair=None if observer else keypair or KEYPAIRS[signer],
-            recovered=recovered or Recovered.at_genesis(GENESIS),
+            recovered=recovered or RecoveredState.at_genesis(GENESIS),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
             may_vote=may_vote,

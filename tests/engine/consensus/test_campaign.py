@@ -12,7 +12,7 @@ from dataclasses import dataclass
 import pytest
 
 from p2pledger.engine.consensus.engine import Proposal
-from p2pledger.primitives.chain.validators import faulty_of
+from p2pledger.primitives.chain.validators import max_faulty_weight
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from tests.engine.consensus.world import (
@@ -92,7 +92,7 @@ def run_schedule(
     n = n or (4, 4, 4, 5, 7)[seed % 5]
     world = World(n, seed=seed, quorum=quorum)
     dice = world.random
-    faulty = faulty_of(n) if villain_count is None else villain_count
+    faulty = max_faulty_weight(n) if villain_count is None else villain_count
     villains = dice.sample(range(n), dice.randint(0, faulty) if villain_count is None else faulty)
     weather = NetworkFaults(
         loss=dice.choice((0.0, 0.05, 0.2)),

@@ -16,18 +16,18 @@ from typing import Any
 import pytest
 
 from p2pledger.engine.consensus import chain as chain_module
-from p2pledger.engine.consensus.chain import Recovered
-from p2pledger.engine.consensus.eligibility import PowStanding
+from p2pledger.engine.consensus.chain import RecoveredState
+from p2pledger.engine.consensus.eligibility import PowEligibility
 from p2pledger.engine.consensus.engine import (
-    Accepted,
     Announce,
+    BlockAccepted,
+    BlockChecked,
+    BlockExecuted,
     BlockRef,
     BranchArrived,
-    Build,
-    Check,
-    Checked,
+    BuildBlock,
+    CheckBlock,
     Contradiction,
-    Executed,
     Finalised,
     FinalReached,
     HeadMoved,
@@ -40,7 +40,7 @@ from p2pledger.engine.consensus.engine import (
 from p2pledger.engine.consensus.orphans import Orphans
 from p2pledger.engine.consensus.poa import poa_proof
 from p2pledger.engine.consensus.pow import work_hash
-from p2pledger.engine.consensus.rule import Past
+from p2pledger.engine.consensus.rule import PastBlock
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.keys import Keypair
@@ -78,10 +78,10 @@ from tests.engine.consensus.chain_world import (
 def test_a_good_block_is_checked_stored_executed_and_followed() -> None:
     harness = ChainHarness(lazy=True)
     block = block_on(START)
-    assert kinds(harness.feed(block), Check) == [Check(block)]
-    [persist, accepted] = harness.step(Checked(1, block.id, True))
+    assert kinds(harness.feed(block), CheckBlock) == [CheckBlock(block)]
+    [persist, accepted] = harness.step(BlockChecked(1, block.id, True))
     assert isinstance(persist, Persist)
-    assert accepted == Accepted(replace(BlockRef.of(block.header), proof=block.header.proof, weight=1))
+    assert accepted == BlockAccepted(replace(BlockRef.of(block.header), proof=block.header.proof, weight=1))
     assert harness.engine.head == START, "it is not executed yet"
     [moved] = harness.execute(harness.executable[0])
     assert isinstance(moved, HeadMoved)
@@ -130,8 +130,8 @@ def test_a_wrong_block_is_refused_with_its_reason_and_not_stored(reason: str, bl
     harness = ChainHarness(validators_hash=bytes(32))
     effects = harness.feed(block)
     assert offences(effects) == [reason]
-    assert not kinds(effects, Persist, Accepted, HeadMoved)
-    assert harness.engine.size == 1, "nothing is kept"
+    assert not kinds(effects, Persist, BlockAccepted, HeadMoved)
+    assert harness.engine.block_count == 1, "nothing is kept"
     assert harness.feed(GOOD), "the engine goes on"
     assert harness.engine.head.id == GOOD.id
 
@@ -139,7 +139,7 @@ def test_a_wrong_block_is_refused_with_its_reason_and_not_stored(reason: str, bl
 def test_not_enough_work_is_refused() -> None:
     harness = ChainHarness(stale_ledger())
     assert offences(harness.feed(GOOD)) == ["not_enough_work"]
-    assert harness.engine.size == 1
+    assert harness.engine.block_count == 1
 
 
 def test_descendants_of_a_refused_block_are_refused_and_their_sender_blamed() -> None:
@@ -149,7 +149,7 @@ def test_descendants_of_a_refused_block_are_refused_and_their_sender_blamed() ->
     assert offences(harness.feed(child, grandchild)) == []
     assert offences(harness.feed(bad, sender=OTHER)) == ["bad_content", "wrong_parent", "wrong_parent"]
     assert offences(harness.feed(child)) == [], "known as refused"
-    assert harness.engine.size == 1
+    assert harness.engine.block_count == 1
     assert offences(harness.feed(block_on(child, 5))) == ["wrong_parent"]
 
 
@@ -179,7 +179,7 @@ def test_an_orphan_triggers_a_fetch_of_its_whole_branch() -> None:
     assert want == WantBranch(blocks[3].id, PEER)
     effects = harness.step(BranchArrived(tuple(reversed(blocks[:4])), PEER))
     assert harness.engine.head.id == blocks[4].id
-    assert [ref.block.height for ref in kinds(effects, Accepted)] == [1, 2, 3, 4, 5]
+    assert [ref.block.height for ref in kinds(effects, BlockAccepted)] == [1, 2, 3, 4, 5]
     assert not kinds(effects, WantBranch)
 
 
@@ -223,16 +223,16 @@ def test_a_child_waits_until_its_parent_is_executed() -> None:
     parent, child = chain_on(START, 2)
     harness.feed(parent)
     assert harness.feed(child) == [], "who may build on the parent is not known yet"
-    harness.step(Checked(1, parent.id, True))
-    assert kinds(harness.execute(harness.executable[0]), Check) == [Check(child)]
+    harness.step(BlockChecked(1, parent.id, True))
+    assert kinds(harness.execute(harness.executable[0]), CheckBlock) == [CheckBlock(child)]
 
 
 def test_unsolicited_responses_are_ignored() -> None:
     harness = ChainHarness()
     harness.feed(GOOD)
-    assert harness.step(Checked(1, GOOD.id, False)) == [], "it was found right before"
-    assert harness.step(Executed(GOOD.id)) == []
-    assert harness.step(Executed(b"x" * 32)) == []
+    assert harness.step(BlockChecked(1, GOOD.id, False)) == [], "it was found right before"
+    assert harness.step(BlockExecuted(GOOD.id)) == []
+    assert harness.step(BlockExecuted(b"x" * 32)) == []
     assert harness.feed(GOOD) == []
 
 
@@ -339,9 +339,9 @@ def test_branches_that_lose_to_a_final_block_are_forgotten() -> None:
     harness.feed(*trunk)
     for height in range(5):
         harness.feed(*chain_on(trunk[height - 1] if height else START, 2, nonce=7 + height))
-    assert harness.engine.size == 1 + 5 + 10
+    assert harness.engine.block_count == 1 + 5 + 10
     harness.feed(*chain_on(trunk[-1], 60))
-    assert harness.engine.size == 1 + DEPTH
+    assert harness.engine.block_count == 1 + DEPTH
 
 
 # --- bounds ---------------------------------------------------------------------------------------------------------
@@ -363,18 +363,18 @@ def test_orphans_are_bounded_by_bytes_and_per_sender() -> None:
 
 
 def test_orphans_and_side_blocks_use_bounded_memory(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chain_module, "_SENDER_BYTES", 20_000)
-    monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 40)
+    monkeypatch.setattr(chain_module, "_MAX_SENDER_ORPHAN_BYTES", 20_000)
+    monkeypatch.setattr(chain_module, "_MAX_SIDE_BLOCKS", 40)
     harness = ChainHarness()
     for nonce in range(100):
         harness.feed(block_on(replace(START, id=nonce.to_bytes(32, "big")), nonce))
-    assert harness.engine.size <= 20
+    assert harness.engine.block_count <= 20
     assert harness.engine.counters["orphan_dropped"] > 80
     trunk = chain_on(START, 4)
     harness.feed(*trunk)
     for nonce in range(100):
         harness.feed(block_on(START, nonce + 10))
-    assert harness.engine.size <= 20 + 5 + 40
+    assert harness.engine.block_count <= 20 + 5 + 40
     assert harness.engine.head.id == trunk[-1].id
     winner = chain_on(START, 6, nonce=5_000)
     effects = harness.feed(*winner, sender=OTHER)
@@ -389,7 +389,7 @@ def test_only_two_blocks_per_producer_and_slot_are_kept_unless_extended() -> Non
     leader = KEYS[1 % 4]
     alike = [make_block(START, leader, poa_proof(1), slot=1, digests=(bytes([at]) * 32,)) for at in range(5)]
     effects = harness.feed(*alike)
-    assert len(kinds(effects, Accepted)) == 2
+    assert len(kinds(effects, BlockAccepted)) == 2
     assert harness.engine.counters["too_many_alike"] == 3
     assert not offences(effects), "its sender may be honest"
     child = make_block(BlockRef.of(alike[4].header), KEYS[2], poa_proof(1), slot=2)
@@ -405,10 +405,10 @@ def test_a_block_that_comes_before_its_slot_waits_for_it() -> None:
     harness = ChainHarness(FakePoaLedger(KEYS), now_ms=CLOCK.start_ms(1) - 300)
     block = make_block(START, KEYS[1], poa_proof(1), slot=1)
     effects = harness.feed(block)
-    assert not kinds(effects, Check)
+    assert not kinds(effects, CheckBlock)
     assert not offences(effects)
     harness.now_ms += 300
-    assert kinds(harness.step(TimerFired()), Check)
+    assert kinds(harness.step(TimerFired()), CheckBlock)
     assert harness.engine.head.id == block.id
 
 
@@ -445,7 +445,7 @@ def test_a_restart_at_any_point_ends_with_the_same_head(steps: int) -> None:
     first.feed(*blocks[:steps])
     final = first.engine.final
     past = tuple(BlockRef.of(block.header) for block in trunk[: max(0, final.height - 1)])
-    second = ChainHarness(recovered=replace(Recovered.of(final, records_of(first)), past=past))
+    second = ChainHarness(recovered=replace(RecoveredState.from_records(final, records_of(first)), past=past))
     assert second.engine.final == final
     assert second.engine.head.height == first.engine.head.height
     assert not kinds(second.effects, Persist), "what is on the disk is not written again"
@@ -460,7 +460,7 @@ def test_after_a_restart_a_heavier_chain_below_the_final_block_is_still_detected
     first.feed(*trunk)
     final = first.engine.final
     past = tuple(BlockRef.of(block.header) for block in trunk[: final.height - 1])
-    second = ChainHarness(recovered=replace(Recovered.of(final, records_of(first)), past=past))
+    second = ChainHarness(recovered=replace(RecoveredState.from_records(final, records_of(first)), past=past))
     rival = chain_on(trunk[9], 20, nonce=1)
     assert not second.stops_for(*rival)
     assert second.stops_for(block_on(rival[-1], 1))
@@ -472,7 +472,7 @@ def test_a_branch_that_lost_long_ago_is_no_alarm_after_a_restart_or_on_the_way_t
     final = BlockRef.of(trunk[23].header)
     past = tuple(BlockRef.of(block.header) for block in trunk[:23])
     lost = chain_on(trunk[21], DEPTH + 2, nonce=1)
-    harness = ChainHarness(recovered=Recovered(final, blocks=tuple(lost), past=past))
+    harness = ChainHarness(recovered=RecoveredState(final, blocks=tuple(lost), past=past))
     assert not kinds([*harness.effects, *harness.wait()], Contradiction)
     assert harness.stops_for(block_on(lost[-1], 1)), "one more is more than there can have been"
     catching_up = ChainHarness()
@@ -529,16 +529,16 @@ def test_only_catching_up_defers_the_verdict(excuse: str) -> None:
 
 
 def test_a_flood_of_orphans_does_not_cancel_a_deferred_verdict(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chain_module, "_SENDER_BYTES", 210 * 1_024)
+    monkeypatch.setattr(chain_module, "_MAX_SENDER_ORPHAN_BYTES", 210 * 1_024)
     harness, _, rival = behind_a_minority()
     assert harness.stops_for(*(block_on(START, nonce) for nonce in range(2, 202)), sender=OTHER)
-    assert not harness.engine.knows(rival[-1].id)
+    assert not harness.engine.has_seen_block(rival[-1].id)
 
 
 def test_a_node_makes_no_blocks_while_a_rival_is_heavier() -> None:
     harness, rest, _ = behind_a_minority(keypair=KEYS[0])
-    assert not kinds([*harness.feed(*rest[:100]), *harness.wait(1_000)], Build)
-    assert kinds([*harness.feed(*rest[100:]), *harness.wait(1_000)], Build)[-1].parent.id == rest[-1].id
+    assert not kinds([*harness.feed(*rest[:100]), *harness.wait(1_000)], BuildBlock)
+    assert kinds([*harness.feed(*rest[100:]), *harness.wait(1_000)], BuildBlock)[-1].parent.id == rest[-1].id
 
 
 def mined_on(
@@ -619,7 +619,7 @@ def test_a_made_up_height_gives_a_rival_no_coin_age() -> None:
 def test_a_tree_weighs_as_much_as_its_heaviest_path() -> None:
     toy = fake_ledger_of("pow", KEYS)
     standing = toy.standing()
-    past = [Past(START, toy.rule.note(None, standing, None))] * DEPTH
+    past = [PastBlock(START, toy.rule.note(None, standing, None))] * DEPTH
     trunk = chain_on(START, 600)
     side = chain_on(trunk[1], 300, nonce=1)
 
@@ -641,31 +641,31 @@ def test_confirmations_of_different_branches_or_heights_do_not_add_up() -> None:
 
 
 def test_growing_made_up_rivals_do_not_keep_a_real_one_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chain_module, "_WEIGHED_AT_ONCE", 2)
+    monkeypatch.setattr(chain_module, "_MAX_RIVALS_PER_SCAN", 2)
     harness = ChainHarness(toy := FakePowLedger(2))
     harness.feed(*mined_on(START, DEPTH + 2, 0, toy))
     decoys = [mined_on(START, 20, 1_000 * number, toy, wins=False) for number in (1, 2)]
     blocks = [*mined_on(START, DEPTH + 3, 5_000, toy), *(block for decoy in decoys for block in decoy[:15])]
     harness.step(BranchArrived(tuple(blocks), OTHER))
     harness.step(BranchArrived(tuple(decoy[15] for decoy in decoys), OTHER))
-    assert harness.engine.is_in_doubt
+    assert harness.engine.has_heavier_rival
 
 
 def test_blocks_older_than_the_retained_history_are_ignored() -> None:
     trunk = chain_on(START, 30)
-    harness = ChainHarness(recovered=Recovered(BlockRef.of(trunk[19].header)))
+    harness = ChainHarness(recovered=RecoveredState(BlockRef.of(trunk[19].header)))
     effects = harness.feed(block_on(trunk[3], 9))
     assert harness.engine.counters["below_final"] == 1
     assert effects == [], "an honest peer may be behind"
 
 
-def constant_lookup(standing: PowStanding) -> Callable[[bytes], PowStanding]:
+def constant_lookup(standing: PowEligibility) -> Callable[[bytes], PowEligibility]:
     return lambda name: standing
 
 
 def test_counters_and_sizes_start_at_zero() -> None:
-    harness = ChainHarness(ask=constant_lookup(PowStanding(0)))
-    assert (harness.engine.size, harness.engine.view, harness.engine.produces, harness.engine.has_work) == (
+    harness = ChainHarness(ask=constant_lookup(PowEligibility(0)))
+    assert (harness.engine.block_count, harness.engine.view, harness.engine.is_producer, harness.engine.has_work) == (
         1,
         1,
         False,

@@ -176,7 +176,7 @@ def test_observers_follow() -> None:
     world.submit(TRADE)
     world.run()
     assert heights(world) == [2] * 6
-    assert all(not seat.disk or not seat.engine.votes for seat in world.seats[4:] if seat.engine)
+    assert all(not seat.disk or not seat.engine.is_voting for seat in world.seats[4:] if seat.engine)
 
 
 def test_an_equivocating_leader_is_convicted_and_safety_holds() -> None:

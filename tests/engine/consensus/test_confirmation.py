@@ -16,21 +16,21 @@ import pytest
 from p2pledger.engine.consensus.chain import ChainEngine
 from p2pledger.engine.consensus.confirmation import Tally
 from p2pledger.engine.consensus.engine import WantBranch
-from p2pledger.engine.consensus.rule import Members
+from p2pledger.engine.consensus.rule import ConfirmingMembers
 from p2pledger.primitives.chain.evidence import Evidence, check_evidence
-from p2pledger.primitives.chain.validators import faulty_of, quorum_of
+from p2pledger.primitives.chain.validators import max_faulty_weight, quorum_of
 from tests.engine.consensus.chain_world import NETWORK, ChainWorld, Message, Seat, broken_promise, disagreement
 from tests.sizes import sized
 
 A, B, C, D, E = (bytes([at]) * 32 for at in range(1, 6))
-FOUR = Members(tuple((key, 1) for key in (A, B, C, D)))
+FOUR = ConfirmingMembers(tuple((key, 1) for key in (A, B, C, D)))
 
 
-def tally_of(*blocks: tuple[bytes, int], members: Members = FOUR) -> Tally:
+def tally_of(*blocks: tuple[bytes, int], members: ConfirmingMembers = FOUR) -> Tally:
     """Blocks of heights 1, 2, ...: who made it, and from which height on it confirms."""
-    tally = Tally.at(0)
+    tally = Tally.from_final_height(0)
     for at, (key, confirm_from) in enumerate(blocks):
-        tally = tally.extended(at + 1, key, confirm_from, members)
+        tally = tally.with_block(at + 1, key, confirm_from, members)
     return tally
 
 
@@ -44,14 +44,14 @@ def test_a_round_of_four_justifies_with_the_third_block_and_finalises_with_the_f
 
 
 def test_with_one_member_a_block_is_final_at_once() -> None:
-    one = Members(((A, 1),))
+    one = ConfirmingMembers(((A, 1),))
     assert [tally_of(*[(A, height) for height in range(1, count + 1)], members=one).final for count in range(4)] == [
         0, 1, 2, 3,
     ]  # fmt: skip
 
 
 def test_two_of_three_equal_members_are_not_enough() -> None:
-    three = Members(tuple((key, 1) for key in (A, B, C)))
+    three = ConfirmingMembers(tuple((key, 1) for key in (A, B, C)))
     tally = tally_of(*[((A, B)[height % 2], max(1, height - 1)) for height in range(1, 12)], members=three)
     assert (tally.justified, tally.final) == (0, 0)
 
@@ -72,27 +72,27 @@ def test_a_confirmation_range_does_not_extend_below_a_gap() -> None:
 
 
 def test_the_tally_counts_weight_not_members() -> None:
-    heavy = Members(((A, 5), (B, 1), (C, 1)))
+    heavy = ConfirmingMembers(((A, 5), (B, 1), (C, 1)))
     assert tally_of((A, 1), members=heavy).final == 1
     assert tally_of((B, 1), (C, 1), (B, 2), (C, 3), members=heavy).justified == 0
 
 
 def test_across_a_change_of_members_both_sets_must_agree() -> None:
     """From height 3 on A, B, C, E produce. Height 3 needs three of the old four and three of the new four."""
-    new = Members(tuple((key, 1) for key in (A, B, C, E)))
-    tally = Tally.at(0).extended(1, A, 1, FOUR).extended(2, B, 1, FOUR)
-    with_stranger = tally.extended(3, E, 1, new).extended(4, A, 2, new)
+    new = ConfirmingMembers(tuple((key, 1) for key in (A, B, C, E)))
+    tally = Tally.from_final_height(0).with_block(1, A, 1, FOUR).with_block(2, B, 1, FOUR)
+    with_stranger = tally.with_block(3, E, 1, new).with_block(4, A, 2, new)
     assert with_stranger.justified == 0, "E counts for nothing in the old set, and D for nothing in the new one"
-    with_both = with_stranger.extended(5, C, 1, new)
+    with_both = with_stranger.with_block(5, C, 1, new)
     assert with_both.justified == 2, "A, B and C cover 2 in the old set, which alone was in force there"
-    assert with_both.extended(6, B, 3, new).justified == 4
+    assert with_both.with_block(6, B, 3, new).justified == 4
 
 
 def test_after_a_change_became_final_the_old_set_does_not_count_any_more() -> None:
-    new = Members(tuple((key, 1) for key in (B, C, D, E)))
+    new = ConfirmingMembers(tuple((key, 1) for key in (B, C, D, E)))
     tally = tally_of((A, 1), (B, 1), (C, 1), (D, 1))
     for height in range(5, 20):
-        tally = tally.extended(height, (B, C, D, E)[height % 4], height - 3, new)
+        tally = tally.with_block(height, (B, C, D, E)[height % 4], height - 3, new)
     assert [first for first, _ in tally.sets] == [5]
     assert tally.final == 19 - 4
 
@@ -102,9 +102,9 @@ def test_the_tally_matches_the_definition(seed: int) -> None:
     """A naive count over sets of heights, block after block, on random chains with gaps, empty and strange ranges."""
     dice = random.Random(seed)
     keys = [bytes([at]) * 32 for at in range(dice.choice((1, 3, 4, 5, 7)))]
-    members = Members(tuple((key, dice.choice((1, 1, 1, 2))) for key in keys))
+    members = ConfirmingMembers(tuple((key, dice.choice((1, 1, 1, 2))) for key in keys))
     weights, quorum = dict(members.seats), quorum_of(sum(weight for _, weight in members.seats))
-    tally = Tally.at(0)
+    tally = Tally.from_final_height(0)
     covered: dict[bytes, set[int]] = {key: set() for key in keys}
     made: dict[bytes, list[int]] = {key: [] for key in keys}
     completed: dict[int, int] = {}
@@ -112,7 +112,7 @@ def test_the_tally_matches_the_definition(seed: int) -> None:
     for height in range(1, 40):
         key = dice.choice(keys)
         first = max(covered[key], default=0) + 1 if dice.random() < 0.8 else dice.randint(1, height + 1)
-        tally = tally.extended(height, key, first, members)
+        tally = tally.with_block(height, key, first, members)
         if first <= height:
             covered[key].update(range(first, height + 1))
             made[key].append(height)
@@ -138,7 +138,7 @@ def test_the_tally_matches_the_definition(seed: int) -> None:
 class OneSet(Tally):
     """Asks only the members in force at the block itself, whoever was in force before."""
 
-    def _enough(self, height: int, reaching: int) -> bool:
+    def _has_quorum(self, height: int, reaching: int) -> bool:
         members = [members for first, members in self.sets if first <= height][-1]
         supporters = {
             key
@@ -155,7 +155,7 @@ class ModelBlock:
     height: int
     parent: ModelBlock | None
     tally: Tally
-    above: Members
+    above: ConfirmingMembers
 
     def at(self, height: int) -> ModelBlock:
         place = self
@@ -185,11 +185,11 @@ def stays_one_chain(
     keys = [bytes([at]) * 32 for at in range(2 * n + 1 if changing else n)]
     bad = set(dice.sample(keys, faulty + 1 if changing else faulty))
 
-    def draw() -> Members:
+    def draw() -> ConfirmingMembers:
         chosen = dice.sample(sorted(bad), faulty) + dice.sample([key for key in keys if key not in bad], n - faulty)
-        return Members(tuple((key, 1) for key in sorted(chosen)))
+        return ConfirmingMembers(tuple((key, 1) for key in sorted(chosen)))
 
-    root = ModelBlock(0, None, tally.at(0), draw())
+    root = ModelBlock(0, None, tally.from_final_height(0), draw())
     tips = [root] * dice.choice((2, 2, 3))
     greatest = dict.fromkeys(keys, 0)
     locks = dict.fromkeys(keys, root)
@@ -210,7 +210,7 @@ def stays_one_chain(
             if lock and not on_chain and parent.tally.justified <= held.height:
                 first = height + 1
         above = draw() if changing and height % 4 == 0 else parent.above
-        place = ModelBlock(height, parent, parent.tally.extended(height, key, first, parent.above), above)
+        place = ModelBlock(height, parent, parent.tally.with_block(height, key, first, parent.above), above)
         if first <= height and key not in bad:
             greatest[key] = max(greatest[key], height)
             if place.tally.justified > locks[key].height:
@@ -290,7 +290,7 @@ class Overlapping(ChainEngine):
     def __init__(self, **arguments: Any) -> None:
         super().__init__(**arguments)
         if self._producer is not None:
-            self._producer.first_open = lambda final_height: final_height + 1  # type: ignore[method-assign]
+            self._producer.first_confirmable_height = lambda final_height: final_height + 1  # type: ignore[method-assign]
 
 
 def run_schedule(
@@ -303,7 +303,7 @@ def run_schedule(
     n = n or (4, 4, 5, 7)[seed % 4]
     world = ChainWorld(engine, n, seed=seed, engine_class=engine_class)
     dice = world.random
-    villains = dice.sample(range(n), dice.randint(0, faulty_of(n)) if clears else faulty_of(n))
+    villains = dice.sample(range(n), dice.randint(0, max_faulty_weight(n)) if clears else max_faulty_weight(n))
     weather = NetworkFaults(
         loss=dice.choice((0.0, 0.05, 0.3)),
         slowest_ms=dice.choice((100, 900, 3_000)),

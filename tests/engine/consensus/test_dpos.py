@@ -8,9 +8,9 @@ from typing import Any
 import pytest
 
 from p2pledger.engine.consensus.dpos import DposProof, DposRule, commitment_to
-from p2pledger.engine.consensus.eligibility import DposStanding
-from p2pledger.engine.consensus.engine import BlockRef, Build, Evidence, TimerFired
-from p2pledger.engine.consensus.rule import Turn
+from p2pledger.engine.consensus.eligibility import DposEligibility
+from p2pledger.engine.consensus.engine import BlockRef, BuildBlock, Evidence, TimerFired
+from p2pledger.engine.consensus.rule import ProducerTurn
 from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
@@ -37,9 +37,9 @@ SECRET = b"s" * 32
 PROMISED = commitment_to(b"next" * 8)
 
 
-def standing(due: bytes | None = None) -> DposStanding:
+def standing(due: bytes | None = None) -> DposEligibility:
     """Slot s belongs to key s modulo 4; ``due`` is what key 1 has to open."""
-    return DposStanding(
+    return DposEligibility(
         tuple(keypair.public_key for keypair in KEYS),
         lambda slot: KEYS[slot % 4].public_key,
         lambda key, slot: due if key == KEYS[1].public_key else None,
@@ -94,7 +94,7 @@ def test_a_malformed_proof_is_refused_before_any_lookup(reason: str, proof: byte
     assert RULE.form(header_of(proof)) == reason
     harness = ChainHarness(FakeDposLedger(KEYS))
     assert offences(harness.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
-    assert harness.engine.size == 1
+    assert harness.engine.block_count == 1
 
 
 def test_proof_encoding_is_canonical() -> None:
@@ -107,14 +107,14 @@ def test_proof_encoding_is_canonical() -> None:
 
 def test_only_the_key_holder_can_recover_a_secret() -> None:
     """Nothing is kept for it: the key and the slot are enough, so it survives the loss of the disk."""
-    committed = DposProof.decode(RULE.prove(standing(), Turn(1, 0), START, 1, KEYS[1])).commitment
-    later = RULE.prove(standing(committed), Turn(9, 0), START, 2, KEYS[1])
+    committed = DposProof.decode(RULE.prove(standing(), ProducerTurn(1, 0), START, 1, KEYS[1])).commitment
+    later = RULE.prove(standing(committed), ProducerTurn(9, 0), START, 2, KEYS[1])
     assert RULE.judge(header_of(later, slot=9), START, standing(committed)) == 1
-    other_network = DposRule(CLOCK, b"othernet").prove(standing(committed), Turn(9, 0), START, 2, KEYS[1])
+    other_network = DposRule(CLOCK, b"othernet").prove(standing(committed), ProducerTurn(9, 0), START, 2, KEYS[1])
     assert DposProof.decode(other_network).reveal == b""
     assert RULE.judge(header_of(other_network, slot=9), START, standing(committed)) == "reveal_missing"
     commitments = {
-        DposProof.decode(RULE.prove(standing(), Turn(slot, 0), START, 1, keypair)).commitment
+        DposProof.decode(RULE.prove(standing(), ProducerTurn(slot, 0), START, 1, keypair)).commitment
         for slot in range(20)
         for keypair in KEYS
     }
@@ -177,7 +177,7 @@ def test_withholding_a_secret_means_leaving_the_slot_and_chooses_between_two_ord
     after: Any = toy
     for slot in range(11):
         key = next(keypair for keypair in KEYS if keypair.public_key == after.producer(slot))
-        proof = RULE.prove(after.standing(), Turn(slot, 0), parent, parent.height + 1, key)
+        proof = RULE.prove(after.standing(), ProducerTurn(slot, 0), parent, parent.height + 1, key)
         block = make_block(parent, key, proof, slot=slot, time_ms=CLOCK.start_ms(slot) + 1)
         assert RULE.judge(block.header, parent, after.standing()) == 1
         after, parent = after.after(block), BlockRef.of(block.header)
@@ -185,7 +185,7 @@ def test_withholding_a_secret_means_leaving_the_slot_and_chooses_between_two_ord
     standing_now = after.standing()
     due = standing_now.reveal_due(last.public_key, 11)
     assert due is not None
-    opened = make_block(parent, last, RULE.prove(standing_now, Turn(11, 0), parent, 1, last), slot=11)
+    opened = make_block(parent, last, RULE.prove(standing_now, ProducerTurn(11, 0), parent, 1, last), slot=11)
     shown = DposProof.decode(opened.header.proof)
     assert commitment_to(shown.reveal) == due
     hidden = make_block(parent, last, replace(shown, reveal=b"").encode(), slot=11)
@@ -281,8 +281,8 @@ def test_the_crash_check_detects_lost_writes() -> None:
 
 def test_no_block_is_asked_for_twice_in_a_slot() -> None:
     harness = ChainHarness(FakeDposLedger(KEYS), keypair=KEYS[0])
-    builds: list[Build] = kinds(harness.effects, Build)
+    builds: list[BuildBlock] = kinds(harness.effects, BuildBlock)
     for _ in range(20):
         harness.now_ms += 100
-        builds += kinds(harness.step(TimerFired()), Build)
+        builds += kinds(harness.step(TimerFired()), BuildBlock)
     assert len({build.view for build in builds}) == len(builds)

@@ -8,13 +8,13 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.engine.consensus.engine import (
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
     CertificateWanted,
-    Check,
-    Checked,
+    CheckBlock,
     Effect,
     EpochEnded,
     Finalised,
@@ -29,7 +29,7 @@ from p2pledger.engine.consensus.engine import (
     VoteArrived,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
 from p2pledger.engine.consensus.simplex.next_epoch import EarlyMessages
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.validators import Validators
@@ -369,13 +369,13 @@ def public_key_of(signer: int) -> bytes:
 class EpochHarness:
     """An engine of epoch 0, or of epoch 1 after it, and what it said last."""
 
-    def __init__(self, signer: int = 0, recovered: Recovered | None = None, last_height: int = 1) -> None:
+    def __init__(self, signer: int = 0, recovered: RecoveredState | None = None, last_height: int = 1) -> None:
         self.now_ms = 0
         self.engine = Simplex(
             network_id=NETWORK,
             validators=VALIDATORS,
             keypair=KEYPAIRS[signer],
-            recovered=recovered or Recovered.at_genesis(GENESIS),
+            recovered=recovered or RecoveredState.at_genesis(GENESIS),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
             last_height=last_height,
@@ -399,7 +399,7 @@ class EpochHarness:
         return [effect for effect in self.effects if isinstance(effect, kind)]
 
     def succeed(self) -> tuple[Effect, ...]:
-        self.engine = self.engine.succeed(NEXT, 2)
+        self.engine = self.engine.next_epoch_engine(NEXT, 2)
         self.effects = tuple(self.engine.start(self.now_ms))
         return self.effects
 
@@ -416,8 +416,8 @@ def test_the_last_block_ends_the_epoch_and_the_engine() -> None:
     for event in (
         WorkChanged(True),
         TimerFired(),
-        Checked(1, LAST.id, True),
-        Built(2, CLOSING),
+        BlockChecked(1, LAST.id, True),
+        BlockBuilt(2, CLOSING),
         VoteArrived(public_key_of(2), ballot(2, NULLIFY, 2)),
         ProposalArrived(public_key_of(2), Proposal(CLOSING, ballot(2, NOTARISE, 2, CLOSING.id))),
     ):
@@ -429,7 +429,7 @@ def test_a_closing_block_that_becomes_final_ends_the_epoch_with_the_block_below_
     harness.propose(LAST)
     harness.certify(NOTARISE, 1, LAST.id)
     harness.propose(CLOSING)
-    assert harness.all(Check) == [Check(CLOSING)]
+    assert harness.all(CheckBlock) == [CheckBlock(CLOSING)]
     harness.certify(FINALISE, 2, CLOSING.id)
     assert [effect.block.height for effect in harness.all(Notarised) if isinstance(effect, Notarised)] == [2]
     assert harness.all(Finalised) == [Finalised(LAST_REF, certificate(FINALISE, 2, CLOSING.id))]
@@ -445,17 +445,17 @@ def test_a_leader_proposes_an_empty_closing_block_only_after_a_grace_period() ->
     harness.inject(WorkChanged(True))
     harness.propose(LAST)
     harness.certify(NOTARISE, 1, LAST.id)
-    assert harness.all(Build) == [], "the finalise votes are on their way"
+    assert harness.all(BuildBlock) == [], "the finalise votes are on their way"
     [timer] = [effect for effect in harness.all(SetTimer) if isinstance(effect, SetTimer)] or [SetTimer(None)]
     assert timer.at_ms is not None
-    while not harness.all(Build):
+    while not harness.all(BuildBlock):
         assert timer.at_ms is not None
         harness.now_ms = timer.at_ms
         harness.inject(TimerFired())
         timers = [effect for effect in harness.all(SetTimer) if isinstance(effect, SetTimer)]
         timer = timers[-1] if timers else timer
     assert harness.now_ms == TIMEOUT_MS // 4
-    assert harness.all(Build) == [Build(2, LAST_REF, needed=True, closing=True)]
+    assert harness.all(BuildBlock) == [BuildBlock(2, LAST_REF, needed=True, closing=True)]
 
 
 def test_a_nonempty_closing_block_gets_no_vote_and_its_leader_is_blamed() -> None:
@@ -463,7 +463,7 @@ def test_a_nonempty_closing_block_gets_no_vote_and_its_leader_is_blamed() -> Non
     harness.propose(LAST)
     harness.certify(NOTARISE, 1, LAST.id)
     harness.propose(make_block(VALIDATORS, 2, LAST_REF, (b"d" * 32,)))
-    assert harness.all(Check) == []
+    assert harness.all(CheckBlock) == []
     assert harness.all(Offence) == [Offence(public_key_of(2), "bad_header")]
 
 
@@ -484,7 +484,7 @@ def test_messages_of_the_next_epoch_wait_for_it() -> None:
 
 def test_work_and_own_votes_of_the_next_epoch_go_over_to_its_engine() -> None:
     own = ballot(0, NULLIFY, 2, epoch=1)
-    harness = EpochHarness(recovered=Recovered(ROOT, votes=(own,)))
+    harness = EpochHarness(recovered=RecoveredState(ROOT, votes=(own,)))
     harness.inject(WorkChanged(True))
     harness.propose(LAST)
     harness.certify(FINALISE, 1, LAST.id)
@@ -492,7 +492,7 @@ def test_work_and_own_votes_of_the_next_epoch_go_over_to_its_engine() -> None:
     assert harness.engine.has_work
     first = make_block(NEXT, 2, LAST_REF)
     harness.propose(first, epoch=1)
-    harness.inject(Checked(2, first.id, True))
+    harness.inject(BlockChecked(2, first.id, True))
     harness.certify(NOTARISE, 2, first.id, epoch=1)
     kinds = [
         effect.message.kind
@@ -525,7 +525,7 @@ def test_an_engine_that_starts_after_the_boundary_starts_in_the_new_epoch(with_c
     """From the disk: what ended the epoch before is remembered for others, the votes in it bind nobody any more."""
     ended = certificate(FINALISE, 2, CLOSING.id)
     old = [ballot(0, NULLIFY, 2), ballot(0, NOTARISE, 7, b"b" * 32)]
-    recovered = Recovered(
+    recovered = RecoveredState(
         LAST_REF, votes=tuple(old), certificates=(ended,) if with_certificate else (), blocks=(CLOSING,)
     )
     engine = Simplex(
@@ -538,9 +538,11 @@ def test_an_engine_that_starts_after_the_boundary_starts_in_the_new_epoch(with_c
 
 
 def test_an_engine_whose_epoch_is_over_reports_it_at_the_start() -> None:
-    harness = EpochHarness(recovered=Recovered(LAST_REF))
+    harness = EpochHarness(recovered=RecoveredState(LAST_REF))
     assert harness.effects == (EpochEnded(LAST_REF),)
-    harness = EpochHarness(recovered=Recovered(ROOT, certificates=(certificate(FINALISE, 1, LAST.id),), blocks=(LAST,)))
+    harness = EpochHarness(
+        recovered=RecoveredState(ROOT, certificates=(certificate(FINALISE, 1, LAST.id),), blocks=(LAST,))
+    )
     assert harness.all(EpochEnded) == [EpochEnded(LAST_REF)]
 
 
@@ -556,12 +558,12 @@ def test_the_buffer_of_early_messages_is_bounded() -> None:
     block = make_block(NEXT, 2, LAST_REF)
     for view in range(2, 200):
         for kind in VoteKind:
-            early.keep(VoteArrived(b"a" * 32, ballot(0, kind, view, b"b" * 32, epoch=1)))
-        early.keep(CertificateArrived(b"a" * 32, certificate(NULLIFY, 500 - view, epoch=1)))
-        early.keep(ProposalArrived(b"b" * 32, Proposal(block, ballot(2, NOTARISE, view, block.id, epoch=1))))
-    assert not early.keep(VoteArrived(b"c" * 32, ballot(0, NULLIFY, 2, epoch=1))), "no third sender"
+            early.add(VoteArrived(b"a" * 32, ballot(0, kind, view, b"b" * 32, epoch=1)))
+        early.add(CertificateArrived(b"a" * 32, certificate(NULLIFY, 500 - view, epoch=1)))
+        early.add(ProposalArrived(b"b" * 32, Proposal(block, ballot(2, NOTARISE, view, block.id, epoch=1))))
+    assert not early.add(VoteArrived(b"c" * 32, ballot(0, NULLIFY, 2, epoch=1))), "no third sender"
     assert len(early) == 14
-    kept = early.take()
+    kept = early.drain()
     assert len(early) == 0
     assert isinstance(kept[0], CertificateArrived)
     assert kept[0].certificate.view == 498, "the newest of its sort"
@@ -571,10 +573,10 @@ def test_the_buffer_of_early_messages_is_bounded() -> None:
 def test_epochs_follow_each_other() -> None:
     harness = EpochHarness()
     with pytest.raises(AssertionError, match="not final yet"):
-        harness.engine.succeed(NEXT, 2)
+        harness.engine.next_epoch_engine(NEXT, 2)
     harness.inject(FinalReached(LAST_REF))
     with pytest.raises(AssertionError, match="follow each other"):
-        harness.engine.succeed(Validators(2, VALIDATORS.members), 3)
+        harness.engine.next_epoch_engine(Validators(2, VALIDATORS.members), 3)
 
 
 def test_a_removed_validator_has_no_vote_in_the_next_epoch() -> None:
@@ -582,7 +584,7 @@ def test_a_removed_validator_has_no_vote_in_the_next_epoch() -> None:
     fewer = Validators(1, VALIDATORS.members[:3])
     harness = EpochHarness()
     harness.inject(FinalReached(LAST_REF))
-    harness.engine = harness.engine.succeed(fewer, 2)
+    harness.engine = harness.engine.next_epoch_engine(fewer, 2)
     harness.engine.start(0)
     harness.inject(VoteArrived(public_key_of(3), ballot(3, NULLIFY, 2, epoch=1)))
     assert harness.all(Offence) == [Offence(public_key_of(3), "unknown_signer")]

@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from p2pledger.engine.consensus.engine import BlockRef, Evidence, Proposal
-from p2pledger.primitives.chain.evidence import Culprit, EvidenceKind, check_evidence
+from p2pledger.primitives.chain.evidence import Equivocator, EvidenceKind, check_evidence
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
@@ -35,7 +35,7 @@ def convicted(world: World, found: Evidence) -> bytes:
         return world.validators if epoch == 0 else None
 
     culprit = check_evidence(found.first, found.second, NETWORK, validators_of)
-    assert isinstance(culprit, Culprit), culprit
+    assert isinstance(culprit, Equivocator), culprit
     assert culprit.kind is EvidenceKind.VOTES is found.kind
     return culprit.key
 

@@ -6,10 +6,10 @@ from typing import Any
 
 import pytest
 
-from p2pledger.engine.consensus.eligibility import PoaStanding
+from p2pledger.engine.consensus.eligibility import PoaEligibility
 from p2pledger.engine.consensus.engine import BlockRef, Evidence, HeadMoved
 from p2pledger.engine.consensus.poa import PoaRule, poa_proof
-from p2pledger.engine.consensus.promise import Promise
+from p2pledger.engine.consensus.promise import SigningPromise
 from p2pledger.primitives.chain.evidence import check_evidence
 from p2pledger.primitives.chain.validators import Validator, Validators
 from p2pledger.primitives.codec import encode
@@ -35,7 +35,7 @@ GENESIS = genesis_of(KEYS)
 START = BlockRef.of(GENESIS.header)
 ALL = Validators.of(0, [Validator(keypair.public_key) for keypair in KEYS])
 RULE = PoaRule(CLOCK, ALL)
-STANDING = PoaStanding(ALL)
+STANDING = PoaEligibility(ALL)
 
 
 def validate_block(
@@ -82,7 +82,7 @@ def test_one_authority_cannot_extend_the_chain_alone_out_of_turn() -> None:
 def test_a_malformed_proof_is_refused(reason: str, proof: bytes) -> None:
     harness = ChainHarness(FakePoaLedger(KEYS))
     assert offences(harness.feed(make_block(START, KEYS[1], proof, slot=1))) == [reason]
-    assert harness.engine.size == 1
+    assert harness.engine.block_count == 1
 
 
 def test_removed_and_unknown_authorities_are_refused_with_distinct_reasons() -> None:
@@ -98,7 +98,7 @@ def test_removed_and_unknown_authorities_are_refused_with_distinct_reasons() -> 
     early = make_block(ref, KEYS[2], poa_proof(3), slot=3)
     assert offences(harness.feed(early)) == ["wrong_order"], "slot 3 is the first one's of the three that are left"
     assert offences(harness.feed(make_block(ref, KEYS[0], poa_proof(3), slot=3))) == []
-    assert RULE.turn(PoaStanding(Validators.of(0, ALL.members[:2])), START, gone.public_key, 0, 0) is None
+    assert RULE.turn(PoaEligibility(Validators.of(0, ALL.members[:2])), START, gone.public_key, 0, 0) is None
 
 
 # --- worlds ---------------------------------------------------------------------------------------------------------
@@ -271,10 +271,10 @@ def test_clocks_apart_by_less_than_the_drift_only_cost_time() -> None:
 
 
 def test_promises_merge_in_any_order_and_round_trip() -> None:
-    first = Promise(3, 4, 0, bytes(32), b"a" * 32)
-    second = Promise(9, 4, 2, b"l" * 32, b"b" * 32)
-    assert Promise.sum([]) == Promise()
-    assert Promise.sum([first, second]) == Promise.sum([second, first]) == second
-    assert Promise.decode(second.encode()) == second
+    first = SigningPromise(3, 4, 0, bytes(32), b"a" * 32)
+    second = SigningPromise(9, 4, 2, b"l" * 32, b"b" * 32)
+    assert SigningPromise.merge([]) == SigningPromise()
+    assert SigningPromise.merge([first, second]) == SigningPromise.merge([second, first]) == second
+    assert SigningPromise.decode(second.encode()) == second
     with pytest.raises(PeerFault):
-        Promise.decode(second.encode()[:-1])
+        SigningPromise.decode(second.encode()[:-1])

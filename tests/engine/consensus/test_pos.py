@@ -8,11 +8,11 @@ from typing import Any
 
 import pytest
 
-from p2pledger.engine.consensus.eligibility import PosStanding, Stake
+from p2pledger.engine.consensus.eligibility import PosEligibility, Stake
 from p2pledger.engine.consensus.engine import BlockRef
-from p2pledger.engine.consensus.pos import PosRule, coin_age, kernel, kernel_wins, next_modifier
-from p2pledger.engine.consensus.pos_rivals import Note, has_more_stake
-from p2pledger.engine.consensus.rule import Past
+from p2pledger.engine.consensus.pos import PosRule, coin_age, kernel_hash, kernel_wins, next_modifier
+from p2pledger.engine.consensus.pos_rivals import PosBlockSummary, has_more_stake
+from p2pledger.engine.consensus.rule import PastBlock
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.hashing import ZERO_HASH
 from tests.engine.consensus.chain_harness import ChainHarness, offences
@@ -39,9 +39,9 @@ ROW = sha256(KEYS[0].public_key).digest()
 EVERYTHING = 2**256 - 1
 
 
-def standing(base_target: int, **rows: Stake) -> PosStanding:
+def standing(base_target: int, **rows: Stake) -> PosEligibility:
     table = {sha256(name.encode()).digest(): stake for name, stake in rows.items()}
-    return PosStanding(
+    return PosEligibility(
         base_target,
         ZERO_HASH,
         AGE_CAP,
@@ -59,7 +59,7 @@ def test_coin_age_is_amount_times_heights_and_capped_in_heights() -> None:
 
 
 def test_winning_chance_is_proportional_and_the_target_is_capped() -> None:
-    lot = kernel(ZERO_HASH, ROW, 5)
+    lot = kernel_hash(ZERO_HASH, ROW, 5)
     value = int.from_bytes(lot, "big")
     assert kernel_wins(lot, value // 10 + 1, 10)
     assert not kernel_wins(lot, value // 10 - 1, 10)
@@ -108,7 +108,7 @@ def test_the_engine_refuses_a_wrong_stake_with_the_same_reason_and_stores_nothin
     bad = make_block(START, KEYS[0], sha256(b"nobody").digest(), slot=3)
     early = make_block(START, KEYS[0], ROW, slot=3, view=4)
     assert offences(harness.feed(bad, early)) == ["unknown_stake", "slot_mismatch"]
-    assert harness.engine.size == 1
+    assert harness.engine.block_count == 1
 
 
 def test_the_next_turn_is_a_winning_slot_of_the_oldest_stake() -> None:
@@ -227,8 +227,8 @@ def test_a_rival_with_forged_draws_has_no_weight() -> None:
 
 
 def test_stake_modifiers_chain_the_draws() -> None:
-    first = next_modifier(ZERO_HASH, kernel(ZERO_HASH, ROW, 1))
-    assert first != next_modifier(ZERO_HASH, kernel(ZERO_HASH, ROW, 2))
+    first = next_modifier(ZERO_HASH, kernel_hash(ZERO_HASH, ROW, 1))
+    assert first != next_modifier(ZERO_HASH, kernel_hash(ZERO_HASH, ROW, 2))
     assert len(first) == 32
 
 
@@ -258,10 +258,14 @@ def chain_by(producers: str) -> list[Header]:
 
 def stops(own: str, rival: str, amounts: tuple[int, ...], withdrawn: str = "", *, is_restarted: bool = False) -> bool:
     """Return the verdict of a node on the chain ``own``, at a finality depth of 2."""
-    toy, past = FakePosLedger(KEYS, amounts), [Past(START, None)]
+    toy, past = FakePosLedger(KEYS, amounts), [PastBlock(START, None)]
     for header in chain_by(own):
         row = toy.rows[header.proof]
-        past.append(Past(BlockRef.of(header), None if is_restarted else Note(0, ZERO_HASH, 1, header.proof, row)))
+        past.append(
+            PastBlock(
+                BlockRef.of(header), None if is_restarted else PosBlockSummary(0, ZERO_HASH, 1, header.proof, row)
+            )
+        )
         toy.rows[header.proof] = replace(row, since_height=header.height)
     for digit in withdrawn:
         del toy.rows[sha256(KEYS[int(digit)].public_key).digest()]
@@ -285,7 +289,7 @@ def test_a_stake_supports_the_chain_on_which_it_builds_beyond_the_finality_depth
 
 def test_a_header_supports_a_rival_only_with_the_key_of_its_stake() -> None:
     stolen = [replace(header, proposer=KEYS[3].public_key) for header in chain_by("000012")]
-    past = [Past(START, None), *(Past(BlockRef.of(header), None) for header in chain_by("3"))]
+    past = [PastBlock(START, None), *(PastBlock(BlockRef.of(header), None) for header in chain_by("3"))]
     assert not has_more_stake(stolen, past, FakePosLedger(KEYS, (1, 1, 1, 1)).standing(), 2)
 
 
@@ -319,7 +323,7 @@ def test_a_withdrawal_does_not_stop_both_sides(is_restarted: bool) -> None:
 def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_draws() -> None:
     toy = FakePosLedger(KEYS, (5, 7, 1, 1))
     toy.base_target = 2**256
-    past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
+    past = [PastBlock(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
     assert RULE.rival_weight(chain_by("0x10"), past, toy.standing()) == 5 * 1 + 7 * 3 + 5 * 3
 
 
@@ -327,7 +331,7 @@ def test_the_weight_of_a_rival_is_the_coin_age_of_its_winning_draws() -> None:
 def test_a_rival_tree_weighs_as_much_as_its_heaviest_path(paths) -> None:
     toy = FakePosLedger(KEYS, (5, 7, 1, 1))
     toy.base_target = 2**256
-    past = [Past(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
+    past = [PastBlock(START, RULE.note(None, toy.standing(), None))] * MODIFIER_DEPTH
     tree = chain_by(paths[0]) + chain_by(paths[1])[1:]
     assert RULE.rival_weight(tree, past, toy.standing()) == 5 * 1 + 7 * 2 + 5 * 2 + 7 * 2
 
@@ -335,9 +339,9 @@ def test_a_rival_tree_weighs_as_much_as_its_heaviest_path(paths) -> None:
 def test_a_program_with_the_released_five_field_standing_still_gets_the_alarm(monkeypatch) -> None:
     standing = FakePosLedger.standing
 
-    def released(toy: FakePosLedger) -> PosStanding:
+    def released(toy: FakePosLedger) -> PosEligibility:
         new = standing(toy)
-        return PosStanding(new.base_target, new.modifier, new.coin_age_cap, new.stake, new.stakes_of)
+        return PosEligibility(new.base_target, new.modifier, new.coin_age_cap, new.stake, new.stakes_of)
 
     def link(world: ChainWorld, source: Any, target: Any, message: Any) -> int | None:
         return None if world.now_ms < 180_000 and (source.index < 1) != (target.index < 1) else 20

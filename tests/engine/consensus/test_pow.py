@@ -9,25 +9,25 @@ from typing import Any
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.consensus.chain import ChainEngine, Recovered
-from p2pledger.engine.consensus.eligibility import PowStanding
+from p2pledger.engine.consensus.chain import ChainEngine, RecoveredState
+from p2pledger.engine.consensus.eligibility import PowEligibility
 from p2pledger.engine.consensus.engine import (
-    Accepted,
     Announce,
+    BlockAccepted,
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
+    BlockExecuted,
     BlockRef,
-    Build,
-    Built,
-    Checked,
+    BuildBlock,
     Effect,
-    Executed,
+    NonceSearchDone,
     Persist,
-    Work,
+    SearchNonces,
     WorkChanged,
-    WorkDone,
 )
 from p2pledger.engine.consensus.pow import PowRule, search_prefix, weight_of_target, work_hash
-from p2pledger.engine.consensus.rule import Past
+from p2pledger.engine.consensus.rule import PastBlock
 from p2pledger.primitives.chain.records import VoteRecord
 from tests.engine.consensus.chain_world import (
     DEPTH,
@@ -63,7 +63,7 @@ def test_a_rival_with_harder_targets_gets_its_work_counted_once_that_cannot_be_l
 ) -> None:
     headers = (replace(GENESIS.header, proof=nonce.to_bytes(8, "big")) for nonce in count())
     branch = list(islice((header for header in headers if work_hash(header) <= TARGET), blocks))
-    weight = PowRule(depth).rival_weight(branch, [Past(START, 8 * TARGET)], PowStanding(TARGET))
+    weight = PowRule(depth).rival_weight(branch, [PastBlock(START, 8 * TARGET)], PowEligibility(TARGET))
     assert low < weight / (32 * blocks) < high
 
 
@@ -73,16 +73,16 @@ def test_nonces_found_by_the_search_pass_validation() -> None:
     assert nonce is not None
     header = replace(template.header, proof=nonce.to_bytes(8, "big"))
     assert work_hash(header) <= TARGET
-    assert RULE.judge(header, START, PowStanding(TARGET)) == 32
-    assert RULE.judge(header, START, PowStanding(work_hash(header))) == weight_of_target(work_hash(header))
-    assert RULE.judge(header, START, PowStanding(work_hash(header) - 1)) == "not_enough_work"
+    assert RULE.judge(header, START, PowEligibility(TARGET)) == 32
+    assert RULE.judge(header, START, PowEligibility(work_hash(header))) == weight_of_target(work_hash(header))
+    assert RULE.judge(header, START, PowEligibility(work_hash(header) - 1)) == "not_enough_work"
     assert RULE.form(replace(header, proof=bytes(9))) == "malformed_proof"
 
 
 class Miner:
     """An engine that mines, and a node that answers only when it is told to."""
 
-    def __init__(self, recovered: Recovered | None = None) -> None:
+    def __init__(self, recovered: RecoveredState | None = None) -> None:
         self.executed = {(recovered.final.id if recovered else GENESIS.id)}
         self.now_ms = 10_000
         self.engine = ChainEngine(
@@ -91,8 +91,8 @@ class Miner:
             genesis_time_ms=GENESIS_MS,
             slot_ms=SLOT_MS,
             keypair=KEYS[0],
-            recovered=recovered or Recovered.at_genesis(GENESIS),
-            ask=lambda name: PowStanding(TARGET) if name in self.executed else None,
+            recovered=recovered or RecoveredState.at_genesis(GENESIS),
+            ask=lambda name: PowEligibility(TARGET) if name in self.executed else None,
             finality_depth=DEPTH,
             max_drift_ms=DRIFT_MS,
         )
@@ -101,9 +101,9 @@ class Miner:
     def step(self, event: Any) -> list[Effect]:
         return list(self.engine.step(event, self.now_ms))
 
-    def build(self, build: Build, digests: tuple[bytes, ...] = ()) -> list[Effect]:
+    def build(self, build: BuildBlock, digests: tuple[bytes, ...] = ()) -> list[Effect]:
         block = make_block(build.parent, KEYS[0], build.proof, time_ms=build.time_ms, digests=digests)
-        return self.step(Built(build.view, replace(block, seal=b"")))
+        return self.step(BlockBuilt(build.view, replace(block, seal=b"")))
 
 
 def only(effects: Any, kind: type) -> Any:
@@ -111,7 +111,7 @@ def only(effects: Any, kind: type) -> Any:
     return found
 
 
-def nonce_of(work: Work) -> int:
+def nonce_of(work: SearchNonces) -> int:
     nonce = core.pow_search(work.prefix, 0, 100_000, work.target)
     assert nonce is not None
     return nonce
@@ -119,65 +119,65 @@ def nonce_of(work: Work) -> int:
 
 def test_a_miner_asks_for_a_template_searches_slice_by_slice_and_announces() -> None:
     miner = Miner()
-    build = only(miner.first, Build)
+    build = only(miner.first, BuildBlock)
     assert (build.view, build.parent, build.proof) == (1, START, bytes(8))
-    first = only(miner.build(build), Work)
+    first = only(miner.build(build), SearchNonces)
     assert (first.start, first.target) == (0, TARGET)
-    second = only(miner.step(WorkDone(1, None)), Work)
+    second = only(miner.step(NonceSearchDone(1, None)), SearchNonces)
     assert (second.start, second.prefix) == (first.count, first.prefix)
-    persist, announce, accepted = miner.step(WorkDone(1, nonce_of(second)))[:3]
+    persist, announce, accepted = miner.step(NonceSearchDone(1, nonce_of(second)))[:3]
     assert isinstance(persist, Persist)
     assert not any(isinstance(record, VoteRecord) for record in persist.records), "a miner promises nothing"
     assert isinstance(announce, Announce)
     assert work_hash(announce.block.header) <= TARGET
-    assert isinstance(accepted, Accepted)
+    assert isinstance(accepted, BlockAccepted)
     miner.executed.add(announce.block.id)
-    again = only(miner.step(Executed(announce.block.id)), Build)
+    again = only(miner.step(BlockExecuted(announce.block.id)), BuildBlock)
     assert again.parent.id == announce.block.id
     assert miner.engine.head.weight == 32
 
 
 def test_a_nonce_for_a_template_that_was_replaced_is_not_used() -> None:
     miner = Miner()
-    build = only(miner.first, Build)
-    old = only(miner.build(build), Work)
+    build = only(miner.first, BuildBlock)
+    old = only(miner.build(build), SearchNonces)
     miner.now_ms += 1_000
-    effects = miner.step(WorkDone(1, None))
-    renewed = only(effects, Build)
+    effects = miner.step(NonceSearchDone(1, None))
+    renewed = only(effects, BuildBlock)
     assert renewed.time_ms == build.time_ms + 1_000, "once a second"
-    new = only(miner.build(renewed), Work)
+    new = only(miner.build(renewed), SearchNonces)
     assert new.prefix != old.prefix
     stale = nonce_of(old)
     while core.pow_search(new.prefix, stale, 1, new.target) is not None:
         stale = core.pow_search(old.prefix, stale + 1, 100_000, old.target) or 0
-    assert not miner.step(WorkDone(1, stale))
+    assert not miner.step(NonceSearchDone(1, stale))
     assert miner.engine.counters["stale_work"] == 1
-    assert only(miner.step(WorkDone(1, nonce_of(new))), Announce)
+    assert only(miner.step(NonceSearchDone(1, nonce_of(new))), Announce)
 
 
 def test_another_head_or_other_work_means_another_template() -> None:
     miner = Miner()
-    work = only(miner.build(only(miner.first, Build)), Work)
-    assert only(miner.step(WorkChanged(True)), Build).parent == START
+    work = only(miner.build(only(miner.first, BuildBlock)), SearchNonces)
+    assert only(miner.step(WorkChanged(True)), BuildBlock).parent == START
     template = make_block(START, KEYS[1], bytes(8))
     nonce = core.pow_search(search_prefix(template.header), 0, 100_000, TARGET)
     assert nonce is not None
     rival = make_block(START, KEYS[1], nonce.to_bytes(8, "big"))
     miner.step(BlockArrived(rival, b"peer"))
-    miner.step(Checked(1, rival.id, True))
+    miner.step(BlockChecked(1, rival.id, True))
     miner.executed.add(rival.id)
-    assert only(miner.step(Executed(rival.id)), Build).parent.id == rival.id
-    assert miner.step(WorkDone(1, nonce_of(work))) == [], "too late"
+    assert only(miner.step(BlockExecuted(rival.id)), BuildBlock).parent.id == rival.id
+    assert miner.step(NonceSearchDone(1, nonce_of(work))) == [], "too late"
 
 
 def test_a_miner_resumes_from_its_stored_head() -> None:
     miner = Miner()
-    work = only(miner.build(only(miner.first, Build)), Work)
-    effects = miner.step(WorkDone(1, nonce_of(work)))
+    work = only(miner.build(only(miner.first, BuildBlock)), SearchNonces)
+    effects = miner.step(NonceSearchDone(1, nonce_of(work)))
     records = only(effects, Persist).records
-    again = Miner(Recovered.of(START, records))
-    assert any(isinstance(effect, Build) for effect in again.first) or again.engine.size == 2
-    assert again.engine.size == 2, "the block is judged again"
+    again = Miner(RecoveredState.from_records(START, records))
+    assert any(isinstance(effect, BuildBlock) for effect in again.first) or again.engine.block_count == 2
+    assert again.engine.block_count == 2, "the block is judged again"
 
 
 # --- worlds ---------------------------------------------------------------------------------------------------------

@@ -8,7 +8,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger import core
-from p2pledger.primitives.chain.validators import faulty_of, quorum_of
+from p2pledger.primitives.chain.validators import max_faulty_weight, quorum_of
 from tests.engine.consensus.world import TIMEOUT_MS, World, all_ordered, disagreement
 
 SIZES = [*range(1, 41), 100]
@@ -30,7 +30,7 @@ def live(world: World) -> list[int]:
 @pytest.mark.slow
 @pytest.mark.parametrize("n", SIZES)
 def test_with_f_silent_there_is_finality_after_three_delays(n: int) -> None:
-    silent = faulty_of(n)
+    silent = max_faulty_weight(n)
     world = world_with(n, silent)
     up = [world.seats[index] for index in live(world)]
     assert len(up) >= quorum_of(n)
@@ -43,7 +43,7 @@ def test_with_f_silent_there_is_finality_after_three_delays(n: int) -> None:
 @pytest.mark.slow
 @pytest.mark.parametrize("n", SIZES)
 def test_with_f_plus_one_silent_finality_stops_and_safety_holds(n: int) -> None:
-    silent = faulty_of(n) + 1
+    silent = max_faulty_weight(n) + 1
     assert n - silent < quorum_of(n)
     world = world_with(n, silent)
     up = [world.seats[index] for index in live(world)]

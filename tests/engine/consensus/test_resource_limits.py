@@ -9,11 +9,11 @@ import pytest
 from p2pledger.engine.consensus import chain as chain_module
 from p2pledger.engine.consensus.engine import (
     Announce,
+    BlockBuilt,
     BlockRef,
+    BlocksDropped,
     BranchArrived,
-    Build,
-    Built,
-    LetGo,
+    BuildBlock,
     TimerFired,
     WantBranch,
     WorkChanged,
@@ -36,32 +36,32 @@ from tests.engine.consensus.chain_world import CLOCK, DEPTH, FakePoaLedger, make
 
 
 def evicted_blocks(harness: ChainHarness) -> set[bytes]:
-    return {name for effect in kinds(harness.effects, LetGo) for name in effect.blocks}
+    return {name for effect in kinds(harness.effects, BlocksDropped) for name in effect.blocks}
 
 
 def test_evicted_blocks_are_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 20)
+    monkeypatch.setattr(chain_module, "_MAX_SIDE_BLOCKS", 20)
     harness = ChainHarness()
     harness.feed(*chain_on(START, 4))
     rivals = [block for nonce in range(20) for block in chain_on(START, 3, nonce=10 + nonce)]
     harness.feed(*rivals)
-    gone = {block.id for block in rivals if not harness.engine.knows(block.id)}
+    gone = {block.id for block in rivals if not harness.engine.has_seen_block(block.id)}
     assert len(gone) > 10
     assert evicted_blocks(harness) == gone
 
 
 def test_blocks_with_withheld_content_do_not_fill_the_tree(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 20)
+    monkeypatch.setattr(chain_module, "_MAX_SIDE_BLOCKS", 20)
     harness = ChainHarness(lazy=True)
     blocks = [block_on(START, nonce) for nonce in range(200)]
     for nonce, block in enumerate(blocks):
         # A child that waits for it: perhaps a long branch is coming in, so it is spared for a while.
         harness.feed(block_on(block, nonce), block)
-    assert sum(harness.engine.knows(block.id) for block in blocks) <= 2 * 20
+    assert sum(harness.engine.has_seen_block(block.id) for block in blocks) <= 2 * 20
 
 
 def test_a_long_branch_is_accepted_when_the_tree_is_full(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 10)
+    monkeypatch.setattr(chain_module, "_MAX_SIDE_BLOCKS", 10)
     harness = ChainHarness(finality_depth=1_000)
     trunk = chain_on(START, 50)
     harness.feed(*trunk)
@@ -86,7 +86,7 @@ def test_a_producer_cannot_fill_the_tree_with_blocks_for_one_slot_by_making_othe
     for block in blocks:
         stray = make_block(BlockRef.of(block.header), KEYS[3], poa_proof(1), slot=2)
         harness.feed(stray, block)
-    assert sum(harness.engine.knows(block.id) for block in blocks) <= 17
+    assert sum(harness.engine.has_seen_block(block.id) for block in blocks) <= 17
     assert not offences(harness.effects)
 
 
@@ -100,7 +100,7 @@ def test_an_extended_block_survives_a_flood_for_its_slot() -> None:
         stray = make_block(BlockRef.of(block.header), KEYS[3], poa_proof(1), slot=2)
         harness.feed(stray, block, sender=PEER)
     assert honest.id not in evicted_blocks(harness)
-    assert harness.engine.knows(honest.id), "whoever shows most of them loses one"
+    assert harness.engine.has_seen_block(honest.id), "whoever shows most of them loses one"
 
 
 # --- work that one stray must not set off ---------------------------------------------------------------------------
@@ -136,7 +136,7 @@ def test_unconnected_blocks_do_not_trigger_a_scan_of_all_orphans(monkeypatch: py
 
 
 def test_each_poll_weighs_a_bounded_rotating_set_of_rivals(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(chain_module, "_WEIGHED_AT_ONCE", 4)
+    monkeypatch.setattr(chain_module, "_MAX_RIVALS_PER_SCAN", 4)
     harness = ChainHarness()
     trunk = chain_on(START, DEPTH + 2)
     harness.feed(*trunk)
@@ -156,10 +156,10 @@ def test_a_foreign_block_signed_with_the_own_key_skips_the_turn_without_halting(
     """An operator moved a node and forgot to stop the old one."""
     harness = ChainHarness(FakePoaLedger(KEYS), lazy=True, keypair=KEYS[1], now_ms=CLOCK.start_ms(1))
     harness.step(WorkChanged(True))
-    [asked] = [each for each in kinds(harness.effects, Build) if each.view == 1]
+    [asked] = [each for each in kinds(harness.effects, BuildBlock) if each.view == 1]
     harness.now_ms += 10
     harness.feed(make_block(START, KEYS[1], poa_proof(1), slot=1, time_ms=harness.now_ms - 5))
     own = make_block(START, KEYS[1], asked.proof, slot=1, time_ms=asked.time_ms)
-    effects = harness.step(Built(1, replace(own, seal=b"")))
+    effects = harness.step(BlockBuilt(1, replace(own, seal=b"")))
     assert not kinds(effects, Announce), "it has made a block for this slot, wherever"
     assert harness.engine.counters["late_build"] == 1

@@ -8,13 +8,13 @@ import pytest
 
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
     CertificateWanted,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Evidence,
     Finalised,
@@ -32,7 +32,7 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered
+from p2pledger.engine.consensus.simplex import RecoveredState
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
@@ -101,21 +101,21 @@ def test_an_idle_engine_wakes_only_for_more_than_f_nullify_votes() -> None:
 
 def test_an_idle_leader_is_asked_to_build_as_soon_as_there_is_work() -> None:
     harness = SimplexHarness(signer=1)
-    assert Build(1, ROOT) in harness.work()
-    assert harness.all(Build) == [Build(1, ROOT)]
+    assert BuildBlock(1, ROOT) in harness.work()
+    assert harness.all(BuildBlock) == [BuildBlock(1, ROOT)]
     assert harness.inject(WorkChanged(True)) == (), "asked once"
 
 
 def test_only_the_leader_is_asked_to_build() -> None:
     harness = SimplexHarness(signer=0)
     harness.work()
-    assert harness.all(Build) == []
+    assert harness.all(BuildBlock) == []
 
 
 def test_a_proposal_is_on_the_disk_with_its_vote_before_it_is_sent() -> None:
     harness = SimplexHarness(signer=1)
     harness.work()
-    harness.inject(Built(1, FIRST))
+    harness.inject(BlockBuilt(1, FIRST))
     persist = harness.effects[0]
     assert isinstance(persist, Persist)
     assert [type(record) for record in persist.records] == [BlockRecord, VoteRecord]
@@ -125,9 +125,9 @@ def test_a_proposal_is_on_the_disk_with_its_vote_before_it_is_sent() -> None:
 def test_a_leader_proposes_once() -> None:
     harness = SimplexHarness(signer=1)
     harness.work()
-    harness.inject(Built(1, FIRST))
+    harness.inject(BlockBuilt(1, FIRST))
     other = make_block(VALIDATORS, 1, ROOT, time_ms=9)
-    assert harness.inject(Built(1, other)) == ()
+    assert harness.inject(BlockBuilt(1, other)) == ()
     assert harness.engine.counters["stale_build"] == 1
 
 
@@ -135,18 +135,18 @@ def test_a_block_built_too_late_is_not_proposed() -> None:
     harness = SimplexHarness(signer=1)
     harness.work()
     harness.certify(NULLIFY, 1)
-    assert harness.inject(Built(1, FIRST)) == ()
+    assert harness.inject(BlockBuilt(1, FIRST)) == ()
 
 
 def test_a_leader_who_had_nothing_to_build_is_asked_again_when_work_comes() -> None:
     harness = SimplexHarness(signer=1)
     harness.work()
-    assert harness.inject(Built(1, None)) == ()
+    assert harness.inject(BlockBuilt(1, None)) == ()
     harness.work()
-    assert harness.all(Build) == [Build(1, ROOT)]
-    harness.inject(Built(1, None))
+    assert harness.all(BuildBlock) == [BuildBlock(1, ROOT)]
+    harness.inject(BlockBuilt(1, None))
     harness.wait()
-    assert harness.all(Build) == [Build(1, ROOT)], "or after a while"
+    assert harness.all(BuildBlock) == [BuildBlock(1, ROOT)], "or after a while"
 
 
 def test_a_leader_takes_the_highest_notarised_parent_above_which_all_is_nullified() -> None:
@@ -156,19 +156,19 @@ def test_a_leader_takes_the_highest_notarised_parent_above_which_all_is_nullifie
     harness.certify(NULLIFY, 2)
     harness.work()
     harness.certify(NULLIFY, 3)
-    assert harness.all(Build) == [Build(4, FIRST_REF, needed=True)]
+    assert harness.all(BuildBlock) == [BuildBlock(4, FIRST_REF, needed=True)]
 
 
 def test_a_leader_with_a_hole_in_its_certificates_asks_for_them_before_it_builds() -> None:
     harness = SimplexHarness(signer=0)
     harness.work()
     harness.certify(NULLIFY, 3)
-    assert harness.all(Build) == []
+    assert harness.all(BuildBlock) == []
     assert harness.all(WantCertificates) == [WantCertificates(1, 2)]
     harness.certify(NULLIFY, 1)
-    assert harness.all(Build) == []
+    assert harness.all(BuildBlock) == []
     harness.certify(NULLIFY, 2)
-    assert harness.all(Build) == [Build(4, ROOT)]
+    assert harness.all(BuildBlock) == [BuildBlock(4, ROOT)]
 
 
 def test_without_work_a_block_is_built_for_finality_only_after_a_grace() -> None:
@@ -176,11 +176,11 @@ def test_without_work_a_block_is_built_for_finality_only_after_a_grace() -> None
     harness.propose(FIRST)
     harness.certify(NOTARISE, 1, FIRST.id)
     assert harness.engine.view == 2
-    assert harness.all(Build) == [], "the finalise votes for view 1 may be on their way"
+    assert harness.all(BuildBlock) == [], "the finalise votes for view 1 may be on their way"
     harness.share()
     assert harness.timer_ms == TIMEOUT_MS // 4
     harness.wait()
-    assert harness.all(Build) == [Build(2, FIRST_REF, needed=True)]
+    assert harness.all(BuildBlock) == [BuildBlock(2, FIRST_REF, needed=True)]
 
 
 # --- P2, dummy blocks: nullify --------------------------------------------------------------------------------------
@@ -197,7 +197,7 @@ def test_after_a_nullify_vote_there_is_never_a_finalise_vote() -> None:
 
 def test_after_a_finalise_vote_there_is_never_a_nullify_vote() -> None:
     finalise = make_vote(KEYPAIRS, 0, FINALISE, 1, FIRST.id)
-    harness = SimplexHarness(recovered=Recovered(ROOT, votes=(finalise,)))
+    harness = SimplexHarness(recovered=RecoveredState(ROOT, votes=(finalise,)))
     assert harness.engine.view == 1
     harness.work()
     assert harness.wait_until(20 * TIMEOUT_MS) == []
@@ -207,7 +207,7 @@ def test_after_a_finalise_vote_there_is_never_a_nullify_vote() -> None:
 def test_a_validator_may_nullify_after_notarising() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     assert harness.voted() == [(NOTARISE, 1)]
     assert harness.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, NULLIFY, 1)]
 
@@ -294,19 +294,19 @@ def deliver_certificate(harness: SimplexHarness, certificate: Certificate) -> No
 def test_a_proposal_is_voted_for_once_its_content_is_checked_and_durable() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
-    assert harness.all(Check) == [Check(FIRST)]
+    assert harness.all(CheckBlock) == [CheckBlock(FIRST)]
     assert harness.voted() == []
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     assert harness.voted() == [(NOTARISE, 1)]
     (persist,) = harness.all(Persist)
     assert [type(record) for record in persist.records] == [BlockRecord, VoteRecord]
-    assert harness.inject(Checked(1, FIRST.id, True)) == (), "one vote"
+    assert harness.inject(BlockChecked(1, FIRST.id, True)) == (), "one vote"
 
 
 def test_invalid_content_gets_no_vote_and_shortens_the_view() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
-    harness.inject(Checked(1, FIRST.id, False))
+    harness.inject(BlockChecked(1, FIRST.id, False))
     assert harness.voted() == []
     assert harness.wait_until(TIMEOUT_MS // 10) == [(TIMEOUT_MS // 10, NULLIFY, 1)]
 
@@ -315,7 +315,7 @@ def test_a_verdict_after_the_view_has_ended_causes_no_vote() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
     harness.certify(NULLIFY, 1)
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     assert harness.voted() == []
 
 
@@ -325,10 +325,10 @@ def test_a_second_block_of_a_leader_is_evidence_and_gets_no_vote() -> None:
     harness.propose(FIRST)
     harness.propose(other)
     assert len(harness.all(Evidence)) == 1
-    assert harness.all(Check) == []
-    harness.inject(Checked(1, other.id, True))
+    assert harness.all(CheckBlock) == []
+    harness.inject(BlockChecked(1, other.id, True))
     assert harness.voted() == []
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     assert harness.voted() == [(NOTARISE, 1)]
     assert harness.propose(make_block(VALIDATORS, 1, ROOT, time_ms=10)) == (), "it costs nothing any more"
 
@@ -348,7 +348,7 @@ def test_a_second_block_of_a_leader_is_evidence_and_gets_no_vote() -> None:
 def test_an_invalid_header_gets_no_vote_and_its_leader_is_blamed(changes: dict[str, object]) -> None:
     harness = SimplexHarness()
     harness.propose(make_block(VALIDATORS, 1, ROOT, **changes))
-    assert harness.all(Check) == []
+    assert harness.all(CheckBlock) == []
     assert harness.all(Offence) == [Offence(KEYPAIRS[1].public_key, "bad_header")]
 
 
@@ -359,10 +359,10 @@ def test_a_block_on_an_old_parent_needs_the_nullifications_of_the_gap() -> None:
     harness.certify(NULLIFY, 2)
     overtaking = make_block(VALIDATORS, 3, ROOT)
     harness.propose(overtaking)
-    assert harness.all(Check) == []
+    assert harness.all(CheckBlock) == []
     assert harness.all(WantCertificates) == [WantCertificates(1, 1)], "view 1 would have to be nullified"
     harness.certify(NULLIFY, 1)
-    assert harness.all(Check) == [Check(overtaking)]
+    assert harness.all(CheckBlock) == [CheckBlock(overtaking)]
 
 
 def test_a_block_whose_parent_is_not_notarised_gets_no_vote() -> None:
@@ -370,10 +370,10 @@ def test_a_block_whose_parent_is_not_notarised_gets_no_vote() -> None:
     harness.propose(FIRST)
     harness.certify(NULLIFY, 1)
     harness.propose(SECOND)
-    assert harness.all(Check) == []
+    assert harness.all(CheckBlock) == []
     assert harness.all(WantCertificates) == [WantCertificates(1, 1)], "perhaps view 1 is notarised as well"
     harness.certify(NOTARISE, 1, FIRST.id)
-    assert harness.all(Check) == [Check(SECOND)]
+    assert harness.all(CheckBlock) == [CheckBlock(SECOND)]
 
 
 def test_missing_data_is_requested_once_per_resend() -> None:
@@ -392,7 +392,7 @@ def test_a_proposal_for_a_later_view_waits_for_its_view() -> None:
     assert harness.propose(SECOND) == ()
     harness.propose(FIRST)
     harness.certify(NOTARISE, 1, FIRST.id)
-    assert harness.all(Check) == [Check(SECOND)]
+    assert harness.all(CheckBlock) == [CheckBlock(SECOND)]
 
 
 @pytest.mark.parametrize(
@@ -445,7 +445,7 @@ def test_another_epoch_is_ignored_with_a_reason() -> None:
 def test_a_notarisation_is_stored_relayed_advances_the_view_and_gets_a_finalise_vote() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     harness.vote(2, NOTARISE, 1, FIRST.id)
     certificate = make_certificate(KEYPAIRS, (0, 1, 2), NOTARISE, 1, FIRST.id)
     assert harness.engine.view == 2
@@ -459,7 +459,7 @@ def test_a_notarisation_is_stored_relayed_advances_the_view_and_gets_a_finalise_
 def test_a_superseded_certificate_is_not_relayed() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     harness.certify(NOTARISE, 1, FIRST.id)
     harness.certify(NOTARISE, 2, SECOND.id)
     newest = harness.certify(NOTARISE, 3, THIRD.id)
@@ -528,7 +528,7 @@ def test_a_certificate_far_ahead_advances_the_view_at_once() -> None:
 def test_a_quorum_of_finalise_votes_makes_a_block_final() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     harness.certify(NOTARISE, 1, FIRST.id)
     harness.vote(1, FINALISE, 1, FIRST.id)
     harness.vote(2, FINALISE, 1, FIRST.id)
@@ -622,7 +622,7 @@ def test_a_certified_chain_that_leaves_out_the_final_block_is_reported_once() ->
 def test_votes_are_resent_with_backoff() -> None:
     harness = SimplexHarness()
     harness.propose(FIRST)
-    harness.inject(Checked(1, FIRST.id, True))
+    harness.inject(BlockChecked(1, FIRST.id, True))
     times = []
     while harness.now_ms < 40_000:
         harness.wait()
@@ -689,7 +689,7 @@ def test_late_votes_can_still_make_a_certificate() -> None:
 )
 def test_an_observer_follows_without_voting(desk_options: dict[str, object]) -> None:
     harness = SimplexHarness(**desk_options)  # type: ignore[arg-type]
-    assert not harness.engine.votes
+    assert not harness.engine.is_voting
     harness.work()
     harness.propose(FIRST)
     harness.certify(NOTARISE, 1, FIRST.id)
@@ -705,17 +705,17 @@ def test_an_observer_follows_without_voting(desk_options: dict[str, object]) -> 
 def test_a_restarted_leader_resends_its_proposal_and_makes_no_other() -> None:
     first = SimplexHarness(signer=1)
     first.work()
-    first.inject(Built(1, FIRST))
+    first.inject(BlockBuilt(1, FIRST))
     records = [record for persist in first.all(Persist) for record in persist.records]
-    harness = SimplexHarness(signer=1, recovered=Recovered.of(ROOT, records))
+    harness = SimplexHarness(signer=1, recovered=RecoveredState.from_records(ROOT, records))
     assert harness.broadcasts() == first.broadcasts()
     harness.work()
-    assert harness.all(Build) == []
+    assert harness.all(BuildBlock) == []
 
 
 def test_a_restarted_engine_redelivers_unfinalised_blocks() -> None:
     notarisation = make_certificate(KEYPAIRS, (1, 2, 3), NOTARISE, 1, FIRST.id)
-    harness = SimplexHarness(recovered=Recovered(ROOT, certificates=(notarisation,), blocks=(FIRST,)))
+    harness = SimplexHarness(recovered=RecoveredState(ROOT, certificates=(notarisation,), blocks=(FIRST,)))
     assert harness.engine.view == 2
     assert harness.all(Notarised) == [Notarised(FIRST_REF, notarisation)]
     assert harness.voted() == [(FINALISE, 1)], "the crash came before this vote"
@@ -723,7 +723,7 @@ def test_a_restarted_engine_redelivers_unfinalised_blocks() -> None:
 
 def test_a_restarted_engine_completes_certified_finalisations() -> None:
     finalisation = make_certificate(KEYPAIRS, (1, 2, 3), FINALISE, 2, SECOND.id)
-    harness = SimplexHarness(recovered=Recovered(ROOT, certificates=(finalisation,), blocks=(FIRST, SECOND)))
+    harness = SimplexHarness(recovered=RecoveredState(ROOT, certificates=(finalisation,), blocks=(FIRST, SECOND)))
     assert harness.engine.view == 3
     assert [effect.block for effect in harness.all(Notarised)] == [FIRST_REF, SECOND_REF]
     assert harness.all(Finalised) == [Finalised(SECOND_REF, finalisation)]
@@ -731,5 +731,5 @@ def test_a_restarted_engine_completes_certified_finalisations() -> None:
 
 def test_votes_of_another_key_are_not_taken_for_own_ones() -> None:
     foreign = make_vote(KEYPAIRS, 2, NULLIFY, 7)
-    harness = SimplexHarness(recovered=Recovered(ROOT, votes=(foreign,)))
+    harness = SimplexHarness(recovered=RecoveredState(ROOT, votes=(foreign,)))
     assert harness.engine.view == 1

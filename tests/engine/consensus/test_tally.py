@@ -3,9 +3,9 @@
 import pytest
 
 from p2pledger.engine.consensus.engine import Evidence, Offence
-from p2pledger.engine.consensus.tally import Tally, certificate_fault
+from p2pledger.engine.consensus.tally import Tally, find_certificate_fault
 from p2pledger.primitives.chain.evidence import EvidenceKind
-from p2pledger.primitives.chain.validators import faulty_of, quorum_of
+from p2pledger.primitives.chain.validators import max_faulty_weight, quorum_of
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.hashing import ZERO_HASH
 from tests.engine.consensus.world import NETWORK, keypairs_of, make_certificate, make_vote, validators_of
@@ -34,8 +34,8 @@ def tally_of(*votes: Vote) -> Tally:
 def test_a_certificate_needs_a_quorum_and_the_honest_ones_can_form_it(n: int) -> None:
     keypairs = keypairs_of(n)
     validators = validators_of(keypairs)
-    assert validators.quorum == quorum_of(n) <= n - faulty_of(n)
-    assert 2 * quorum_of(n) - n > faulty_of(n), "two quorums share an honest validator"
+    assert validators.quorum == quorum_of(n) <= n - max_faulty_weight(n)
+    assert 2 * quorum_of(n) - n > max_faulty_weight(n), "two quorums share an honest validator"
     tally = Tally(NETWORK, validators)
     for signer in range(quorum_of(n) - 1):
         tally.add(ALICE, make_vote(keypairs, signer, VoteKind.NOTARISE, 5, BLOCK), checked=True)
@@ -45,7 +45,7 @@ def test_a_certificate_needs_a_quorum_and_the_honest_ones_can_form_it(n: int) ->
     assert found == []
     assert certificate is not None
     assert certificate.is_valid(NETWORK, validators)
-    assert certificate_fault(certificate, NETWORK, validators, validators.quorum) is None
+    assert find_certificate_fault(certificate, NETWORK, validators, validators.quorum) is None
 
 
 def test_votes_for_different_statements_are_counted_separately() -> None:
@@ -74,18 +74,18 @@ def test_a_forgery_does_not_keep_the_honest_vote_out() -> None:
     assert tally.add(BOB, forged(1)) == []
     honest = make_vote(KEYPAIRS, 1, VoteKind.NOTARISE, 5, BLOCK)
     assert tally.add(ALICE, honest) == [Offence(BOB, "bad_signature")]
-    assert tally.holds(honest)
+    assert tally.has_vote(honest)
     assert tally.add(BOB, forged(1, block=OTHER)) == [Offence(BOB, "bad_signature")]
-    assert tally.holds(honest)
+    assert tally.has_vote(honest)
 
 
 def test_two_blocks_in_one_view_are_evidence_once() -> None:
     first, second = (make_vote(KEYPAIRS, 1, VoteKind.NOTARISE, 5, block) for block in (BLOCK, OTHER))
     tally = tally_of(first)
     assert tally.add(BOB, second) == [Evidence(EvidenceKind.VOTES, first.encode(), second.encode())]
-    assert tally.has_accused(1)
+    assert tally.has_equivocated(1)
     assert tally.add(BOB, second) == []
-    assert tally.holds(first), "the first one stays"
+    assert tally.has_vote(first), "the first one stays"
 
 
 @pytest.mark.parametrize("kinds", [(VoteKind.NULLIFY, VoteKind.FINALISE), (VoteKind.FINALISE, VoteKind.NULLIFY)])
@@ -131,7 +131,7 @@ def test_certificate_validity_rules(certificate: Certificate, fault: str | None)
     known = tally_of()
     known.add(ALICE, make_vote(KEYPAIRS, 0, VoteKind.NOTARISE, 5, BLOCK), checked=True)
     for tally in (None, known):
-        found = certificate_fault(certificate, NETWORK, VALIDATORS, VALIDATORS.quorum, known=tally)
+        found = find_certificate_fault(certificate, NETWORK, VALIDATORS, VALIDATORS.quorum, known=tally)
         # A notarisation of no block and one with a wrong kind are both refused; by which rule does not matter.
         assert (found is None) == (fault is None)
         if certificate.block != ZERO_HASH:

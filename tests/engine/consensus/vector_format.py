@@ -10,14 +10,14 @@ from typing import Any
 
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
     Broadcast,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
     CertificateWanted,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Effect,
     EpochEnded,
@@ -38,7 +38,7 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -101,9 +101,9 @@ def input_json(event: Input) -> Json:
             return {"type": "certificates_wanted", "sender": sender.hex(), "from_view": from_view, "to_view": to_view}
         case BlockArrived():
             return {"type": "block", "block": event.block.encode().hex()}
-        case Checked(view, block, ok):
+        case BlockChecked(view, block, ok):
             return {"type": "checked", "view": view, "block": block.hex(), "ok": ok}
-        case Built(view, built):
+        case BlockBuilt(view, built):
             return {"type": "built", "view": view, "block": None if built is None else built.encode().hex()}
         case FinalReached(ref):
             return {"type": "final_reached", "block": ref_json(ref)}
@@ -134,10 +134,10 @@ def input_of(values: Json) -> Input:
         case "block":
             return BlockArrived(Block.decode(bytes.fromhex(values["block"])))
         case "checked":
-            return Checked(values["view"], bytes.fromhex(values["block"]), values["ok"])
+            return BlockChecked(values["view"], bytes.fromhex(values["block"]), values["ok"])
         case "built":
             built = values["block"]
-            return Built(values["view"], None if built is None else Block.decode(bytes.fromhex(built)))
+            return BlockBuilt(values["view"], None if built is None else Block.decode(bytes.fromhex(built)))
         case "final_reached":
             return FinalReached(ref_of(values["block"]))
         case "work":
@@ -177,9 +177,9 @@ def effect_json(effect: Effect) -> Json:
             return {"type": "want_block", "block": block.hex(), "signers": [key.hex() for key in signers]}
         case SetTimer(at_ms):
             return {"type": "set_timer", "at_ms": at_ms}
-        case Check():
+        case CheckBlock():
             return {"type": "check", "block": effect.block.encode().hex()}
-        case Build():
+        case BuildBlock():
             parent = ref_json(effect.parent)
             return {
                 "type": "build",
@@ -236,7 +236,7 @@ class Player:
             network_id=bytes.fromhex(self.vector["network_id"]),
             validators=self.validators,
             keypair=None if head["seed"] is None else Keypair.from_seed(bytes.fromhex(head["seed"])),
-            recovered=Recovered.of(self.final, self.disk),
+            recovered=RecoveredState.from_records(self.final, self.disk),
             view_timeout_ms=head["view_timeout_ms"],
             view_timeout_cap_ms=head["view_timeout_cap_ms"],
             last_height=self.last_height,
@@ -255,7 +255,7 @@ class Player:
         if values["type"] == "next_epoch":
             self.validators = validators_of(self.validators.epoch + 1, values["validators"])
             self.last_height = values["last_height"]
-            self.engine = self.engine.succeed(self.validators, self.last_height)
+            self.engine = self.engine.next_epoch_engine(self.validators, self.last_height)
             return self._apply(self.engine.start(now_ms))
         try:
             event = input_of(values)

@@ -14,11 +14,11 @@ from typing import Any, Final
 
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
-    Built,
     CertificateArrived,
     CertificateWanted,
-    Checked,
     FinalReached,
     Input,
     Proposal,
@@ -159,7 +159,7 @@ class Recorder:
 
     def check(self, block: Block, *, ok: bool = True) -> None:
         note = f"the node has checked it: {'right' if ok else 'wrong'}"
-        self.inject(note, Checked(block.header.view, block.id, ok))
+        self.inject(note, BlockChecked(block.header.view, block.id, ok))
 
     def accept(self, note: str, block: Block) -> None:
         """A proposal that the node finds right."""
@@ -214,8 +214,8 @@ def happy_path_leader() -> Recorder:
     it = Recorder(signer=1)
     it.work()
     first = it.block(1, digests=(bytes([7]) * 32,))
-    it.inject("the node has built a block", Built(1, first))
-    it.inject("the node builds another one: too late", Built(1, it.block(1, time_ms=99)))
+    it.inject("the node has built a block", BlockBuilt(1, first))
+    it.inject("the node builds another one: too late", BlockBuilt(1, it.block(1, time_ms=99)))
     it.vote(0, NOTARISE, 1, first.id)
     it.vote(2, NOTARISE, 1, first.id, "notarised")
     it.vote(0, FINALISE, 1, first.id)
@@ -228,8 +228,8 @@ def single_validator() -> Recorder:
     it = Recorder(weights=(1,))
     it.work()
     first = it.block(1)
-    it.inject("the node has built a block", Built(1, first))
-    it.inject("and another, in the next view", Built(2, it.block(2, first)))
+    it.inject("the node has built a block", BlockBuilt(1, first))
+    it.inject("and another, in the next view", BlockBuilt(2, it.block(2, first)))
     it.inject("there is no more work", WorkChanged(False))
     return it
 
@@ -263,7 +263,7 @@ def silent_leader() -> Recorder:
     it.accept("and that of view 3", third)
     it.vote(2, NOTARISE, 3, third.id)
     fourth = it.block(4, third)
-    it.inject("the engine leads view 4 itself", Built(4, fourth))
+    it.inject("the engine leads view 4 itself", BlockBuilt(4, fourth))
     it.vote(2, NOTARISE, 4, fourth.id)
     it.vote(3, NOTARISE, 4, fourth.id)
     it.wait_for_vote("view 5 is led by the silent one again: it is given a tenth of the timeout")
@@ -287,7 +287,7 @@ def equivocating_leader() -> Recorder:
     it.propose("the leader proposes", first)
     it.propose("the leader proposes another block: evidence", other)
     it.propose("and a third: nobody cares any more", it.block(1, time_ms=10))
-    it.inject("the node finds the second one right, which nobody asked", Checked(1, other.id, True))
+    it.inject("the node finds the second one right, which nobody asked", BlockChecked(1, other.id, True))
     it.check(first)
     return it
 
@@ -456,7 +456,7 @@ def restart_of_a_leader() -> Recorder:
     """A leader that starts again repeats its proposal and makes no other one."""
     it = Recorder(signer=1)
     it.work()
-    it.inject("the node has built a block", Built(1, it.block(1)))
+    it.inject("the node has built a block", BlockBuilt(1, it.block(1)))
     it.restart("a crash")
     it.work()
     return it
@@ -509,7 +509,7 @@ def epoch_closing_blocks() -> Recorder:
     it.wait("the certificate is passed on")
     it.wait("the finalise votes have had their time: a closing block is wanted")
     closing = it.block(2, last)
-    it.inject("the node has built it, empty", Built(2, closing))
+    it.inject("the node has built it, empty", BlockBuilt(2, closing))
     it.vote(0, NOTARISE, 2, closing.id)
     it.vote(3, NOTARISE, 2, closing.id, "notarised")
     it.vote(0, FINALISE, 2, closing.id)
@@ -590,7 +590,7 @@ def empty_block_for_finality() -> Recorder:
     it.vote(3, NOTARISE, 1, first.id, "notarised; the engine leads view 2 and waits for the finalise votes")
     it.wait("the certificate is passed on")
     it.wait("a quarter of the timeout later: the node must build, even an empty block")
-    it.inject("it has", Built(2, it.block(2, first)))
+    it.inject("it has", BlockBuilt(2, it.block(2, first)))
     return it
 
 

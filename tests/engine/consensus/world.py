@@ -15,14 +15,14 @@ from itertools import count
 from p2pledger.core import merkle_root
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
     Broadcast,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
     CertificateWanted,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Effect,
     EpochEnded,
@@ -43,7 +43,7 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
 from p2pledger.primitives.chain.blocks import Block, Header, genesis_block
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -199,7 +199,7 @@ class World:
             validators=self.validators_in(epoch),
             last_height=self.last_height_of(epoch),
             keypair=seat.keypair,
-            recovered=Recovered.of(final, seat.disk),
+            recovered=RecoveredState.from_records(final, seat.disk),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
             quorum=self.quorum,
@@ -263,7 +263,7 @@ class World:
             seat.told_work = has_work
             self.apply_effects(seat, seat.engine.step(WorkChanged(has_work), self.now_ms))
 
-    def build(self, seat: Seat, build: Build) -> Block | None:
+    def build(self, seat: Seat, build: BuildBlock) -> Block | None:
         if seat.tip is None or build.parent.id not in seat.linked:
             return None
         seat.tip = build.parent
@@ -303,12 +303,12 @@ class World:
                 seat.timer = at_ms
                 if at_ms is not None:
                     self.at(max(0, at_ms - self.now_ms), self._timer(seat, at_ms, seat.generation))
-            case Check(block):
+            case CheckBlock(block):
                 seat.blocks[block.id] = block
                 seat.batches.update(block.digests)
-                self._inject(seat, Checked(block.header.view, block.id, True))
-            case Build(view, _):
-                self._inject(seat, Built(view, self.build(seat, effect)))
+                self._inject(seat, BlockChecked(block.header.view, block.id, True))
+            case BuildBlock(view, _):
+                self._inject(seat, BlockBuilt(view, self.build(seat, effect)))
             case Notarised(block, _):
                 assert block.parent in seat.linked, "parents come first"
                 seat.linked[block.id] = block
@@ -353,7 +353,7 @@ class World:
         def begin() -> None:
             if seat.generation == generation and seat.engine is not None:
                 epoch = seat.engine.validators.epoch + 1
-                seat.engine = seat.engine.succeed(self.validators_in(epoch), self.last_height_of(epoch))
+                seat.engine = seat.engine.next_epoch_engine(self.validators_in(epoch), self.last_height_of(epoch))
                 self.apply_effects(seat, seat.engine.start(self.now_ms))
                 self.notify_work(seat)
 
@@ -474,7 +474,7 @@ def all_ordered(seats: Iterable[Seat]) -> bool:
 
 def votes_on(disk: Iterable[Record]) -> list[Vote]:
     """The own votes that a disk remembers."""
-    return list(Recovered.of(BlockRef(ZERO_HASH, ZERO_HASH, 0, 0, 0, ZERO_HASH), disk).votes)
+    return list(RecoveredState.from_records(BlockRef(ZERO_HASH, ZERO_HASH, 0, 0, 0, ZERO_HASH), disk).votes)
 
 
 def broken_promise(votes: Iterable[Vote]) -> str | None:

@@ -13,16 +13,16 @@ from p2pledger.primitives.keys import Keypair
 from tests.engine.network.small_network import ACCOUNTS, CASH, SmallNetwork
 
 NETWORK, KEYPAIR = b"n" * 8, Keypair.from_seed(b"k" * 32)
-OLD = Contact(KEYPAIR.public_key, "A", "::1", 7400, "tokyo", 1).signed(KEYPAIR, NETWORK)
+OLD = Contact(KEYPAIR.public_key, "A", "::1", 7400, "tokyo", 1).with_signature(KEYPAIR, NETWORK)
 
 
 def test_the_newest_signed_address_counts(tmp_path: Path) -> None:
     contacts, new = Contacts.of([OLD], 7), replace(OLD, port=7500, time_ms=2)
-    assert not contacts.learn(new, NETWORK)
-    assert not contacts.learn(new.signed(Keypair.from_seed(b"o" * 32), NETWORK), NETWORK)
-    assert not contacts.learn(new.signed(KEYPAIR, b"o" * 8), NETWORK)
-    assert contacts.learn(Contact.decode(new.signed(KEYPAIR, NETWORK).values()), NETWORK)
-    assert not contacts.learn(OLD, NETWORK)
+    assert not contacts.add_if_newer(new, NETWORK)
+    assert not contacts.add_if_newer(new.with_signature(Keypair.from_seed(b"o" * 32), NETWORK), NETWORK)
+    assert not contacts.add_if_newer(new.with_signature(KEYPAIR, b"o" * 8), NETWORK)
+    assert contacts.add_if_newer(Contact.decode(new.with_signature(KEYPAIR, NETWORK).values()), NETWORK)
+    assert not contacts.add_if_newer(OLD, NETWORK)
     contacts.save(tmp_path)
     assert Contacts.load(tmp_path) == contacts
 
@@ -50,12 +50,12 @@ def test_an_absolute_name_is_dialled_with_its_dot_and_announced_without(tmp_path
     for address in (".:7400", "a..:7400", "[::1].:7400"):
         with pytest.raises(BadConfiguration):
             host_and_port(address)
-    own = replace(OLD, host="node.csd.example.").signed(KEYPAIR, NETWORK)
+    own = replace(OLD, host="node.csd.example.").with_signature(KEYPAIR, NETWORK)
     assert own.values()[2] == "node.csd.example:7400"
     founder, stranger = Contacts.of([replace(own, time_ms=0, signature=b"")]), Contacts()
-    assert founder.learn(Contact.decode(own.values()), NETWORK)
+    assert founder.add_if_newer(Contact.decode(own.values()), NETWORK)
     founder.save(tmp_path)
     assert Contacts.load(tmp_path) == Contacts.of([own])
     # The dot is not signed, so whoever passes a contact on must not be able to add one.
-    assert stranger.learn(Contact.decode((*own.values()[:2], own.address, *own.values()[3:])), NETWORK)
+    assert stranger.add_if_newer(Contact.decode((*own.values()[:2], own.address, *own.values()[3:])), NETWORK)
     assert stranger.by_key[own.key].host == "node.csd.example"

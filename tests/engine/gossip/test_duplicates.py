@@ -3,17 +3,25 @@
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.engine.gossip.duplicates import MAX_AGE_MS, MAX_FRAGMENTED_RUNS, MAX_GAPS, MAX_RUNS, MIN_GAPS, Run, Runs
+from p2pledger.engine.gossip.duplicates import (
+    MAX_AGE_MS,
+    MAX_FRAGMENTED_RUNS,
+    MAX_GAPS,
+    MAX_RUNS,
+    MIN_GAPS,
+    DuplicateFilter,
+    ReceivedSequences,
+)
 from p2pledger.engine.gossip.envelope import Envelope
 
 
 @given(st.lists(st.integers(0, 30), max_size=100))
 def test_duplicate_detection_agrees_with_a_set(numbers):
-    run, seen = Run(), set()
+    run, seen = ReceivedSequences(), set()
     for number in numbers:
         assert run.add(number) == (number not in seen)
         seen.add(number)
-        assert run.missing == max(seen) + 1 - min(seen) - len(seen)
+        assert run.missing_count == max(seen) + 1 - min(seen) - len(seen)
 
 
 def envelope(number, time_ms=0):
@@ -21,29 +29,29 @@ def envelope(number, time_ms=0):
 
 
 def test_too_many_gaps_close_the_oldest():
-    run, evens = Run(), range(0, 2 * (MAX_GAPS + 2), 2)
+    run, evens = ReceivedSequences(), range(0, 2 * (MAX_GAPS + 2), 2)
     assert all(map(run.add, evens))
-    Runs().keep(envelope(0), run)
+    DuplicateFilter().store_run(envelope(0), run)
     assert not any(map(run.add, evens))
     assert (run.add(1), run.add(3)) == (False, True)
-    assert run.missing == MAX_GAPS
+    assert run.missing_count == MAX_GAPS
 
 
 def test_only_recently_active_runs_keep_many_gaps():
-    runs, each = Runs(), [Run() for _ in range(MAX_FRAGMENTED_RUNS + 1)]
+    runs, each = DuplicateFilter(), [ReceivedSequences() for _ in range(MAX_FRAGMENTED_RUNS + 1)]
     for number, run in enumerate(each):
         assert all(map(run.add, range(0, 2 * (MIN_GAPS + 2), 2)))
-        runs.keep(envelope(number), run)
-    assert [run.gaps for run in each] == [MIN_GAPS] + [MIN_GAPS + 1] * MAX_FRAGMENTED_RUNS
+        runs.store_run(envelope(number), run)
+    assert [run.gap_count for run in each] == [MIN_GAPS] + [MIN_GAPS + 1] * MAX_FRAGMENTED_RUNS
 
 
 def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
-    runs = Runs()
+    runs = DuplicateFilter()
     for number in range(MAX_RUNS):
         run = runs.find(envelope(number, 1_000), 1_000)
         assert run.add(0)
         assert run.add(2)
-        runs.keep(envelope(number, 1_000), run)
+        runs.store_run(envelope(number, 1_000), run)
     last_ms = 1_000 + MAX_AGE_MS
     assert runs.find(envelope(MAX_RUNS, last_ms), last_ms) is None
     assert not runs.find(envelope(0, 1_000), last_ms).add(0)
@@ -51,4 +59,4 @@ def test_a_run_is_forgotten_only_when_its_envelopes_have_expired_for_good():
 
     assert runs.find(envelope(MAX_RUNS, last_ms), last_ms + 1).add(0)
     assert runs.is_expired(envelope(0, 1_000), 1_000), "the clock was set back"
-    assert runs.missing == MAX_RUNS
+    assert runs.missing_count == MAX_RUNS

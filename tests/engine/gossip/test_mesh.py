@@ -8,7 +8,7 @@ import pytest
 
 from p2pledger.engine.gossip.duplicates import MAX_AGE_MS
 from p2pledger.engine.gossip.envelope import MAX_ENTRIES, MAX_MESSAGE_BYTES, Envelope
-from p2pledger.engine.gossip.mesh import Mesh, Target
+from p2pledger.engine.gossip.mesh import DialTarget, Mesh
 from p2pledger.engine.network.effects import (
     OBSERVER,
     Dial,
@@ -72,7 +72,7 @@ def test_the_envelope_is_as_the_protocol_page_says():
     node = Node()
     node.mesh.publish("a", b"one")
     node.mesh.publish("b", b"")
-    node.mesh.seal(0, WALL_MS)
+    node.mesh.sign_and_send(0, WALL_MS)
     sent = node.sent()
     assert [session for session, _ in sent] == [0, 1, 2]
     *header, entries, signature = msgpack.unpackb(sent[0][1].data)
@@ -86,7 +86,7 @@ def test_a_burst_is_split_into_envelopes_that_a_receiver_accepts():
     node = Node()
     for _ in range(MAX_ENTRIES + 1):
         node.mesh.publish("t", b"")
-    node.mesh.seal(0, WALL_MS)
+    node.mesh.sign_and_send(0, WALL_MS)
     envelopes = [Envelope.decode(frame.data) for session, frame in node.sent() if session == 0]
     assert [(each.first, len(each.entries)) for each in envelopes] == [(0, MAX_ENTRIES), (MAX_ENTRIES, 1)]
 
@@ -114,9 +114,9 @@ def test_an_envelope_expires_beyond_two_minutes(sign):
 def test_a_gap_is_counted_until_it_is_filled():
     node = Node()
     node.receive(signed(b"a", first=5), signed(b"d", first=8))
-    assert node.mesh.runs.missing == 2
+    assert node.mesh.duplicate_filter.missing_count == 2
     assert node.receive(signed(b"b", b"c", first=6)) == [b"b", b"c"]
-    assert node.mesh.runs.missing == 0
+    assert node.mesh.duplicate_filter.missing_count == 0
 
 
 def test_a_rejected_message_is_removed_and_the_rest_relayed():
@@ -136,9 +136,9 @@ def test_a_filtering_relay_does_not_suppress_a_long_burst_on_a_slower_path():
     node = Node()
     bursts = [signed(*[b""] * 500, first=first) for first in range(0, 10_000, 500)]
     for burst in bursts:
-        assert len(node.receive(burst.keeping(range(0, 500, 2)))) == 250
+        assert len(node.receive(burst.redact_except(range(0, 500, 2)))) == 250
     assert len(node.receive(*bursts, session=1)) == 5_000
-    assert node.mesh.runs.missing == 0
+    assert node.mesh.duplicate_filter.missing_count == 0
 
 
 def test_many_neighbours_may_send_the_largest_message_at_once():
@@ -147,7 +147,7 @@ def test_many_neighbours_may_send_the_largest_message_at_once():
         node.mesh.handle([SessionOpened(session, Identity(bytes([session]) * 32, OBSERVER, ""))], 0, WALL_MS)
         node.receive_frames([PayloadHead(0, MAX_MESSAGE_BYTES, bytes([session]) * 32 * 64)], session)
     relay, data = Relay(b"", relays=False), bytes(MAX_MESSAGE_BYTES)
-    relay.opened(b"node", is_dialled=True)
+    relay.on_connect(b"node", is_dialled=True)
     relay.publish(0, signed(data).encode(), 0)
     assert len(node.receive_frames([outgoing.message for outgoing in relay.out])) == 1
 
@@ -155,7 +155,7 @@ def test_many_neighbours_may_send_the_largest_message_at_once():
 @pytest.mark.parametrize("is_valid", [True, False])
 def test_no_piece_of_a_large_message_leaves_before_it_is_validated(is_valid):
     relay, data = Relay(b"", relays=False), bytes(200_000)
-    relay.opened(b"node", is_dialled=True)
+    relay.on_connect(b"node", is_dialled=True)
     identifier = relay.publish(0, signed(data).encode(), 0)
     frames = [outgoing.message for outgoing in relay.out]
     node = Node(lambda message: is_valid)
@@ -227,7 +227,7 @@ def test_entries_beyond_the_limits_are_refused(entries):
 
 def test_an_address_is_redialled_with_backoff_and_one_warning():
     node, address, calls_ms = Node(), ("127.0.0.1", 7400), []
-    node.mesh.targets[address] = Target()
+    node.mesh.targets[address] = DialTarget()
     for now_ms in range(0, 10_000, 100):
         if node.mesh.take_effects(now_ms) == [Dial(*address)]:
             calls_ms.append(now_ms)
@@ -238,7 +238,7 @@ def test_an_address_is_redialled_with_backoff_and_one_warning():
 
 def test_an_inbound_peer_is_dialled_only_after_its_session_ends():
     node, address = Node(), ("127.0.0.1", 7400)
-    node.mesh.targets[address] = Target()
+    node.mesh.targets[address] = DialTarget()
     assert node.mesh.take_effects(0) == [Dial(*address)]
     node.mesh.handle([DialFailed(*address, "duplicate_session", NEIGHBOURS[0].public_key)], 0, WALL_MS)
     assert node.mesh.take_effects(60_000) == []
@@ -252,7 +252,7 @@ def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_publ
     node.receive_frames([Pong(0)])
     if has_published:
         node.mesh.publish("t", b"last")
-        node.mesh.seal(0, WALL_MS)
+        node.mesh.sign_and_send(0, WALL_MS)
     node.mesh.links.ping(NEIGHBOURS[0].public_key)
     node.receive_frames([Pong(0)] * has_confirmed)
     node.mesh.handle([SessionClosed(0)], 0, WALL_MS)
@@ -261,7 +261,7 @@ def test_a_peer_that_leaves_without_confirming_its_messages_is_reported(has_publ
 
 def test_an_address_with_the_own_key_is_dialled_once():
     node, address = Node(), ("localhost", 7400)
-    node.mesh.targets[address] = Target()
+    node.mesh.targets[address] = DialTarget()
     assert node.mesh.take_effects(0) == [Dial(*address)]
     node.mesh.handle([DialFailed(*address, "own_key")], 0, WALL_MS)
     assert node.mesh.take_effects(60_000) == []

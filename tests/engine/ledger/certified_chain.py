@@ -6,7 +6,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, replace
 
 from p2pledger import core
-from p2pledger.engine.ledger.finality import FinalityProof, Turn, turn_of
+from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, build_validator_proof
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.primitives.chain.blocks import Header
@@ -70,12 +70,14 @@ class Chain:
             core.merkle_root([]), state.root(), ZERO_HASH, validators.hash,
         )  # fmt: skip
 
-    def turn(self, height: int, *, up_to: int = 0) -> Turn:
+    def turn(self, height: int, *, up_to: int = 0) -> ValidatorSetProof:
         """From a block (and its descendants up to another height) of one epoch, to the next epoch."""
         headers = self.headers[height : max(height, up_to) + 1]
-        return turn_of(self.states[height - 1], headers, finalisation(headers[-1]))
+        return build_validator_proof(self.states[height - 1], headers, finalisation(headers[-1]))
 
-    def proof(self, height: int, *, certified: int = 0, turns: Sequence[Turn] | None = None) -> FinalityProof:
+    def proof(
+        self, height: int, *, certified: int = 0, turns: Sequence[ValidatorSetProof] | None = None
+    ) -> FinalityProof:
         headers = self.headers[height : max(height, certified) + 1]
         epochs = range(1, headers[-1].epoch)
         found = tuple(self.turn(epoch * EPOCH_BLOCKS + 1) for epoch in epochs) if turns is None else tuple(turns)

@@ -124,9 +124,9 @@ def test_iteration_sees_rows_changed_while_it_runs() -> None:
 def test_writes_since_a_mark_can_be_rolled_back() -> None:
     books = Books(founded().version)
     books.put_holding(BOND, DAVE, Holding(1))
-    mark = books.mark()
+    mark = books.savepoint()
     books.put_holding(BOND, DAVE, Holding(2))
     books.put_lock(BOND, DAVE, ALICE, Lock(1))
-    books.back_to(mark)
+    books.roll_back_to(mark)
     assert books.holding(BOND, DAVE) == Holding(1)
     assert books.lock(BOND, DAVE, ALICE) == Lock()

@@ -9,7 +9,7 @@ import pytest
 
 from p2pledger import _reference, core
 from p2pledger.engine.ledger.capacity import block_limits
-from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_in_force, settings
+from p2pledger.engine.ledger.parameters_in_force import CapacityTerms, parameters_by_name, parameters_in_force
 from p2pledger.engine.ledger.queries import parameters_of
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.market.features.governance.parameters import change_parameters
@@ -18,15 +18,15 @@ from p2pledger.market.features.validators.elastic import (
     DecisionRow,
     Finding,
     Period,
+    current_period,
     decide,
-    period_of,
     weighted_median,
 )
 from p2pledger.primitives.chain.capacity import AttestLatency
 from p2pledger.primitives.chain.genesis import Money
 from p2pledger.primitives.chain.transactions import OPERATIONS, Define, Issue, Transaction, Transfer
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.chain.work import COSTS, DEFAULT_WORK, LEAST_BLOCK_WORK, TRANSACTION_WORK, WORK
+from p2pledger.primitives.chain.work import COSTS, DEFAULT_WORK, MIN_BLOCK_WORK, TRANSACTION_WORK, WORK
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
@@ -96,7 +96,7 @@ def test_parameters_that_could_halt_the_chain_are_refused(world: World, changes:
     with pytest.raises(Refused) as refusal:
         change_parameters(books, world.place, {"batch_delay_ms": 7, **changes})
     assert (refusal.value.code, refusal.value.rule) == ("bad_parameter", why)
-    assert settings(books) == settings(world.books)
+    assert parameters_by_name(books) == parameters_by_name(world.books)
 
 
 def test_profile_and_engine_limit_what_may_change(world: World) -> None:
@@ -128,7 +128,7 @@ def test_a_voted_fee_is_charged_but_not_for_attestations(world: World) -> None:
         sign_with_fee(world, 0, account("csdc"), "csdc", attestation),
         sign_with_fee(world, 99, ALICE, "alice", PAYMENT),
     ) == ["ok", "fee_too_low", "fee_too_low", "ok"]
-    assert world.books.native(ALICE) == 40
+    assert world.books.native_balance(ALICE) == 40
 
 
 def test_both_cores_charge_every_operation_by_the_table() -> None:
@@ -136,7 +136,7 @@ def test_both_cores_charge_every_operation_by_the_table() -> None:
     for kind in OPERATIONS.values():
         operation, (fixed, by_byte) = form_values.operation(kind, chance), WORK.get(operation_name(kind), DEFAULT_WORK)
         work = TRANSACTION_WORK + fixed + by_byte * len(encode(operation.values()))
-        assert TRANSACTION_WORK < work <= LEAST_BLOCK_WORK
+        assert TRANSACTION_WORK < work <= MIN_BLOCK_WORK
         signed.append(Transaction(bytes(8), 1, bytes(16), ALICE, (operation, ISSUE)).sign([key("alice")]))
         wanted.append(work + WORK["issue"][0])
     for each in (core, _reference):
@@ -206,7 +206,7 @@ def test_liars_never_move_the_median_beyond_honest_values_whoever_is_missing() -
 def test_blocks_that_are_full_of_work_raise_capacity_after_ten_minutes_and_once(world: World) -> None:
     change(world, **ELASTIC)
     world.block()
-    period = period_of(world.books)
+    period = current_period(world.books)
     world.refuse("wrong_time", AttestLatency(NODE, period.height - 1, 5), "csdc")
     world.refuse("unauthorised", AttestLatency(NODE, period.height, 5), "alice")
     world.do(AttestLatency(NODE, period.height, 5), "csdc")

@@ -11,7 +11,7 @@ import msgpack
 import pytest
 
 from p2pledger.engine.ledger.elections.dpos import Schedule
-from p2pledger.engine.ledger.queries import check_native
+from p2pledger.engine.ledger.queries import check_native_supply
 from p2pledger.engine.ledger.securities import securities_root
 from p2pledger.lab.sim.checkers.books import Books
 from p2pledger.market.features.accounts.conservation import check_conservation
@@ -57,7 +57,7 @@ def random_transaction(chain: Chain, dice: random.Random, made: list[tuple[str, 
                 epoch = chain.spec.epoch_of(chain.height + 1) + dice.choice((1, 2, 2, 2, 3))
                 agreed = [key(name) for name in (*PRODUCERS, "new") if dice.random() < 0.8]
                 operations.append(
-                    tx.SetValidators.approved(
+                    tx.SetValidators.with_approvals(
                         chain.spec.network_id, epoch, dice.sample(seats, 4), agreed or [key("new")]
                     )
                 )
@@ -101,7 +101,7 @@ def test_rows_match_the_reference_ledger(engine: str, seed: int) -> None:
             for table, rows in enumerate(books.tables()):
                 assert rows == chain.version.scan(table, limit=10_000), (number, table)
         assert books.root() == chain.version.root(), number
-        assert check_native(chain.version) == []
+        assert check_native_supply(chain.version) == []
     assert check_conservation(chain.version) == []
     assert {"ok", "same_account", "fee_too_low", "unauthorised", "insufficient_native"} <= titles
     if engine in ("pos", "dpos"):

@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.finality import FinalityProof, Turn, check_finality, turn_of
+from p2pledger.engine.ledger.finality import FinalityProof, ValidatorSetProof, build_validator_proof, check_finality
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.primitives.chain.votes import Certificate, VoteKind
 from p2pledger.primitives.codec import encode
@@ -138,9 +138,11 @@ def test_a_replaced_set_cannot_pretend_that_it_was_not_replaced() -> None:
     assert check_refused(replace(good, headers=(pretended.encode(),), certificate=votes.encode())) == "wrong_validators"
     assert check_refused(replace(good, turns=(CHAIN.turn(4), CHAIN.turn(4)))) == "wrong_epoch"
     # A proof of absence from before the change: the header that it hangs on is of an earlier epoch.
-    early = Turn(CHAIN.turn(4).proof, (CHAIN.headers[2].encode(),), finalisation(CHAIN.headers[2]).encode())
+    early = ValidatorSetProof(
+        CHAIN.turn(4).proof, (CHAIN.headers[2].encode(),), finalisation(CHAIN.headers[2]).encode()
+    )
     assert check_refused(replace(good, turns=(early,))) == "wrong_epoch"
-    absent = turn_of(genesis_state(GENESIS), [CHAIN.headers[4]], finalisation(CHAIN.headers[4]))
+    absent = build_validator_proof(genesis_state(GENESIS), [CHAIN.headers[4]], finalisation(CHAIN.headers[4]))
     assert check_refused(replace(good, turns=(absent,))) == "bad_proof"
 
 
@@ -148,7 +150,9 @@ def test_validator_set_proofs_with_wrong_rows_or_no_quorum_are_refused() -> None
     good = CHAIN.proof(8)
     other = replace(CHAIN.turn(4), proof=CHAIN.turn(13).proof)
     assert check_refused(replace(good, turns=(other,))) == "bad_proof"
-    shifted = turn_of(CHAIN.states[3], [replace(CHAIN.headers[4], epoch=2)], finalisation(CHAIN.headers[4]))
+    shifted = build_validator_proof(
+        CHAIN.states[3], [replace(CHAIN.headers[4], epoch=2)], finalisation(CHAIN.headers[4])
+    )
     assert check_refused(replace(good, turns=(replace(CHAIN.turn(4), proof=shifted.proof),))) == "bad_proof"
     few = replace(CHAIN.turn(4), certificate=finalisation(CHAIN.headers[4], (0, 1)).encode())
     assert check_refused(replace(good, turns=(few,))) == "too_few_signers"

@@ -9,7 +9,7 @@ from p2pledger.market.features.accounts.conservation import Finding, check_conse
 from p2pledger.market.reading.budget import Budgeted
 from p2pledger.primitives.chain.transactions import Issue, Open, SignedTransaction, Transfer
 from p2pledger.primitives.chain.transactions import Lock as LockOperation
-from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from tests.market.small_market import (
     BOND,
@@ -89,7 +89,7 @@ def test_assets_and_accounts(market: Market) -> None:
 def test_an_opened_account_has_no_party(market: Market) -> None:
     policy = Policy.of(key("dave").public_key)
     market.block(signed(Open(ALICE, bytes(16), policy), "alice"))
-    opened = account_opened(ALICE, bytes(16), policy.values())
+    opened = opened_account_id(ALICE, bytes(16), policy.values())
     assert queries.account_of(market.version, opened) is not None
     assert queries.party_of(market.version, opened) is None
 
@@ -97,12 +97,12 @@ def test_an_opened_account_has_no_party(market: Market) -> None:
 def test_transaction_outcome_lookup(market: Market) -> None:
     payment = signed(Transfer(ALICE, BOB, BOND, 959), "alice")
     identifier = SignedTransaction.decode(payment).id
-    assert queries.remembered(market.version, 50, identifier) is None
+    assert queries.read_replay_row(market.version, 50, identifier) is None
     market.block(payment)
-    row = queries.remembered(market.version, 50, identifier)
+    row = queries.read_replay_row(market.version, 50, identifier)
     assert row is not None
     assert (row.height, row.code) == (market.height, 8)
-    assert queries.remembered(market.version, 51, identifier) is None
+    assert queries.read_replay_row(market.version, 51, identifier) is None
 
 
 def test_long_tables_are_read_to_their_end(market: Market) -> None:

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.rules_in_force import activations, next_activation, rules_after
+from p2pledger.engine.ledger.rules_in_force import activations, next_activation, rules_version_after
 from p2pledger.engine.ledger.securities import securities_root
 from p2pledger.market.execution.transition import simulate
 from p2pledger.primitives.chain.activation import FIRST_RULES, ActivateRules
@@ -20,7 +20,7 @@ def chain_of(engine: str = "simplex", rules: int = 3) -> Chain:
 
 
 def approved(chain: Chain, version: int, epoch: int, *names: str) -> ActivateRules:
-    return ActivateRules.approved(chain.spec.network_id, version, epoch, [key(name) for name in names])
+    return ActivateRules.with_approvals(chain.spec.network_id, version, epoch, [key(name) for name in names])
 
 
 def test_a_signed_file_upgrades_the_first_version_at_the_start_of_the_epoch() -> None:
@@ -28,7 +28,7 @@ def test_a_signed_file_upgrades_the_first_version_at_the_start_of_the_epoch() ->
     signed = approved(chain, 3, 1, *PRODUCERS[:3])
 
     def after() -> int:
-        return rules_after(chain.last, chain.version, chain.spec, signed=signed)
+        return rules_version_after(chain.last, chain.version, chain.spec, signed=signed)
 
     for _ in range(4):
         assert after() == 1
@@ -36,23 +36,23 @@ def test_a_signed_file_upgrades_the_first_version_at_the_start_of_the_epoch() ->
     assert chain.height == 4
     assert after() == 3
     # Who has no file, or one that too few have signed, stays; and so does a block that closes the old epoch.
-    assert rules_after(chain.last, chain.version, chain.spec) == 1
-    assert rules_after(chain.last, chain.version, chain.spec, epoch=0, signed=signed) == 1
+    assert rules_version_after(chain.last, chain.version, chain.spec) == 1
+    assert rules_version_after(chain.last, chain.version, chain.spec, epoch=0, signed=signed) == 1
     too_few = approved(chain, 3, 1, *PRODUCERS[:2])
-    assert rules_after(chain.last, chain.version, chain.spec, signed=too_few) == 1
+    assert rules_version_after(chain.last, chain.version, chain.spec, signed=too_few) == 1
     # The version stays with the chain, whether the file is still there or not.
     chain.rules_version = 3
     chain.run(1)
-    assert rules_after(chain.last, chain.version, chain.spec) == 3
+    assert rules_version_after(chain.last, chain.version, chain.spec) == 3
 
 
 def test_a_file_that_came_too_late_counts_from_the_next_epoch_on() -> None:
     chain = chain_of(rules=FIRST_RULES)
     chain.run(5)
     signed = approved(chain, 3, 1, *PRODUCERS)
-    assert rules_after(chain.last, chain.version, chain.spec, signed=signed) == 1
+    assert rules_version_after(chain.last, chain.version, chain.spec, signed=signed) == 1
     chain.run(3)
-    assert rules_after(chain.last, chain.version, chain.spec, signed=signed) == 3
+    assert rules_version_after(chain.last, chain.version, chain.spec, signed=signed) == 3
 
 
 @pytest.mark.parametrize("engine", ["simplex", "poa", "pow"])
@@ -64,10 +64,10 @@ def test_later_versions_are_activated_on_the_ledger(engine: str) -> None:
     assert next_activation(chain.version, 3) == (4, 2)
     assert next_activation(chain.version, 4) is None
     for _ in range(7):
-        assert rules_after(chain.last, chain.version, chain.spec) == 3
+        assert rules_version_after(chain.last, chain.version, chain.spec) == 3
         chain.run(1)
     assert chain.height == 8
-    assert rules_after(chain.last, chain.version, chain.spec) == 4
+    assert rules_version_after(chain.last, chain.version, chain.spec) == 4
 
 
 def test_versions_only_increase_and_never_activate_immediately() -> None:

@@ -31,10 +31,10 @@ class ChangingNetwork(SmallNetwork):
         seats = tuple(
             sorted((Validator(NODE_KEYS[at].public_key, 1, f"v{at}") for at in numbers), key=lambda seat: seat.key)
         )
-        epoch = node.epochs.after(node.final_height) + 2
+        epoch = node.epochs.epoch_after(node.final_height) + 2
         message = approval_message(self.genesis.network_id, epoch, seats)
         present = node.validators
-        signers = [key for key in NODE_KEYS if present.signer_of(key.public_key) is not None]
+        signers = [key for key in NODE_KEYS if present.signer_index(key.public_key) is not None]
         approvals = tuple(sorted((key.public_key, key.sign(message)) for key in signers[: present.quorum]))
         order = self.transaction(SetValidators(epoch, seats, approvals))
         self.submit(0, order)

@@ -52,8 +52,8 @@ from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
     VoteRecord,
@@ -132,7 +132,7 @@ class MemoryDisk:
                     self.finals[height] = block
                 case ReceiptsRecord(height, _, codes):
                     self.outcomes[height] = codes
-                case ForgetRecord(batches, _):
+                case DeletionRecord(batches, _):
                     for digest in batches:
                         del self.batches[digest]
 

@@ -13,10 +13,10 @@ import pytest
 
 from p2pledger.engine.network.addressbook import (
     BUCKET_SIZE,
-    MOST_NEW,
-    MOST_TRIED,
-    NEW_BUCKETS_OF_SOURCE,
-    TRIED_BUCKETS_OF_GROUP,
+    MAX_NEW,
+    MAX_TRIED,
+    NEW_BUCKETS_PER_SOURCE,
+    TRIED_BUCKETS_PER_GROUP,
     AddressBook,
     Endpoint,
     Entry,
@@ -76,8 +76,8 @@ def test_an_invalid_endpoint_is_a_peer_fault(data: bytes) -> None:
 
 
 def test_addresses_are_grouped_by_network_prefix() -> None:
-    assert at("1.2.3.4").group == at("1.2.200.9").group != at("1.3.3.4").group
-    assert at("2a00:1:2::1").group == at("2a00:1:ffff::9").group != at("2a00:2::1").group
+    assert at("1.2.3.4").network_group == at("1.2.200.9").network_group != at("1.3.3.4").network_group
+    assert at("2a00:1:2::1").network_group == at("2a00:1:ffff::9").network_group != at("2a00:2::1").network_group
 
 
 # --- keeping --------------------------------------------------------------------------------------------------------
@@ -85,15 +85,15 @@ def test_addresses_are_grouped_by_network_prefix() -> None:
 
 def test_advertised_addresses_are_new_and_connected_ones_are_tried() -> None:
     book = AddressBook(SECRET)
-    assert book.hear(honest(1), honest(2), NOW_MS)
+    assert book.add_reported(honest(1), honest(2), NOW_MS)
     assert (book.new_count, book.tried_count) == (1, 0)
-    book.met(honest(1), KEY, NOW_MS)
+    book.record_success(honest(1), KEY, NOW_MS)
     assert (book.new_count, book.tried_count) == (0, 1)
     entry = book.entry(honest(1))
     assert entry is not None
     assert entry.key == KEY
     assert entry.source == honest(2)
-    book.met(honest(3), KEY, NOW_MS)  # a seed: nobody told of it
+    book.record_success(honest(3), KEY, NOW_MS)  # a seed: nobody told of it
     assert honest(3) in book
     assert len(book) == 2
     book.forget(honest(1))
@@ -111,49 +111,49 @@ def test_advertised_addresses_are_new_and_connected_ones_are_tried() -> None:
     ],
 )  # fmt: skip
 def test_addresses_are_classified_by_scope(host: str, reach: int) -> None:
-    assert at(host).reach == reach
+    assert at(host).scope == reach
 
 
 def test_a_source_may_advertise_only_its_own_or_a_wider_scope() -> None:
     book = AddressBook(SECRET)
     world, private, loopback = at("60.0.0.1"), at("10.0.0.1"), at("127.0.0.1")
-    assert not book.hear(private, world, NOW_MS)
-    assert not book.hear(loopback, world, NOW_MS)
-    assert not book.hear(loopback, private, NOW_MS)
+    assert not book.add_reported(private, world, NOW_MS)
+    assert not book.add_reported(loopback, world, NOW_MS)
+    assert not book.add_reported(loopback, private, NOW_MS)
     assert book.refused == 3
-    assert book.hear(world, private, NOW_MS)
-    assert book.hear(private, loopback, NOW_MS)
+    assert book.add_reported(world, private, NOW_MS)
+    assert book.add_reported(private, loopback, NOW_MS)
 
 
 def test_unresponsive_addresses_are_retried_with_backoff() -> None:
     book = AddressBook(SECRET)
-    book.met(honest(1), KEY, NOW_MS)
+    book.record_success(honest(1), KEY, NOW_MS)
     now_ms, waits_ms = NOW_MS, []
     for _ in range(12):
-        book.failed(honest(1), now_ms)
+        book.record_failure(honest(1), now_ms)
         assert book.choose(now_ms, accept_any) is None
         entry = book.entry(honest(1))
         assert entry is not None
-        wait_ms = next(ms for ms in range(0, 2 * HOUR_MS, 10_000) if entry.may_be_called(now_ms + ms))
+        wait_ms = next(ms for ms in range(0, 2 * HOUR_MS, 10_000) if entry.may_dial(now_ms + ms))
         waits_ms.append(wait_ms)
         now_ms += wait_ms
     assert waits_ms[:4] == [10_000, 20_000, 40_000, 80_000]
     assert waits_ms[-1] == HOUR_MS
-    book.met(honest(1), KEY, now_ms)
+    book.record_success(honest(1), KEY, now_ms)
     assert book.choose(now_ms, accept_any) == honest(1)
 
 
 def test_only_bad_entries_are_evicted_from_the_new_table() -> None:
     book, source = AddressBook(SECRET), honest(0)
     told = [hostile(1, number) for number in range(400)]  # one group of one source: one bucket
-    kept = [endpoint for endpoint in told if book.hear(endpoint, source, NOW_MS)]
+    kept = [endpoint for endpoint in told if book.add_reported(endpoint, source, NOW_MS)]
     assert len(kept) <= BUCKET_SIZE < len(told)
     again = [hostile(1, number) for number in range(400, 800)]
     for endpoint in again:
-        book.hear(endpoint, source, NOW_MS + HOUR_MS)
+        book.add_reported(endpoint, source, NOW_MS + HOUR_MS)
     assert all(endpoint in book for endpoint in kept), "whoever is there stays"
     for endpoint in again:
-        book.hear(endpoint, source, NOW_MS + 40 * DAY_MS)
+        book.add_reported(endpoint, source, NOW_MS + 40 * DAY_MS)
     assert sum(endpoint in book for endpoint in kept) < len(kept) // 4, "who was not heard of for a month goes"
 
 
@@ -162,9 +162,9 @@ def _colliding(book: AddressBook) -> tuple[Endpoint, Endpoint]:
     for number in range(10_000):
         endpoint = hostile(1, number)
         before = book.tried_count
-        book.met(endpoint, KEY, NOW_MS)
+        book.record_success(endpoint, KEY, NOW_MS)
         if book.tried_count == before:
-            holder = book.to_test(NOW_MS + HOUR_MS)
+            holder = book.next_collision_to_test(NOW_MS + HOUR_MS)
             assert holder is not None
             return holder, endpoint
     raise AssertionError("nobody ever collides")
@@ -178,14 +178,14 @@ def test_a_tried_entry_is_probed_before_eviction() -> None:
     assert standing.is_tried
     assert waiting is not None
     assert not waiting.is_tried
-    assert book.to_test(NOW_MS) is None, "it was met a moment ago"
-    book.met(holder, KEY, NOW_MS + HOUR_MS)
+    assert book.next_collision_to_test(NOW_MS) is None, "it was met a moment ago"
+    book.record_success(holder, KEY, NOW_MS + HOUR_MS)
     assert standing.is_tried
     assert not waiting.is_tried
-    assert book.to_test(NOW_MS + 2 * HOUR_MS) is None
-    book.met(newcomer, KEY, NOW_MS + 2 * HOUR_MS)
-    assert book.to_test(NOW_MS + 2 * HOUR_MS) == holder
-    book.failed(holder, NOW_MS + 2 * HOUR_MS)
+    assert book.next_collision_to_test(NOW_MS + 2 * HOUR_MS) is None
+    book.record_success(newcomer, KEY, NOW_MS + 2 * HOUR_MS)
+    assert book.next_collision_to_test(NOW_MS + 2 * HOUR_MS) == holder
+    book.record_failure(holder, NOW_MS + 2 * HOUR_MS)
     assert waiting.is_tried
     assert not standing.is_tried
     assert holder in book
@@ -195,7 +195,7 @@ def test_selection_is_determined_by_the_secret() -> None:
     def choices(secret: bytes) -> list[Endpoint | None]:
         book = AddressBook(secret)
         for number in range(100):
-            book.hear(honest(number), honest(number + 1), NOW_MS)
+            book.add_reported(honest(number), honest(number + 1), NOW_MS)
         return [book.choose(NOW_MS, accept_any) for _ in range(20)]
 
     assert choices(SECRET) == choices(SECRET)
@@ -208,10 +208,10 @@ def test_selection_is_determined_by_the_secret() -> None:
 def test_a_sample_is_partial_and_omits_bad_entries() -> None:
     book = AddressBook(SECRET)
     for number in range(1_000):
-        book.hear(honest(number), honest(number), NOW_MS)
+        book.add_reported(honest(number), honest(number), NOW_MS)
     for number in range(500):
         for _ in range(3):
-            book.failed(honest(number), NOW_MS)
+            book.record_failure(honest(number), NOW_MS)
     later_ms = NOW_MS + HOUR_MS
     told = book.sample(256, later_ms, accept_any)
     assert 100 < len(told) <= 125
@@ -226,10 +226,10 @@ def test_a_sample_is_partial_and_omits_bad_entries() -> None:
 def _full_book(told: int = 3_000) -> AddressBook:
     book, chance = AddressBook(SECRET), random.Random(1)
     for number in range(told):
-        book.hear(honest(chance.randrange(5_000)), honest(chance.randrange(50)), NOW_MS + number)
+        book.add_reported(honest(chance.randrange(5_000)), honest(chance.randrange(50)), NOW_MS + number)
     for number in range(told // 10):
-        book.met(honest(chance.randrange(5_000)), KEY, NOW_MS + number)
-        book.failed(honest(chance.randrange(5_000)), NOW_MS + number)
+        book.record_success(honest(chance.randrange(5_000)), KEY, NOW_MS + number)
+        book.record_failure(honest(chance.randrange(5_000)), NOW_MS + number)
     book.keep_anchors([honest(1), honest(2), honest(3)])
     return book
 
@@ -274,19 +274,19 @@ def _attacked(groups: int, sources: int) -> tuple[AddressBook, list[Endpoint]]:
     nodes = [honest(number) for number in range(300)]
     for node in nodes:
         for _ in range(3):
-            book.hear(node, chance.choice(nodes), NOW_MS)
+            book.add_reported(node, chance.choice(nodes), NOW_MS)
     for node in nodes[::2]:
-        book.met(node, KEY, NOW_MS)
+        book.record_success(node, KEY, NOW_MS)
     for number in range(ROUNDS):
         source = hostile(chance.randrange(sources), number % 50)
-        book.hear(hostile(chance.randrange(groups), number), source, NOW_MS + number)
+        book.add_reported(hostile(chance.randrange(groups), number), source, NOW_MS + number)
     return book, nodes
 
 
 def test_one_source_group_fills_only_its_own_buckets() -> None:
     book, nodes = _attacked(groups=64, sources=1)
     there = sum(is_hostile(endpoint) for endpoint in book)
-    assert there <= NEW_BUCKETS_OF_SOURCE * BUCKET_SIZE == MOST_NEW // 8
+    assert there <= NEW_BUCKETS_PER_SOURCE * BUCKET_SIZE == MAX_NEW // 8
     assert book.refused > ROUNDS // 2
     assert sum(node in book for node in nodes) >= 285, "whoever was there before stays"
     assert all(node in book for node in nodes[::2])
@@ -311,16 +311,16 @@ def test_a_responsive_attacker_evicts_no_responsive_peer() -> None:
     now_ms = NOW_MS + DAY_MS
     for number in range(2_500):
         now_ms += 60_000
-        book.met(hostile(number % 8, number), KEY, now_ms)
-        tested = book.to_test(now_ms)
+        book.record_success(hostile(number % 8, number), KEY, now_ms)
+        tested = book.next_collision_to_test(now_ms)
         if tested is not None:
-            book.called(tested, now_ms)
-            book.met(tested, KEY, now_ms)
+            book.record_attempt(tested, now_ms)
+            book.record_success(tested, KEY, now_ms)
     assert all(_is_tried(book, node) for node in honest_before)
     hostile_tried = sum(is_hostile(it) for it in book if _is_tried(book, it))
-    assert hostile_tried <= 8 * TRIED_BUCKETS_OF_GROUP * BUCKET_SIZE
-    assert book.tried_count <= MOST_TRIED
-    assert book.new_count <= MOST_NEW
+    assert hostile_tried <= 8 * TRIED_BUCKETS_PER_GROUP * BUCKET_SIZE
+    assert book.tried_count <= MAX_TRIED
+    assert book.new_count <= MAX_NEW
     # Half of all choices come from tried, where the attacker has some of the buckets and honest nodes all others.
     chosen = Counter(is_hostile(it) for _ in range(2_000) if (it := book.choose(now_ms, accept_any)) is not None)
     assert chosen[False] > 200
@@ -341,6 +341,6 @@ def _is_tried(book: AddressBook, endpoint: Endpoint) -> bool:
 
 def test_a_stored_attempt_with_a_future_time_does_not_delay_dialling() -> None:
     book, endpoint, now_ms = AddressBook(SECRET), at("192.0.2.7"), 1_700_000_000_000
-    book.hear(endpoint, endpoint, now_ms)
-    book.failed(endpoint, now_ms + 86_400_000)
+    book.add_reported(endpoint, endpoint, now_ms)
+    book.record_failure(endpoint, now_ms + 86_400_000)
     assert AddressBook.decode(book.encode()).choose(now_ms, accept_any) == endpoint

@@ -9,7 +9,7 @@ from __future__ import annotations
 import pytest
 
 from p2pledger.engine.network.effects import Compute, Computed, Disconnect, Received, Send, TimerFired
-from p2pledger.engine.network.sync import SYNC_BLOCKS
+from p2pledger.engine.network.sync import MAX_SYNC_BLOCKS
 from p2pledger.engine.node import effects as node_effects
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import BatchMessage, Submit, Submitted, WantBatches, WantChain, decode_message
@@ -172,14 +172,14 @@ def test_a_stalled_fetch_does_not_cause_a_busy_loop(network: SmallNetwork) -> No
     reader = network.peers[1]
     overheard = network.capture_traffic()
     for other in everybody_else:
-        network.receive(1, other, network.peers[other].standing().encode())
+        network.receive(1, other, network.peers[other].chain_status().encode())
     [asked] = [
         session
         for sender, session, payload in overheard
         if sender == 1 and isinstance(decode_message(payload), WantChain)
     ]
     helper = next(other for other in everybody_else if other != asked)
-    wish = Received(1, WantChain(1, SYNC_BLOCKS).encode())
+    wish = Received(1, WantChain(1, MAX_SYNC_BLOCKS).encode())
     answers = [
         effect.payload for effect in network.peers[helper].step(wish, network.now_ms) if isinstance(effect, Send)
     ]
@@ -199,7 +199,7 @@ def test_a_stalled_fetch_does_not_cause_a_busy_loop(network: SmallNetwork) -> No
 
 def test_requests_to_a_disconnected_peer_move_to_the_next_at_once(network: SmallNetwork) -> None:
     asking, digest = network.peers[1], b"d" * 32
-    asking.obey([node_effects.WantBatches((digest,), (NODE_KEYS[0].public_key,))])
+    asking.apply_effects([node_effects.WantBatches((digest,), (NODE_KEYS[0].public_key,))])
     network.step(1, TimerFired())
     effects = asking.step(Received(0, BatchMessage(b"no batch").encode()), network.now_ms)
     assert [effect.session for effect in effects if isinstance(effect, Disconnect)] == [0]

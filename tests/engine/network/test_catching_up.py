@@ -19,9 +19,9 @@ LATE = 3
 
 @pytest.fixture(autouse=True)
 def short_pieces(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(heaviest, "SYNC_BLOCKS", 16)
+    monkeypatch.setattr(heaviest, "MAX_SYNC_BLOCKS", 16)
     for module in (heaviest, sync):
-        monkeypatch.setattr(module, "FAR_BEHIND", 4)
+        monkeypatch.setattr(module, "FAR_BEHIND_BLOCKS", 4)
 
 
 def intercept(network: SmallNetwork, is_dropped: Callable[[int, Message], bool]) -> None:
@@ -73,7 +73,7 @@ def test_a_node_in_doubt_does_not_wait_long_for_withheld_batches(
         return isinstance(message, BatchMessage) and asked[:1] == [number]
 
     intercept(network, is_withheld)
-    monkeypatch.setattr(ChainEngine, "is_in_doubt", property(lambda engine: is_in_doubt))
+    monkeypatch.setattr(ChainEngine, "has_heavier_rival", property(lambda engine: is_in_doubt))
     network.restart(LATE)
     network.run(1_000)
     assert (network.peers[LATE].final_height >= height) is is_in_doubt
@@ -109,19 +109,21 @@ def test_slow_execution_does_not_discredit_honest_peers() -> None:
 
 def test_peers_that_did_not_answer_are_asked_again_when_they_announce_a_block(monkeypatch: pytest.MonkeyPatch) -> None:
     """An honest peer is silent while the node has used up its allowance."""
-    monkeypatch.setattr(heaviest.HeaviestTalk, "_want_branch", lambda *_: None)  # As if the gap were too long for one.
+    # As if the gap were too long for one.
+    monkeypatch.setattr(heaviest.HeaviestChainExchange, "_request_branch", lambda *_: None)
     network = founded("dpos")
     network.crash(LATE)
     network.run(5_000)
     height, until_ms = network.peers[0].final_height, network.now_ms + 7_000
-    monkeypatch.setattr(Peer, "may_ask", lambda *_: network.now_ms >= until_ms)
+    monkeypatch.setattr(Peer, "allow_request", lambda *_: network.now_ms >= until_ms)
     network.restart(LATE)
     network.run(10_000)
     assert network.peers[LATE].final_height >= height
 
 
 def test_peers_whose_batches_came_late_are_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(heaviest.HeaviestTalk, "_want_branch", lambda *_: None)  # As if the gap were too long for one.
+    # As if the gap were too long for one.
+    monkeypatch.setattr(heaviest.HeaviestChainExchange, "_request_branch", lambda *_: None)
     network = founded("dpos")
     network.crash(LATE)
     for _ in range(50):
@@ -129,7 +131,8 @@ def test_peers_whose_batches_came_late_are_asked_again(monkeypatch: pytest.Monke
         network.run(100)
     height, until_ms = network.peers[0].final_height, network.now_ms + 9_000
     intercept(network, lambda _, message: isinstance(message, BatchMessage) and network.now_ms < until_ms)
-    monkeypatch.setattr(heaviest.HeaviestTalk, "_begin_to_produce", lambda *_: None)  # Own blocks look like progress.
+    # Own blocks look like progress.
+    monkeypatch.setattr(heaviest.HeaviestChainExchange, "_start_producing_if_ready", lambda *_: None)
     network.restart(LATE)
     network.run(14_000)
     assert network.peers[LATE].final_height >= height
@@ -140,10 +143,10 @@ def test_a_rival_far_ahead_is_fetched_while_the_own_chain_grows() -> None:
     network.run(2_000)
     network.cut = {frozenset((LATE, other)) for other in range(LATE)}
     network.run(10_000)
-    assert network.peers[0].final_height > head_of(network, LATE).height + sync.FAR_BEHIND
+    assert network.peers[0].final_height > head_of(network, LATE).height + sync.FAR_BEHIND_BLOCKS
     network.cut = set()
     for other in range(LATE):
-        network.receive(LATE, other, network.peers[other].standing().encode())
+        network.receive(LATE, other, network.peers[other].chain_status().encode())
     network.run(10_000)
     assert [(number, halt.code) for number, halt in network.halted] == [(LATE, "finality_violated")]
 
@@ -156,7 +159,7 @@ def test_silent_peers_of_an_idle_network_are_asked_again(monkeypatch: pytest.Mon
         network.run(100)
     network.run(2_000)
     height, until_ms = network.peers[0].final_height, network.now_ms + 15_000
-    monkeypatch.setattr(Peer, "may_ask", lambda *_: network.now_ms >= until_ms)
+    monkeypatch.setattr(Peer, "allow_request", lambda *_: network.now_ms >= until_ms)
     network.restart(LATE)
     network.run(35_000)
     assert network.peers[LATE].final_height >= height

@@ -301,7 +301,7 @@ def sent_to(network: SmallNetwork, number: int, session: int, message: Message) 
 
 
 def test_a_branch_is_served_newest_first_and_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(heaviest, "BRANCH_BLOCKS", 16)
+    monkeypatch.setattr(heaviest, "MAX_BRANCH_PIECE_BLOCKS", 16)
     network = founded("dpos")
     head = head_of(network, 0)
     [answer] = sent_to(network, 0, 1, WantBranch(head.id, 1_000_000))
@@ -371,7 +371,7 @@ def test_a_peer_that_sends_one_block_at_a_time_does_not_keep_a_node_behind() -> 
     height = network.peers[0].final_height
     network.restart(3)
     network.run(2 * ROUND_MS)
-    assert network.peers[3].final_height >= height > heaviest.FAR_BEHIND
+    assert network.peers[3].final_height >= height > heaviest.FAR_BEHIND_BLOCKS
     assert len(set(asked)) > 1
 
 
@@ -508,7 +508,7 @@ def test_an_equivocating_authority_is_reported_and_loses_its_turns() -> None:
     version = network.peers[0].node.final_version
     assert [row[:32] for row, _ in version.scan(Table.EVIDENCE)] == [key]
     assert [log.event for _, log in network.logs if log.event == "equivocation"]
-    assert poa.authorities(version).signer_of(key) is None
+    assert poa.authorities(version).signer_index(key) is None
     network.heard.clear()
     trade = network.transfer()
     network.submit((culprit + 1) % 4, trade)

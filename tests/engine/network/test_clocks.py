@@ -5,7 +5,7 @@ import pytest
 from p2pledger import __version__
 from p2pledger.engine.network.effects import ClockSet, ProbeWanted, Received
 from p2pledger.engine.network.freshness import MAX_AGE_MS
-from p2pledger.engine.network.peer_reports import REQUEST
+from p2pledger.engine.network.peer_reports import REQUEST_ID
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import Answer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
@@ -118,7 +118,10 @@ def test_a_jump_of_the_clock_silences_nobody_and_makes_no_node_behind(network: S
     network.step(0, ProbeWanted())
     network.run(10)
     set_clocks(network, 10 * MAX_AGE_MS, 0)
-    assert (freshness.silent(network.now_ms), freshness.reason(network.now_ms)) == (frozenset(), "cut_off")
+    assert (freshness.silent_witnesses(network.now_ms), freshness.stale_reason(network.now_ms)) == (
+        frozenset(),
+        "cut_off",
+    )
 
 
 def test_a_node_that_may_have_slept_is_not_current_until_it_is_confirmed_again(network: SmallNetwork):
@@ -138,7 +141,7 @@ def test_a_node_that_may_have_slept_is_not_current_until_it_is_confirmed_again(n
 
 def ask_all(network: SmallNetwork) -> list[int | None]:
     for number, peer in enumerate(network.peers):
-        peer.reports.asks = True
+        peer.reports.sends_queries = True
         network.step(number, ProbeWanted())
     network.run(1_000)
     return [peer.reports.skew_ms() for peer in network.peers]
@@ -157,12 +160,12 @@ def test_only_the_wrong_clock_has_a_skew_however_slow_the_links_are(network: Sma
 
 def test_peer_releases_are_announced_or_inferred_from_the_wire_version(network: SmallNetwork):
     peer = network.peers[0]
-    peer.reports.asks = True
+    peer.reports.sends_queries = True
     network.is_dropped = lambda sender, receiver, payload: sender in (2, 3)
     network.step(0, ProbeWanted())
     network.run(10)
-    network.step(0, Received(2, Answer(REQUEST, "unknown_query", ("there is no query 'release'",)).encode()))
-    network.step(0, Received(3, Answer(REQUEST, "", ("\x1b[2J", 6, 0)).encode()))
+    network.step(0, Received(2, Answer(REQUEST_ID, "unknown_query", ("there is no query 'release'",)).encode()))
+    network.step(0, Received(3, Answer(REQUEST_ID, "", ("\x1b[2J", 6, 0)).encode()))
     told, older = (peer.nodes[key.public_key].release for key in NODE_KEYS[1:3])
     assert (told.version, told.rules) == (__version__, NEWEST_RULES)
     assert older == NodeRelease("0.1.0", 4)

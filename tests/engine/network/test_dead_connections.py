@@ -7,7 +7,7 @@ import socket
 
 import pytest
 
-from p2pledger.engine.network.transport.liveness import is_gone, keep_alive, silent_ms
+from p2pledger.engine.network.transport.liveness import enable_keep_alive, is_peer_dead, silent_ms
 
 Seen = tuple[int, int, int, int, int]
 """unanswered, probes, backoff, rto_ms, last_heard_ms"""
@@ -21,7 +21,7 @@ Seen = tuple[int, int, int, int, int]
     ],
 )
 def test_an_unreachable_peer_is_disconnected(seen: Seen) -> None:
-    assert is_gone(*seen)
+    assert is_peer_dead(*seen)
 
 
 @pytest.mark.parametrize(
@@ -35,7 +35,7 @@ def test_an_unreachable_peer_is_disconnected(seen: Seen) -> None:
     ],
 )
 def test_a_live_peer_that_does_not_read_stays_connected(seen: Seen) -> None:
-    assert not is_gone(*seen)
+    assert not is_peer_dead(*seen)
 
 
 @pytest.mark.skipif(not hasattr(socket, "TCP_USER_TIMEOUT"), reason="an option of Linux")
@@ -45,7 +45,7 @@ def test_the_kernel_ends_no_connection_because_the_other_end_does_not_read() -> 
         socket.create_connection(listener.getsockname()) as ours,
         listener.accept()[0],
     ):
-        keep_alive(ours)
+        enable_keep_alive(ours)
         assert ours.getsockopt(socket.SOL_SOCKET, socket.SO_KEEPALIVE) == 1
         assert ours.getsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT) == 0
         assert silent_ms(ours) == 0

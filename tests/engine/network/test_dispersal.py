@@ -34,7 +34,7 @@ PART_BYTES = 8_192
 @pytest.fixture(autouse=True)
 def small_pieces(monkeypatch):
     """Then one burst has a piece for every relay."""
-    monkeypatch.setattr(dispersal, "_COPIES_BYTES", 65_536)
+    monkeypatch.setattr(dispersal, "_PIECE_FANOUT_BYTES", 65_536)
 
 
 def network_of(size=10, *, old=(), found=True):
@@ -106,7 +106,7 @@ def test_the_validators_share_the_load_of_one_maker():
     assert max(sent.values()) < 2 * sum(map(len, transfers))
     assert relays_in(overheard) == set(range(1, 10))
     heads = {head.digest for _, _, head in traffic(overheard, BatchHead)}
-    assert [peer.batches_in_pieces for peer in network.peers] == [len(heads)] + 9 * [0]
+    assert [peer.dispersed_batches for peer in network.peers] == [len(heads)] + 9 * [0]
     assert not traffic(overheard, BatchMessage | WantBatches | WantPieces)
     assert len(network.roots()) == 1
     network.run(2 * PATIENCE_MS)
@@ -222,7 +222,7 @@ def test_nobody_waits_for_a_relay_without_a_session(delay_ms):
     """It crashes before the heads arrive, or after them."""
     network = network_of()
     leaders = {network.peers[0].node.validators.leader(network.peers[0].node.view + ahead) for ahead in range(4)}
-    signer_of = network.peers[0].node.validators.signer_of
+    signer_of = network.peers[0].node.validators.signer_index
     relay = next(number for number in range(1, 10) if signer_of(NODE_KEYS[number].public_key) not in leaders)
     drop_pieces(network, lambda sender, receiver: sender == relay)
     overheard = network.capture_traffic()
@@ -318,7 +318,7 @@ def test_pieces_travel_while_makers_and_relays_change_seats():
     overheard = network.capture_traffic()
     last = epochs(network)[0] + 3
     while min(epochs(network)) < last:
-        submit(network, 250, next(at for at in (9, 1) if network.peers[at].node.takes_submissions))
+        submit(network, 250, next(at for at in (9, 1) if network.peers[at].node.accepts_submissions))
         network.run(45)
     network.run(5_000)
     assert {sender for sender, _, _ in traffic(overheard, BatchHead)} == {1, 9}

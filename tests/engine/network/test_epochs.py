@@ -5,11 +5,11 @@ from __future__ import annotations
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.ledger.queries import remembered
+from p2pledger.engine.ledger.queries import read_replay_row
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.network.effects import OBSERVER, VALIDATOR, Identity
-from p2pledger.engine.node.batch_makers import Makers
-from p2pledger.engine.node.batches import likely_digest
+from p2pledger.engine.node.batch_makers import BatchMakers
+from p2pledger.engine.node.batches import peek_digest
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.messages import BatchMessage, VoteMessage
 from p2pledger.primitives.chain.parameters import Parameters
@@ -59,8 +59,8 @@ def test_a_joiner_votes_and_a_leaver_serves_on_without_a_restart(network: Changi
     assert epochs(network) == [2] * 5
     assert network.is_quiet
     for peer in network.peers:
-        assert peer.node.validators.signer_of(NODE_KEYS[4].public_key) is not None
-        assert peer.node.validators.signer_of(NODE_KEYS[0].public_key) is None
+        assert peer.node.validators.signer_index(NODE_KEYS[4].public_key) is not None
+        assert peer.node.validators.signer_index(NODE_KEYS[0].public_key) is None
     assert network.peers[1].admit(Identity(NODE_KEYS[0].public_key, VALIDATOR, "")) is None, "for one epoch more"
     for number in (1, 4, 2):
         trade_is_settled(network, number)
@@ -110,9 +110,9 @@ def order_batch_of_a_later_epoch(network: SmallNetwork, maker: int, credulous: r
     """Let some nodes keep such a batch, as those of release 0.3.0 may. Return whether it became final everywhere."""
     batch = batch_of(network, maker, epochs(network)[0] + 5)
     with monkeypatch.context() as patch:
-        patch.setattr(Makers, "judge", lambda *_: lambda *_: True)
-        patch.setattr(Makers, "is_present", lambda *_: True)
-        patch.setattr(Makers, "last_certain_epoch", lambda *_: 99)
+        patch.setattr(BatchMakers, "make_authoriser", lambda *_: lambda *_: True)
+        patch.setattr(BatchMakers, "is_recent_epoch", lambda *_: True)
+        patch.setattr(BatchMakers, "last_certain_epoch", lambda *_: 99)
         for number in credulous:
             network.receive(number, 3, BatchMessage(batch).encode())
         network.run(1)
@@ -120,7 +120,7 @@ def order_batch_of_a_later_epoch(network: SmallNetwork, maker: int, credulous: r
     network.run(20_000)
     assert not network.ended
     assert len(set(network.heights())) == 1
-    return all(likely_digest(batch) in peer.node.pool.recent for peer in network.peers)
+    return all(peek_digest(batch) in peer.node.pool.recent for peer in network.peers)
 
 
 def test_nobody_votes_for_a_batch_whose_maker_may_still_lose_its_seat(network, monkeypatch):
@@ -149,7 +149,7 @@ def test_all_nodes_restart_in_a_later_epoch(network: ChangingNetwork) -> None:
 def test_a_double_voter_is_reported_and_loses_its_seat(network: ChangingNetwork) -> None:
     culprit = NODE_KEYS[3]
     node = network.peers[0].node
-    signer, view = node.validators.signer_of(culprit.public_key), node.view + 1
+    signer, view = node.validators.signer_index(culprit.public_key), node.view + 1
     assert signer is not None
     votes = [
         Vote.make(node.network_id, node.validators.epoch, view, VoteKind.NOTARISE, bytes([at]) * 32, signer, culprit)
@@ -163,7 +163,7 @@ def test_a_double_voter_is_reported_and_loses_its_seat(network: ChangingNetwork)
     assert [key[:32] for key, _ in version.scan(Table.EVIDENCE)] == [culprit.public_key]
     network.run(5_000)
     assert len(set(epochs(network))) == 1
-    assert network.peers[1].node.validators.signer_of(culprit.public_key) is None
+    assert network.peers[1].node.validators.signer_index(culprit.public_key) is None
     trade_is_settled(network, 1)
 
 
@@ -213,7 +213,7 @@ def test_a_leaver_reports_the_true_outcome_of_a_batch_that_became_old_at_another
     for _ in range(4):
         network.submit(1, network.transfer())
         network.run(1_000)
-    assert remembered(network.peers[1].node.final_version, valid_until, identifier) is not None
+    assert read_replay_row(network.peers[1].node.final_version, valid_until, identifier) is not None
     while identifier not in network.settled() and max(network.heights()) < 300:
         network.submit(1, network.transfer())
         network.run(1_000)

@@ -4,7 +4,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
+from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, encode_frame
 from p2pledger.primitives.errors import PeerFault
 
 
@@ -16,12 +16,12 @@ def payloads_of(reader: FrameReader) -> list[bytes]:
 
 
 def test_a_frame_is_its_length_in_four_bytes_and_its_payload() -> None:
-    assert frame(b"abc") == b"\x00\x00\x00\x03abc"
+    assert encode_frame(b"abc") == b"\x00\x00\x00\x03abc"
 
 
 @given(st.lists(st.binary(min_size=1, max_size=300), max_size=12), st.lists(st.integers(1, 500), max_size=40))
 def test_payloads_do_not_depend_on_how_the_stream_was_cut(payloads: list[bytes], cuts: list[int]) -> None:
-    stream = b"".join(map(frame, payloads))
+    stream = b"".join(map(encode_frame, payloads))
     reader, found = FrameReader(MESSAGE_LIMIT_BYTES), []
     for cut in [*cuts, len(stream)]:
         piece, stream = stream[:cut], stream[cut:]
@@ -33,7 +33,7 @@ def test_payloads_do_not_depend_on_how_the_stream_was_cut(payloads: list[bytes],
 
 @given(st.lists(st.binary(min_size=1, max_size=300), max_size=12), st.lists(st.integers(1, 500), max_size=40))
 def test_batch_framing_matches_single_framing(payloads: list[bytes], cuts: list[int]) -> None:
-    stream = b"".join(map(frame, payloads))
+    stream = b"".join(map(encode_frame, payloads))
     reader, one_by_one = FrameReader(MESSAGE_LIMIT_BYTES), FrameReader(MESSAGE_LIMIT_BYTES)
     for cut in [*cuts, len(stream)]:
         piece, stream = stream[:cut], stream[cut:]
@@ -48,7 +48,7 @@ def test_batch_framing_matches_single_framing(payloads: list[bytes], cuts: list[
     ("bad", "code"), [((MESSAGE_LIMIT_BYTES + 1).to_bytes(4, "big"), "frame_too_large"), (bytes(4), "empty_frame")]
 )
 def test_batch_framing_refuses_the_same_payloads_as_single_framing(cut: int, bad: bytes, code: str) -> None:
-    reader, stream = FrameReader(MESSAGE_LIMIT_BYTES), frame(b"good") + bad + b"more"
+    reader, stream = FrameReader(MESSAGE_LIMIT_BYTES), encode_frame(b"good") + bad + b"more"
     assert reader.payloads(stream[:cut]) == ([b"good"] if cut >= 8 else [])
     with pytest.raises(PeerFault) as caught:
         reader.payloads(stream[cut:])
@@ -57,7 +57,7 @@ def test_batch_framing_refuses_the_same_payloads_as_single_framing(cut: int, bad
 
 def test_the_largest_frame_is_taken_at_once() -> None:
     payload = b"a" * MESSAGE_LIMIT_BYTES
-    assert FrameReader(MESSAGE_LIMIT_BYTES).payloads(frame(payload)) == [payload]
+    assert FrameReader(MESSAGE_LIMIT_BYTES).payloads(encode_frame(payload)) == [payload]
 
 
 def test_a_length_over_the_limit_is_refused_before_its_bytes_come() -> None:
@@ -71,7 +71,7 @@ def test_a_length_over_the_limit_is_refused_before_its_bytes_come() -> None:
 def test_the_largest_frame_passes() -> None:
     reader = FrameReader(MESSAGE_LIMIT_BYTES)
     payload = bytes(MESSAGE_LIMIT_BYTES)
-    reader.feed(frame(payload))
+    reader.feed(encode_frame(payload))
     assert reader.next_payload() == payload
 
 
@@ -86,7 +86,7 @@ def test_an_empty_frame_is_refused() -> None:
 def test_the_limit_can_rise_between_two_frames_of_one_read() -> None:
     """The last small frame of a handshake and the first large one of the session often come together."""
     reader = FrameReader(HANDSHAKE_LIMIT_BYTES)
-    reader.feed(frame(b"accept") + frame(bytes(HANDSHAKE_LIMIT_BYTES + 1)))
+    reader.feed(encode_frame(b"accept") + encode_frame(bytes(HANDSHAKE_LIMIT_BYTES + 1)))
     assert reader.next_payload() == b"accept"
     reader.limit_bytes = MESSAGE_LIMIT_BYTES
     assert reader.next_payload() == bytes(HANDSHAKE_LIMIT_BYTES + 1)
@@ -95,10 +95,10 @@ def test_the_limit_can_rise_between_two_frames_of_one_read() -> None:
 @pytest.mark.parametrize("size_bytes", [0, MESSAGE_LIMIT_BYTES + 1])
 def test_invalid_frames_are_not_sent(size_bytes: int) -> None:
     with pytest.raises(ValueError, match="a frame's payload must have 1 to"):
-        frame(bytes(size_bytes))
+        encode_frame(bytes(size_bytes))
 
 
 def test_a_large_frame_is_refused_although_all_of_it_came_at_once() -> None:
     with pytest.raises(PeerFault) as caught:
-        FrameReader(HANDSHAKE_LIMIT_BYTES).payloads(frame(bytes(HANDSHAKE_LIMIT_BYTES + 1)))
+        FrameReader(HANDSHAKE_LIMIT_BYTES).payloads(encode_frame(bytes(HANDSHAKE_LIMIT_BYTES + 1)))
     assert caught.value.code == "frame_too_large"

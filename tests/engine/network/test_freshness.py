@@ -3,11 +3,11 @@
 import pytest
 
 from p2pledger.engine.network.effects import CLIENT, Identity, ProbeWanted, SessionOpened
-from p2pledger.engine.network.freshness import KEEP_MS, MAX_AGE_MS
+from p2pledger.engine.network.freshness import KEEP_ACTIVE_MS, MAX_AGE_MS
 from p2pledger.engine.network.reads import WAIT_MS
 from p2pledger.market.serving.queries import KINDS
 from p2pledger.primitives.chain.messages import Confirmation
-from p2pledger.primitives.responses.freshness import OF_THE_PRESENT
+from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES
 from tests.engine.network.small_network import (
     ACCOUNTS,
     CLIENT_KEY,
@@ -36,7 +36,7 @@ def reason(network, number, rounds=1):
     for _ in range(rounds):
         network.step(number, ProbeWanted())
         network.run(100)
-    return network.peers[number].freshness.reason(network.now_ms)
+    return network.peers[number].freshness.stale_reason(network.now_ms)
 
 
 @pytest.mark.parametrize("version", [1, 2])
@@ -61,7 +61,7 @@ def test_a_minority_whose_members_see_each_other_is_cut_off(engine):
     assert reason(network, 0) == ""
     split(network, 0, 1)
     assert [reason(network, number, rounds=3) for number in (0, 1, 2)] == ["cut_off", "cut_off", ""]
-    assert network.peers[2].freshness.silent(network.now_ms) == {key.public_key for key in NODE_KEYS[:2]}
+    assert network.peers[2].freshness.silent_witnesses(network.now_ms) == {key.public_key for key in NODE_KEYS[:2]}
 
 
 def test_a_relaying_node_hears_the_quorum_through_its_neighbours():
@@ -83,7 +83,7 @@ def test_a_node_that_missed_blocks_is_behind_until_it_has_fetched_them():
     network.step(0, ProbeWanted())
     network.run(2)
     freshness = network.peers[0].freshness
-    assert freshness.reason(network.now_ms) == "behind"
+    assert freshness.stale_reason(network.now_ms) == "behind"
     network.run(100)
     assert freshness.is_current(network.now_ms)
     assert len(set(network.heights())) == 1
@@ -127,21 +127,21 @@ def test_only_the_first_read_waits_and_the_network_falls_silent_after_the_last()
         answer = network.query(0, "holdings", ACCOUNTS["A"])
         assert (answer.code, answer.stale, answer.height) == ("", "", network.heights()[0])
         waits_ms.append(network.now_ms - before_ms)
-        network.run(KEEP_MS - 1_000)
+        network.run(KEEP_ACTIVE_MS - 1_000)
     assert waits_ms == [2, 0, 0, 0]
     network.run(MAX_AGE_MS)
     assert network.is_quiet
 
 
 def test_every_query_about_the_present_is_marked_and_only_the_first_waits():
-    assert set(KINDS) - OF_THE_PRESENT == {
+    assert set(KINDS) - CURRENT_STATE_QUERIES == {
         *("status", "head", "forks", "storage", "index"),  # about the node
         *("block", "block_parts", "batch", "transactions", "turns", "snapshot"),  # about the past
     }
     network = with_new_client(founded())
     split(network, 0)
     before_ms = network.now_ms
-    assert {network.query(0, kind).stale for kind in sorted(OF_THE_PRESENT)} == {"cut_off"}
+    assert {network.query(0, kind).stale for kind in sorted(CURRENT_STATE_QUERIES)} == {"cut_off"}
     assert network.now_ms - before_ms == WAIT_MS
     assert network.query(0, "holdings", ACCOUNTS["A"]).result[1]
 

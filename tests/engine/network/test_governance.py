@@ -15,7 +15,7 @@ from p2pledger.primitives.chain.transactions import SetPolicy, SignedTransaction
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.governance import CastVote
 from p2pledger.primitives.market.parties import IssueClaim, RoleNumber, TrustIssuer
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.changing_network import rules_known
@@ -37,7 +37,7 @@ def network_of(engine="simplex", kind=SmallNetwork):
 def vote_on(network, *changes, votes=3, height=0, run_ms=900):
     made = proposal(*changes, by="v0", height=height)
     network.submit(
-        0, network.transaction(made, *(CastVote(account_named(f"v{at}"), made.id, (1,)) for at in range(votes)))
+        0, network.transaction(made, *(CastVote(genesis_account_id(f"v{at}"), made.id, (1,)) for at in range(votes)))
     )
     network.run(run_ms)
     return made
@@ -117,7 +117,9 @@ def test_juno_964_an_old_validator_halts_at_the_voted_height_however_often_it_is
 def test_a_vote_for_another_network_is_reported():
     network = network_of()
     made = vote_on(network, NOTE, votes=2)
-    ballot = SignedTransaction.decode(network.transaction(CastVote(account_named("v2"), made.id, (1,)))).transaction
+    ballot = SignedTransaction.decode(
+        network.transaction(CastVote(genesis_account_id("v2"), made.id, (1,)))
+    ).transaction
     network.submit(0, replace(ballot, network_id=bytes(8)).sign([CLIENT_KEY]))
     network.run(900)
     assert (network.admitted()[-1], line_of(network, made).status) == (Reason.WRONG_NETWORK, "open")
@@ -136,16 +138,16 @@ def test_readers_are_added_and_removed_by_vote():
 def test_members_connect_with_their_present_keys_and_expelled_ones_as_clients_only():
     network, rotated = network_of(), NODE_KEYS[5].public_key
     assert refusal(network, rotated, CLIENT) == "stranger"
-    network.submit(0, network.transaction(SetPolicy(account_named("B"), replace(Policy.of(rotated), version=2))))
+    network.submit(0, network.transaction(SetPolicy(genesis_account_id("B"), replace(Policy.of(rotated), version=2))))
     vote_on(network, to.AdmitMember("newcomer", NEW_KEY, (RoleNumber.BANK,)))
     assert [refusal(network, key, OBSERVER) for key in (rotated, NEW_KEY)] == [None, None]
-    vote_on(network, to.ExpelMember(account_named("newcomer")))
+    vote_on(network, to.ExpelMember(genesis_account_id("newcomer")))
     assert [refusal(network, NEW_KEY, role) for role in (CLIENT, OBSERVER)] == [None, "expelled"]
 
 
 def test_the_node_of_an_expelled_validator_is_disconnected_after_it_has_served_one_more_epoch():
     network = network_of()
-    first = line_of(network, vote_on(network, to.ExpelMember(account_named("v3")))).effective_height
+    first = line_of(network, vote_on(network, to.ExpelMember(genesis_account_id("v3")))).effective_height
     assert not network.ended
     vote_on(network, NOTE, votes=2, height=first + 11)
     assert {(number, ended.session) for number, ended in network.ended} == {(0, 3), (1, 3), (2, 3)}
@@ -153,7 +155,7 @@ def test_the_node_of_an_expelled_validator_is_disconnected_after_it_has_served_o
 
 def close(network):
     """Both keepers close the network. CSDC must be a depository, to say whom to trust."""
-    keepers = [account_named(name) for name in ("CSDC", "BANK")]
+    keepers = [genesis_account_id(name) for name in ("CSDC", "BANK")]
     trusts = [TrustIssuer(keepers[0], READERS, keeper, True) for keeper in keepers]
     network.submit(0, network.transaction(*trusts, *(IssueClaim(each, each, READERS, ENTITLED) for each in keepers)))
     network.run(900)
@@ -162,7 +164,9 @@ def close(network):
 
 def test_a_members_observer_is_disconnected_when_the_network_closes():
     network = network_of()
-    vote_on(network, to.SetRoles(account_named("CSDC"), (RoleNumber.DEPOSITORY,)), to.AdmitReader("watcher", NEW_KEY))
+    vote_on(
+        network, to.SetRoles(genesis_account_id("CSDC"), (RoleNumber.DEPOSITORY,)), to.AdmitReader("watcher", NEW_KEY)
+    )
     network.step(0, SessionOpened(200, Identity(CLIENT_KEY.public_key, OBSERVER, "A")))
     network.step(0, SessionOpened(201, Identity(NEW_KEY, OBSERVER, "watcher")))
     close(network)
@@ -172,10 +176,10 @@ def test_a_members_observer_is_disconnected_when_the_network_closes():
 def test_a_closed_network_keeps_a_late_validator_until_its_seat_has_ended():
     """A node whose key is not in the genesis calls in the role of an observer."""
     network, leaver = network_of(), Identity(NODE_KEYS[3].public_key, OBSERVER, "v3")
-    vote_on(network, to.SetRoles(account_named("CSDC"), (RoleNumber.DEPOSITORY,)))
+    vote_on(network, to.SetRoles(genesis_account_id("CSDC"), (RoleNumber.DEPOSITORY,)))
     close(network)
     made = vote_on(network, to.UnseatValidator("v3"), run_ms=0)
     while (row := proposal_of(Books(network.peers[0].final_version), made.id)) is None or not row.line.enacted_height:
         network.run(1)
-    assert network.peers[0].node.validators.signer_of(leaver.node_key) is not None
+    assert network.peers[0].node.validators.signer_index(leaver.node_key) is not None
     assert network.peers[0].admit(leaver) is None

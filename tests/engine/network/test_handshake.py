@@ -12,7 +12,7 @@ from p2pledger.engine.network.handshake import (
     Accept,
     Handshake,
     Hello,
-    LocalEnd,
+    LocalIdentity,
     Refuse,
     Refused,
     decode_handshake,
@@ -34,7 +34,7 @@ from tests.engine.network.handshakes import (
 )
 
 
-def hello_of(local: LocalEnd, **changes: object) -> bytes:
+def hello_of(local: LocalIdentity, **changes: object) -> bytes:
     """Alice's hello to Bob with some fields changed *before* she signs."""
     message = hello_message(
         changes.get("genesis_hash", local.genesis_hash),  # type: ignore[arg-type]
@@ -142,7 +142,7 @@ def test_admission_decides_last_and_only_about_proven_keys() -> None:
 
 
 def test_a_refusal_reaches_the_other_end_with_its_code() -> None:
-    refusal = Handshake.refusal(PeerFault("no validator has this key", code="unknown_node"))
+    refusal = Handshake.encode_refusal(PeerFault("no validator has this key", code="unknown_node"))
     alice = at_alice()
     alice.receive(at_bob().hello())
     with pytest.raises(Refused, match="no validator has this key") as caught:

@@ -58,7 +58,7 @@ def test_unvotable_proposals_are_not_kept_in_the_chain(network: SmallNetwork) ->
             parent=number.to_bytes(32, "big"),
             batches_root=core.merkle_root(digests),
         )
-        signer = node.validators.signer_of(NODE_KEYS[3].public_key)
+        signer = node.validators.signer_index(NODE_KEYS[3].public_key)
         assert signer is not None
         vote = Vote.make(node.network_id, 0, view, VoteKind.NOTARISE, header.id, signer, NODE_KEYS[3])
         network.receive(0, 3, ProposalMessage(Block(header, digests).encode(), vote.encode()).encode())
@@ -130,12 +130,12 @@ def test_disk_misses_are_cached_only_while_requested(network: SmallNetwork, monk
         parent_receipts_root=receipts_root,
     )
     for expected in (1_000, 2_000):
-        proposals.ask(Block(header, digests), b"")
+        proposals.request_verdict(Block(header, digests), b"")
         for _ in range(2):
-            [verdict] = proposals.verdicts(network.now_ms, node.view)
+            [verdict] = proposals.collect_verdicts(network.now_ms, node.view)
             assert verdict.missing
             assert len(asked) == expected
-        assert not proposals.verdicts(network.now_ms, node.view + 1), "nobody votes for it any more"
+        assert not proposals.collect_verdicts(network.now_ms, node.view + 1), "nobody votes for it any more"
 
 
 class AheadOfTime:
@@ -167,7 +167,7 @@ def test_a_clock_that_is_ahead_within_the_drift_slows_nobody_down(network: Small
 
 def test_a_stale_batch_that_a_block_above_orders_is_not_dropped(monkeypatch: pytest.MonkeyPatch) -> None:
     """A node that was away holds batches of blocks that it has yet to catch up with."""
-    monkeypatch.setattr(node_module, "_FORGET_EVERY", 1)
+    monkeypatch.setattr(node_module, "_CLEANUP_INTERVAL_BLOCKS", 1)
     network = SmallNetwork(genesis_of(parameters=Parameters(drop_after_heights=1, drop_after_ms=1)))
     network.found()
     network.crash(3)
@@ -208,7 +208,7 @@ def test_an_undersigned_copy_does_not_block_the_valid_transaction(network: Small
     network.run(0)
     assert network.admitted() == [Reason.DUPLICATE], "it is pending no more"
     # A client who is remembered for ever costs memory, and nothing else ever shows it.
-    assert not network.peers[0].node._intake.desk._watchers
+    assert not network.peers[0].node._intake.submissions._watchers
 
 
 def test_submissions_without_content_are_bounded_as_well(network: SmallNetwork) -> None:
@@ -232,7 +232,7 @@ def test_an_answer_that_fits_no_frame_is_refused_and_not_sent(
 
 
 def test_a_chain_response_is_bounded_for_any_request(network: SmallNetwork, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(voting, "SYNC_BLOCKS", 2)
+    monkeypatch.setattr(voting, "MAX_SYNC_BLOCKS", 2)
     effects = network.peers[0].step(Received(1, WantChain(1, 2**64 - 1).encode()), network.now_ms)
     [piece] = [
         message

@@ -6,7 +6,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import CLIENT, SessionClosed
-from p2pledger.engine.network.handshake import LocalEnd, Refused
+from p2pledger.engine.network.handshake import LocalIdentity, Refused
 from p2pledger.engine.network.transport.callers import address_group
 from p2pledger.engine.network.transport.opening import open_session
 from p2pledger.engine.network.transport.session import Session
@@ -21,7 +21,7 @@ async def call(node: Node, source: str) -> trio.SocketStream:
 
 
 async def visit(node: Node, source: str) -> Session:
-    local = LocalEnd(GENESIS, VISITOR, CLIENT, "visitor")
+    local = LocalIdentity(GENESIS, VISITOR, CLIENT, "visitor")
     raw = await call(node, source)
     return await open_session(raw, local, NodeCertificate.fresh(), is_server=False, admit=lambda identity: None)
 

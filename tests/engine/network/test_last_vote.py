@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.engine.network.effects import SessionOpened
-from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN, REQUEST
+from p2pledger.engine.network.last_vote import LATER_VOTE_KNOWN, REQUEST_ID
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
 from p2pledger.primitives.chain.messages import Answer
@@ -84,7 +84,7 @@ def test_a_liar_cannot_silence_a_validator() -> None:
     claims = (genuine, replace(genuine, view=99), foreign)
     network.cut.add(frozenset((0, 3)))
     network.restart(3)
-    network.receive(3, 0, Answer(REQUEST, "", (tuple(vote.encode() for vote in claims),)).encode())
+    network.receive(3, 0, Answer(REQUEST_ID, "", (tuple(vote.encode() for vote in claims),)).encode())
     network.cut.clear()
     assert network.trade()  # It needs the vote of 3.
     assert network.silenced == []

@@ -6,12 +6,12 @@ import sys
 
 import pytest
 
-from p2pledger.engine.network.transport.listening import is_wildcard, local_host, unmapped
+from p2pledger.engine.network.transport.listening import is_wildcard, local_host, unmap_ipv4
 from tests.cli.commands import environment
 
 PROGRAM = """
 import fcntl, socket, struct, sys, trio
-from p2pledger.engine.network.transport.listening import local_host, open_listeners, unmapped
+from p2pledger.engine.network.transport.listening import local_host, open_listeners, unmap_ipv4
 
 with socket.socket() as control:
     fcntl.ioctl(control, 0x8914, struct.pack("16sH22x", b"lo", 0x41))  # SIOCSIFFLAGS: up
@@ -25,7 +25,7 @@ async def main():
     [listener] = await open_listeners("::", 0)
     for host in (local_host("::"), "127.0.0.1"):
         with socket.create_connection((host, listener.socket.getsockname()[1])):
-            print(unmapped((await listener.accept()).socket.getpeername()[0]))
+            print(unmap_ipv4((await listener.accept()).socket.getpeername()[0]))
 
 trio.run(main)
 """
@@ -43,4 +43,4 @@ def test_the_wildcard_accepts_every_version_that_the_machine_has(machine: str, o
 def test_other_hosts_stay_as_they_are() -> None:
     assert all(map(is_wildcard, ("::", "::0", "0:0:0:0:0:0:0:0", "0.0.0.0")))
     for host in ("::1", "192.0.2.7", "ledger.example.", "::ffff:0:0:1"):
-        assert (is_wildcard(host), local_host(host), unmapped(host)) == (False, host, host)
+        assert (is_wildcard(host), local_host(host), unmap_ipv4(host)) == (False, host, host)

@@ -22,7 +22,7 @@ def test_nodes_agree_after_an_upgrade_a_withdrawal_and_an_outage(rules):
     start = chain_genesis("pos", 3, slot_ms=1_000, epoch_blocks=6, difficulty_window=5)
     network = SmallNetwork(replace(start, stakes=(*stakes, Stake(OWNER, 20_000, IDLE)), rules=rules))
     node = network.peers[0].node
-    activation = ActivateRules.approved(network.genesis.network_id, 5, 3, NODE_KEYS[:3])
+    activation = ActivateRules.with_approvals(network.genesis.network_id, 5, 3, NODE_KEYS[:3])
     if rules == 1:
         for number in range(3):
             network.step(number, RulesRead(activation))

@@ -361,7 +361,7 @@ def test_a_vote_with_a_bad_signature_ends_the_session(network: SmallNetwork) -> 
     validators = network.genesis.validator_set
     votes = []
     for at in (1, 2, 3):
-        signer = validators.signer_of(NODE_KEYS[at].public_key)
+        signer = validators.signer_index(NODE_KEYS[at].public_key)
         assert signer is not None
         votes.append(Vote(0, view, VoteKind.NULLIFY, bytes(32), signer, bytes(64)))
     for at, vote in zip((1, 2, 3), votes, strict=True):

@@ -6,7 +6,7 @@ from typing import Any
 import pytest
 
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
-from p2pledger.engine.network.queries import answer, heavy_answer
+from p2pledger.engine.network.queries import answer, prepare_heavy_answer
 from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.activation import FIRST_RULES
 from p2pledger.primitives.chain.messages import Query
@@ -31,7 +31,7 @@ def test_a_view_costs_more_where_there_is_more_to_read(table: Table) -> None:
             next_rules_version=FIRST_RULES,
             application=MARKET,
         )
-        _, cost = heavy_answer(Query(1, "view", ("tasks", (bytes(32),))), node, key("alice").public_key)
+        _, cost = prepare_heavy_answer(Query(1, "view", ("tasks", (bytes(32),))), node, key("alice").public_key)
         return cost
 
     before = cost_us()

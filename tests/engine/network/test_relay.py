@@ -25,7 +25,7 @@ from p2pledger.primitives.chain.messages import (
     VoteMessage,
     WantPayload,
     decode_message,
-    head_id,
+    payload_head_id,
     payload_id,
 )
 from p2pledger.primitives.errors import PeerFault
@@ -56,8 +56,8 @@ class Network:
         self.bytes_in = [0] * count
         self.faults: list[PeerFault] = []
         for one, other in sorted(edges):
-            self.relays[one].opened(self.keys[other], is_dialled=True)
-            self.relays[other].opened(self.keys[one], is_dialled=False)
+            self.relays[one].on_connect(self.keys[other], is_dialled=True)
+            self.relays[other].on_connect(self.keys[one], is_dialled=False)
         self.collect()
 
     def collect(self) -> None:
@@ -165,7 +165,7 @@ def test_payloads_dropped_by_queues_are_fetched(data: bytes, relays: bool) -> No
 def test_a_failed_fetch_tries_the_next_holder_and_penalises_the_first() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
-        relay.opened(key, is_dialled=True)
+        relay.on_connect(key, is_dialled=True)
     relay.out.clear()
     identifier = payload_id(0, SMALL)
     for key in (b"a" * 32, b"b" * 32):
@@ -195,7 +195,7 @@ def test_a_piece_that_does_not_match_its_head_is_an_offence() -> None:
 def test_invalid_payloads_are_not_forwarded() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
-        relay.opened(key, is_dialled=True)
+        relay.on_connect(key, is_dialled=True)
     relay.out.clear()
     [delivery] = relay.receive(b"a" * 32, Payload(0, SMALL), 0)
     relay.reject(delivery)
@@ -208,7 +208,7 @@ def test_invalid_payloads_are_not_forwarded() -> None:
 
 def test_too_many_incomplete_payloads_are_refused_and_counted() -> None:
     relay = Relay(b"k" * 32, relays=False)
-    relay.opened(b"a" * 32, is_dialled=False)
+    relay.on_connect(b"a" * 32, is_dialled=False)
     for number in range(20):
         relay.receive(b"a" * 32, PayloadHead(0, 2 * PIECE_BYTES, bytes([number]) * 64), 0)
     assert relay.counters.refused == 4
@@ -219,16 +219,16 @@ def test_the_mesh_keeps_its_degree_and_a_share_of_outbound_peers() -> None:
     mine = [b"m" + bytes([i]) * 31 for i in range(4)]
     crowd = [b"c" + bytes([i]) * 31 for i in range(40)]
     for key in mine:
-        relay.opened(key, is_dialled=True)
+        relay.on_connect(key, is_dialled=True)
     for key in crowd:
-        relay.opened(key, is_dialled=False)
+        relay.on_connect(key, is_dialled=False)
         relay.receive(key, MeshLink(True), 0)
         relay.neighbours[key].score = 50  # they behave well, until there are enough of them
     relay.heartbeat(HEARTBEAT_MS)
     linked = [key for key, neighbour in relay.neighbours.items() if neighbour.is_linked]
     assert len(linked) <= 12
     assert sum(key in mine for key in linked) >= 2
-    relay.closed(linked[0])
+    relay.on_disconnect(linked[0])
     for key in linked[1:]:
         relay.receive(key, MeshLink(False), HEARTBEAT_MS)
     relay.heartbeat(12_000)  # who let this node go is left in peace for 10 s
@@ -263,7 +263,7 @@ def test_payloads_out_of_bounds_are_a_bug_of_the_caller() -> None:
 
 def head_of(data: bytes) -> tuple[PayloadHead, list[Piece]]:
     relay = Relay(b"o" * 32, relays=False)
-    relay.opened(b"n" * 32, is_dialled=True)
+    relay.on_connect(b"n" * 32, is_dialled=True)
     relay.publish(0, data, 0)
     messages = [outgoing.message for outgoing in relay.out]
     [head] = [message for message in messages if isinstance(message, PayloadHead)]
@@ -273,7 +273,7 @@ def head_of(data: bytes) -> tuple[PayloadHead, list[Piece]]:
 def test_one_peers_stalled_payloads_do_not_block_others() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
-        relay.opened(key, is_dialled=False)
+        relay.on_connect(key, is_dialled=False)
     head, pieces = head_of(LARGE)
     for beat in range(200):
         now_ms = HEARTBEAT_MS * beat
@@ -290,7 +290,7 @@ def test_one_peers_stalled_payloads_do_not_block_others() -> None:
 def test_false_announcements_do_not_fill_the_want_list() -> None:
     relay = Relay(b"k" * 32, relays=True)
     for key in (b"a" * 32, b"b" * 32):
-        relay.opened(key, is_dialled=False)
+        relay.on_connect(key, is_dialled=False)
     for number in range(20_000):
         relay.receive(b"a" * 32, HavePayloads((number.to_bytes(32, "big"),)), 0)
     relay.out.clear()
@@ -299,13 +299,13 @@ def test_false_announcements_do_not_fill_the_want_list() -> None:
     assert [(outgoing.key, outgoing.message) for outgoing in relay.out] == [(b"b" * 32, WantPayload(identifier, 0))]
     for beat in range(1, 30):
         relay.heartbeat(HEARTBEAT_MS * beat)
-    assert not relay.is_restless or relay.neighbours[b"a" * 32].owes == 0
+    assert not relay.has_pending_work or relay.neighbours[b"a" * 32].owes == 0
     assert relay.neighbours[b"b" * 32].owes == 0
 
 
 def test_publishing_a_payload_cancels_its_download() -> None:
     relay = Relay(b"k" * 32, relays=True)
-    relay.opened(b"a" * 32, is_dialled=False)
+    relay.on_connect(b"a" * 32, is_dialled=False)
     head, pieces = head_of(LARGE)
     for _ in range(3):
         relay.receive(b"a" * 32, head, 0)
@@ -318,24 +318,24 @@ def test_publishing_a_payload_cancels_its_download() -> None:
 
 def test_pieces_of_other_lengths_than_the_head_says_are_an_offence() -> None:
     relay = Relay(b"k" * 32, relays=True)
-    relay.opened(b"a" * 32, is_dialled=False)
+    relay.on_connect(b"a" * 32, is_dialled=False)
     short = PayloadHead(0, 2 * PIECE_BYTES, sha256(b"x").digest() * 2)
     relay.receive(b"a" * 32, short, 0)
     with pytest.raises(PeerFault) as caught:
-        relay.receive(b"a" * 32, Piece(head_id(short), 0, b"x"), 0)
+        relay.receive(b"a" * 32, Piece(payload_head_id(short), 0, b"x"), 0)
     assert caught.value.code == "bad_piece"
     with pytest.raises(PeerFault):
-        relay.receive(b"a" * 32, Piece(head_id(short), 2**63, b""), 0)
+        relay.receive(b"a" * 32, Piece(payload_head_id(short), 2**63, b""), 0)
 
 
 def test_inbound_peers_leave_mesh_slots_for_outbound_peers() -> None:
     relay = Relay(b"k" * 32, relays=True, degree=6)
     for i in range(40):
-        relay.opened(b"c" + bytes([i]) * 31, is_dialled=False)
+        relay.on_connect(b"c" + bytes([i]) * 31, is_dialled=False)
         relay.receive(b"c" + bytes([i]) * 31, MeshLink(True), 0)
     mine = [b"m" + bytes([i]) * 31 for i in range(4)]
     for key in mine:
-        relay.opened(key, is_dialled=True)
+        relay.on_connect(key, is_dialled=True)
     relay.heartbeat(HEARTBEAT_MS)
     assert sum(relay.neighbours[key].is_linked for key in mine) == 2
     for key in mine:
@@ -348,7 +348,7 @@ def test_inbound_peers_leave_mesh_slots_for_outbound_peers() -> None:
 
 def test_seen_ids_expire_and_cached_payloads_count_once() -> None:
     relay = Relay(b"k" * 32, relays=True)
-    relay.opened(b"a" * 32, is_dialled=False)
+    relay.on_connect(b"a" * 32, is_dialled=False)
     assert len(relay.receive(b"a" * 32, Payload(0, SMALL), 0)) == 1
     assert len(relay.receive(b"a" * 32, Payload(0, SMALL), 119_999)) == 0
     for number in range(1, 6_000):

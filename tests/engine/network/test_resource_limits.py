@@ -13,7 +13,7 @@ from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections import pow
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.network.effects import Received, Send
-from p2pledger.engine.node.batches import BatchPool, HeldBatch, likely_digest
+from p2pledger.engine.node.batches import BatchPool, HeldBatch, peek_digest
 from p2pledger.engine.node.effects import Compute
 from p2pledger.engine.node.proposals import Proposals
 from p2pledger.market.execution.transition import execute_block
@@ -78,7 +78,7 @@ def mining() -> SmallNetwork:
 def test_evicted_blocks_are_refetched_when_their_chain_wins(monkeypatch: pytest.MonkeyPatch) -> None:
     network = mining()
     first, second, third = fork_of(network, 3)
-    monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 0)
+    monkeypatch.setattr(chain_module, "_MAX_SIDE_BLOCKS", 0)
     send_block(network, first)
     monkeypatch.undo()
     for block in (second, third):
@@ -91,7 +91,7 @@ def test_evicted_blocks_are_refetched_when_their_chain_wins(monkeypatch: pytest.
 def test_the_node_drops_blocks_that_its_engine_evicts(monkeypatch: pytest.MonkeyPatch) -> None:
     network = mining()
     node = network.peers[0].node
-    monkeypatch.setattr(chain_module, "_SIDE_BLOCKS", 3)
+    monkeypatch.setattr(chain_module, "_MAX_SIDE_BLOCKS", 3)
     known = len(node.chain)
     rivals = []
     for nonce in range(20):
@@ -116,8 +116,8 @@ def test_a_full_block_tree_is_not_blamed_on_the_sender() -> None:
         header = replace(parent.block.header, parent=parent.block.id, height=parent.block.height + 1, time_ms=number)
         block = Block(replace(header, batches_root=core.merkle_root([bytes(32)])), (bytes(32),))
         node.chain.add(block)
-        questions.ask(block, b"")
-    reasons = {verdict.reason for verdict in questions.verdicts(network.now_ms, None)}
+        questions.request_verdict(block, b"")
+    reasons = {verdict.reason for verdict in questions.collect_verdicts(network.now_ms, None)}
     assert "too_many_open" not in reasons, "that a node has much to do says nothing about a block"
 
 
@@ -168,13 +168,13 @@ def test_unavailable_batches_are_not_looked_up_in_each_step() -> None:
         )
         block = Block(header, digests)
         node.chain.add(block)
-        questions.ask(block, b"s" * 32 if number < 49 else b"t" * 32)
-    first = questions.verdicts(network.now_ms, None)
+        questions.request_verdict(block, b"s" * 32 if number < 49 else b"t" * 32)
+    first = questions.collect_verdicts(network.now_ms, None)
     assert lookups >= 50 * 200, "all of it is looked at once"
     assert sum(len(verdict.missing) for verdict in first) <= 16 * 64 + 64, "but not all of it is wanted at once"
     assert {b"s" * 32, b"t" * 32} <= {holder for verdict in first for holder in verdict.holders}, "nor of one peer only"
     lookups = 0
-    questions.verdicts(network.now_ms, None)
+    questions.collect_verdicts(network.now_ms, None)
     assert lookups <= 200
 
 
@@ -193,7 +193,7 @@ def test_batches_of_an_eligible_block_are_kept_despite_a_full_lane(monkeypatch: 
             network.genesis.network_id, NODE_KEYS[1].public_key, 0, 10**15 + sequence, [network.transfer()]
         )
         batches.append(sign_batch(batch, NODE_KEYS[1]))
-    named, unnamed = (likely_digest(data) for data in batches)
+    named, unnamed = (peek_digest(data) for data in batches)
     assert named is not None
     assert unnamed is not None
     head = node.head.entry.block
@@ -202,6 +202,6 @@ def test_batches_of_an_eligible_block_are_kept_despite_a_full_lane(monkeypatch: 
     for data in batches:
         for effect in node.receive_batch(data, NODE_KEYS[2].public_key, wanted=True, now_ms=network.now_ms):
             if isinstance(effect, Compute):
-                node.computed(effect.job, effect.run(), network.now_ms)
+                node.on_computed(effect.job, effect.run(), network.now_ms)
     assert named in node.pool.open
     assert unnamed not in node.pool.open

@@ -90,10 +90,10 @@ def test_the_lighter_side_stops_although_the_rival_uses_a_new_stake() -> None:
 def test_a_minority_that_hoards_coin_age_does_not_stop_the_majority(monkeypatch: pytest.MonkeyPatch) -> None:
     network = SmallNetwork(chain_genesis("pos", 5, slot_ms=1_000))
     network.run(40_000)
-    look, resting = Producer.look, NODE_KEYS[4].public_key
+    look, resting = Producer.poll, NODE_KEYS[4].public_key
     with monkeypatch.context() as patch:  # Node 4 follows, and its stake rests.
         patch.setattr(
-            Producer, "look", lambda own, *rest: None if own.keypair.public_key == resting else look(own, *rest)
+            Producer, "poll", lambda own, *rest: None if own.keypair.public_key == resting else look(own, *rest)
         )
         network.run(400_000)
     for cut, duration_ms in ({frozenset((4, other)) for other in range(4)}, 40_000), (set(), 600_000):

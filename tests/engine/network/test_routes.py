@@ -7,7 +7,7 @@ from collections import Counter
 import pytest
 
 from p2pledger.engine.network.effects import Send, SessionClosed
-from p2pledger.engine.network.routes import NEAR_MS, Routing
+from p2pledger.engine.network.routes import NEAR_ROUND_TRIP_MS, Routing
 from p2pledger.engine.node.voting import MANY_VALIDATORS
 from p2pledger.primitives.chain.messages import BatchForLeader, CertificateMessage, Pong, Settled, decode_message
 from p2pledger.primitives.chain.parameters import Parameters
@@ -62,7 +62,7 @@ def drop(network, number, kind, *, keep_for=()):
     peer.step = lambda event, now_ms: [effect for effect in step(event, now_ms) if is_kept(effect)]
 
 
-@pytest.mark.parametrize(("validators", "delay_ms"), [(4, 1), (7, 1), (MANY_VALIDATORS, 2 * NEAR_MS)])
+@pytest.mark.parametrize(("validators", "delay_ms"), [(4, 1), (7, 1), (MANY_VALIDATORS, 2 * NEAR_ROUND_TRIP_MS)])
 def test_the_messages_of_a_block_grow_with_the_validators_and_not_with_their_square(validators, delay_ms):
     network = idle_network(validators, delay_ms=delay_ms)
     before, overheard = network.heights()[0], network.capture_traffic()
@@ -112,7 +112,7 @@ def test_a_lone_trade_waits_for_no_timer(routing):
 
 
 def test_few_validators_that_are_far_apart_vote_all_to_all():
-    delay_ms = NEAR_MS
+    delay_ms = NEAR_ROUND_TRIP_MS
     network = idle_network(delay_ms=delay_ms)
     overheard = network.capture_traffic()
     assert latency_ms(network, leader_after(network, 3)) == 4 * delay_ms, "batch, proposal, and two rounds of votes"
@@ -120,7 +120,7 @@ def test_few_validators_that_are_far_apart_vote_all_to_all():
 
 
 def test_an_unsolicited_pong_is_ignored():
-    network = idle_network(delay_ms=NEAR_MS)
+    network = idle_network(delay_ms=NEAR_ROUND_TRIP_MS)
     for other in (1, 2, 3):
         network.receive(0, other, Pong(network.now_ms).encode())
     assert not any(session.is_near for session in network.peers[0].nodes.values())

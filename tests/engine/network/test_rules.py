@@ -7,7 +7,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger import rules_in_force
 from p2pledger.engine.network.effects import RulesRead
-from p2pledger.engine.node.batches import likely_digest
+from p2pledger.engine.node.batches import peek_digest
 from p2pledger.primitives.chain.activation import NEWEST_RULES, ActivateRules
 from p2pledger.primitives.chain.blocks import Block, sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
@@ -35,7 +35,7 @@ def network_of(engine: str) -> SmallNetwork:
 def activation(network: SmallNetwork, version: int, signers: int = 3) -> ActivateRules:
     """From the epoch after the next one on."""
     epoch = network.peers[0].node.head.entry.block.height // EPOCH_BLOCKS + 2
-    return ActivateRules.approved(network.genesis.network_id, version, epoch, NODE_KEYS[:signers])
+    return ActivateRules.with_approvals(network.genesis.network_id, version, epoch, NODE_KEYS[:signers])
 
 
 def versions(network: SmallNetwork) -> set[int]:
@@ -166,7 +166,7 @@ def test_a_file_that_too_few_have_signed_changes_nothing() -> None:
 
 def test_a_distant_activation_leaves_the_network_idle() -> None:
     network = network_of("simplex")
-    signed = ActivateRules.approved(network.genesis.network_id, 3, 1_000, NODE_KEYS[:3])
+    signed = ActivateRules.with_approvals(network.genesis.network_id, 3, 1_000, NODE_KEYS[:3])
     for number in range(4):
         network.step(number, RulesRead(signed))
     network.run(5_000)
@@ -181,7 +181,7 @@ def test_a_held_batch_of_later_rules_leaves_the_network_idle(engine: str) -> Non
     maker = NODE_KEYS[1]
     operation = network.transaction(activation(network, 4))
     batch = sign_batch(core.encode_batch(network.genesis.network_id, maker.public_key, 0, 7, [operation]), maker)
-    digest = likely_digest(batch)
+    digest = peek_digest(batch)
     assert digest is not None
     network.disks[3].write([BatchRecord(digest, maker.public_key, 7, batch)])
     network.crash(3)

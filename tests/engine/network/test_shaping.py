@@ -13,7 +13,7 @@ from p2pledger.engine.network.shaping import (
     UNSHAPED,
     Link,
     LinkShape,
-    Passage,
+    TransitTimes,
     Uplink,
 )
 
@@ -26,23 +26,23 @@ def link(uplink: Uplink | None = None, seed: int = 1, **settings: float) -> Link
 
 
 def test_an_unshaped_link_takes_no_time() -> None:
-    assert Link(UNSHAPED, Uplink(), Random(1)).send(7, 1_000_000) == Passage(7, 7)
+    assert Link(UNSHAPED, Uplink(), Random(1)).send(7, 1_000_000) == TransitTimes(7, 7)
 
 
 def test_latency_is_added_to_transmission_time() -> None:
     slow = link(Uplink(8 * MBIT), latency_us=20_000)
-    assert slow.send(0, 1_000) == Passage(1_000, 21_000)
+    assert slow.send(0, 1_000) == TransitTimes(1_000, 21_000)
     # The next bytes wait for the line, not for the first ones to arrive.
-    assert slow.send(0, 2_000) == Passage(3_000, 23_000)
-    assert slow.send(10_000, 1_000) == Passage(11_000, 31_000)
+    assert slow.send(0, 2_000) == TransitTimes(3_000, 23_000)
+    assert slow.send(10_000, 1_000) == TransitTimes(11_000, 31_000)
 
 
 def test_all_links_of_a_node_share_its_uplink() -> None:
     uplink = Uplink(8 * MBIT)
     near, far = link(uplink, latency_us=1_000), link(uplink, latency_us=50_000)
-    assert near.send(0, 4_000) == Passage(4_000, 5_000)
-    assert far.send(0, 4_000) == Passage(8_000, 58_000)
-    assert near.send(0, 4_000) == Passage(12_000, 13_000)
+    assert near.send(0, 4_000) == TransitTimes(4_000, 5_000)
+    assert far.send(0, 4_000) == TransitTimes(8_000, 58_000)
+    assert near.send(0, 4_000) == TransitTimes(12_000, 13_000)
 
 
 def test_many_small_frames_take_as_long_as_one_large() -> None:
@@ -116,8 +116,8 @@ def test_a_loss_causes_head_of_line_blocking() -> None:
 def test_a_fresh_connection_doubles_what_it_sends_in_a_round_trip() -> None:
     fresh = link(latency_us=50_000, window=True)
     size_bytes = INITIAL_WINDOW_BYTES * (1 + 2 + 4 + 8)
-    assert fresh.send(0, size_bytes) == Passage(300_000, 350_000), "four round trips, the last one not waited for"
-    assert link(latency_us=50_000, window=True).send(0, INITIAL_WINDOW_BYTES) == Passage(0, 50_000)
+    assert fresh.send(0, size_bytes) == TransitTimes(300_000, 350_000), "four round trips, the last one not waited for"
+    assert link(latency_us=50_000, window=True).send(0, INITIAL_WINDOW_BYTES) == TransitTimes(0, 50_000)
 
 
 def test_slow_start_restarts_only_after_idling() -> None:

@@ -91,7 +91,7 @@ def test_a_reader_without_the_right_does_not_wait_and_one_that_loses_it_gets_not
 
 
 def test_waiting_queries_are_limited_per_session(network, monkeypatch):
-    monkeypatch.setattr(stream_waits, "_MAX_OF_SESSION", 2)
+    monkeypatch.setattr(stream_waits, "_MAX_WAITING_PER_SESSION", 2)
     for _ in range(2):
         for _ in range(5):
             ask(network)

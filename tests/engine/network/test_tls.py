@@ -239,7 +239,7 @@ async def test_records_are_read_wherever_the_network_cuts_them() -> None:
     with trio.fail_after(30):
         for cut_at in range(1, size_bytes):
             for text in texts:
-                theirs._object.write(text)
+                theirs._ssl_object.write(text)
             ciphertext = theirs._outgoing.read()
             assert len(ciphertext) == size_bytes
             heard = b""
@@ -342,7 +342,7 @@ class AlwaysReplyingTls:
 
 async def test_a_peer_that_never_reads_tls_replies_is_disconnected() -> None:
     ours, theirs = await pair()
-    ours._object = AlwaysReplyingTls(ours._incoming, ours._outgoing)  # type: ignore[assignment]
+    ours._ssl_object = AlwaysReplyingTls(ours._incoming, ours._outgoing)  # type: ignore[assignment]
 
     async def ask() -> None:
         with pytest.raises(trio.BrokenResourceError):
@@ -360,7 +360,7 @@ async def test_a_peer_that_never_reads_tls_replies_is_disconnected() -> None:
 
 async def test_delivered_tls_replies_do_not_count_towards_the_limit() -> None:
     ours, theirs = await pair()
-    ours._object = AlwaysReplyingTls(ours._incoming, ours._outgoing)  # type: ignore[assignment]
+    ours._ssl_object = AlwaysReplyingTls(ours._incoming, ours._outgoing)  # type: ignore[assignment]
 
     async def ask(size_bytes: int) -> None:
         assert theirs.socket.send(bytes(size_bytes)) == size_bytes
@@ -382,7 +382,7 @@ async def test_delivered_tls_replies_do_not_count_towards_the_limit() -> None:
             while left_bytes:
                 await trio.lowlevel.wait_readable(theirs.socket)
                 left_bytes -= len(theirs.socket.recv(left_bytes))
-        ours._rest = memoryview(bytes(16 * MIB))  # More than any socket takes.
+        ours._unsent_ciphertext = memoryview(bytes(16 * MIB))  # More than any socket takes.
         await ask(1_000)  # Its answer is not taken, but little.
     ours.close()
     theirs.close()
@@ -390,7 +390,7 @@ async def test_delivered_tls_replies_do_not_count_towards_the_limit() -> None:
 
 async def test_received_data_is_delivered_even_if_the_reply_cannot_be_sent() -> None:
     ours, theirs = await pair()
-    theirs._object.write(b"good")
+    theirs._ssl_object.write(b"good")
     theirs.socket.send(theirs._outgoing.read() + b"\x17\x03\x03\x00\x20" + bytes(32))  # That asks for an alert.
     ours.socket.shutdown(socket.SHUT_WR)
     assert await ours.receive_some() == b"good"
@@ -406,7 +406,7 @@ async def test_a_bad_record_fails_after_earlier_data_and_alerts_the_peer() -> No
     ours = TlsStream(called, HERE.server_context, server_side=True)
     theirs = TlsStream(calling, THERE.client_context, server_side=False)
     await together(ours.do_handshake, theirs.do_handshake)
-    theirs._object.write(b"good")
+    theirs._ssl_object.write(b"good")
     theirs.socket.send(theirs._outgoing.read() + b"\x17\x03\x03\x00\x20" + bytes(32))
     assert await ours.receive_some() == b"good"
     for _ in range(2):
@@ -432,7 +432,7 @@ async def test_a_peer_without_a_certificate_gets_an_alert() -> None:
         with pytest.raises(trio.BrokenResourceError) as caught:
             await ours.do_handshake()
         assert "PEER_DID_NOT_RETURN_A_CERTIFICATE" in str(caught.value.__cause__)
-        await ours.close_politely(1)
+        await ours.close_gracefully(1)
 
     async def call() -> None:
         await theirs.do_handshake()  # In TLS 1.3 a refused client learns of it on its first read.
@@ -469,7 +469,7 @@ async def test_a_graceful_close_sends_close_notify() -> None:
         assert await theirs.receive_some() == b""
         await theirs.aclose()
 
-    await together(partial(ours.close_politely, 10), listen)
+    await together(partial(ours.close_gracefully, 10), listen)
 
 
 async def test_disconnecting_during_the_handshake_fails_it() -> None:
@@ -544,7 +544,7 @@ async def test_a_graceful_close_delivers_pending_data() -> None:
         theirs.close()
 
     async def close() -> None:
-        await ours.close_politely(10)
+        await ours.close_gracefully(10)
         assert ours.socket.fileno() == -1
 
     await together(close, listen)

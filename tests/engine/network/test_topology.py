@@ -10,7 +10,7 @@ import pytest
 
 from p2pledger.engine.network.regions import REGIONS, one_way_ms
 from p2pledger.engine.network.shaping import UNSHAPED, LinkShape, Uplink
-from p2pledger.engine.network.topology import NodeLinks, Topology, Trouble
+from p2pledger.engine.network.topology import LinkFaults, NodeLinks, Topology
 from p2pledger.primitives.errors import BadConfiguration
 
 MANIFEST = """
@@ -45,16 +45,16 @@ cut = true
 
 def test_regions_of_the_table_need_no_latency() -> None:
     topology = Topology.parse(MANIFEST)
-    assert topology.shape("CCDC", "VENUE-A") == LinkShape(113_500, 500, 0, 0.001)
-    assert topology.shape("VENUE-A", "CCDC") == topology.shape("CCDC", "VENUE-A")
-    assert topology.shape("CCDC", "CSDC").latency_us == 2_000, "within one region"
+    assert topology.link_shape("CCDC", "VENUE-A") == LinkShape(113_500, 500, 0, 0.001)
+    assert topology.link_shape("VENUE-A", "CCDC") == topology.link_shape("CCDC", "VENUE-A")
+    assert topology.link_shape("CCDC", "CSDC").latency_us == 2_000, "within one region"
 
 
 def test_node_links_override_region_links() -> None:
     topology = Topology.parse(MANIFEST)
-    assert topology.shape("VENUE-B", "CSDC").latency_us == 1_280_000
-    assert topology.shape("VENUE-B", "VENUE-A") == LinkShape(1_281_000, 500, 0, 0.001, window=True)
-    special = topology.shape("CSDC", "VENUE-A")
+    assert topology.link_shape("VENUE-B", "CSDC").latency_us == 1_280_000
+    assert topology.link_shape("VENUE-B", "VENUE-A") == LinkShape(1_281_000, 500, 0, 0.001, window=True)
+    special = topology.link_shape("CSDC", "VENUE-A")
     assert (special.latency_us, special.bytes_per_s) == (113_500, 250_000)
     assert topology.is_cut("VENUE-A", "CSDC")
     assert not topology.is_cut("VENUE-A", "CCDC")
@@ -62,13 +62,17 @@ def test_node_links_override_region_links() -> None:
 
 def test_the_uplink_is_that_of_the_region_or_the_default() -> None:
     topology = Topology.parse(MANIFEST)
-    assert [topology.uplink(name) for name in ("CCDC", "VENUE-A", "anybody")] == [12_500_000, 1_000_000, 12_500_000]
+    assert [topology.uplink_rate(name) for name in ("CCDC", "VENUE-A", "anybody")] == [
+        12_500_000,
+        1_000_000,
+        12_500_000,
+    ]
 
 
 def test_unlisted_nodes_get_the_default() -> None:
     topology = Topology.parse("[network]\nlatency_ms = 3\n")
-    assert topology.shape("a", "b") == LinkShape(3_000)
-    assert Topology.parse("").shape("a", "b") == UNSHAPED
+    assert topology.link_shape("a", "b") == LinkShape(3_000)
+    assert Topology.parse("").link_shape("a", "b") == UNSHAPED
 
 
 def test_nodes_are_listed_in_file_order() -> None:
@@ -145,32 +149,32 @@ def test_region_latencies_roughly_obey_the_triangle_inequality() -> None:
 
 def test_a_nodes_links_share_its_uplink_and_unshaped_links_are_none() -> None:
     links = NodeLinks(Topology.parse(MANIFEST), "VENUE-A", Random(1))
-    one, other = links.link("CCDC"), links.link("VENUE-B")
+    one, other = links.make_link("CCDC"), links.make_link("VENUE-B")
     assert one is not None
     assert other is not None
     assert one.uplink is other.uplink
     assert one.uplink == Uplink(1_000_000)
-    assert NodeLinks(Topology(), "a", Random(1)).link("b") is None
+    assert NodeLinks(Topology(), "a", Random(1)).make_link("b") is None
 
 
 def test_faults_are_added_to_shaping_and_removed_again() -> None:
     links = NodeLinks(Topology.parse(MANIFEST), "CCDC", Random(1))
-    links.trouble(Trouble({"VENUE-A": 20_000}, 5_000))
-    troubled = links.link("VENUE-A")
+    links.set_link_faults(LinkFaults({"VENUE-A": 20_000}, 5_000))
+    troubled = links.make_link("VENUE-A")
     assert troubled is not None
     assert troubled.shape.latency_us == 133_500
     assert troubled.uplink.bytes_per_s == 5_000
-    assert links.shape("CSDC").latency_us == 2_000
-    links.trouble(Trouble())
-    assert links.shape("VENUE-A").latency_us == 113_500
+    assert links.link_shape("CSDC").latency_us == 2_000
+    links.set_link_faults(LinkFaults())
+    assert links.link_shape("VENUE-A").latency_us == 113_500
     assert troubled.uplink.bytes_per_s == 12_500_000
 
 
 def test_a_fault_shapes_an_unshaped_link() -> None:
     links = NodeLinks(Topology(), "a", Random(1))
-    links.trouble(Trouble({"b": 1_000}))
-    assert links.link("c") is None
-    link = links.link("b")
+    links.set_link_faults(LinkFaults({"b": 1_000}))
+    assert links.make_link("c") is None
+    link = links.make_link("b")
     assert link is not None
     assert link.send(0, 100).arrival_us == 1_000
 
@@ -187,18 +191,18 @@ def test_the_documented_manifest_is_valid() -> None:
 )
 def test_a_manifest_round_trips(text: str) -> None:
     topology = Topology.parse(text)
-    assert Topology.parse(topology.manifest()) == topology
+    assert Topology.parse(topology.to_manifest()) == topology
 
 
 def test_latency_and_bandwidth_limits_can_be_removed_separately() -> None:
     topology = Topology.parse(MANIFEST)
-    near = Topology.parse(topology.without_distance().manifest())
-    wide = Topology.parse(topology.without_bandwidth().manifest())
+    near = Topology.parse(topology.without_latency().to_manifest())
+    wide = Topology.parse(topology.without_bandwidth().to_manifest())
     for source in ("CCDC", "CSDC", "VENUE-A", "VENUE-B"):
-        assert near.uplink(source) == topology.uplink(source)
-        assert wide.uplink(source) == 0
+        assert near.uplink_rate(source) == topology.uplink_rate(source)
+        assert wide.uplink_rate(source) == 0
         for target in ("CCDC", "CSDC", "VENUE-A", "VENUE-B"):
-            shape = topology.shape(source, target)
-            assert near.shape(source, target) == replace(shape, latency_us=0, jitter_us=0)
-            assert wide.shape(source, target) == replace(shape, bytes_per_s=0)
+            shape = topology.link_shape(source, target)
+            assert near.link_shape(source, target) == replace(shape, latency_us=0, jitter_us=0)
+            assert wide.link_shape(source, target) == replace(shape, bytes_per_s=0)
             assert near.is_cut(source, target) == wide.is_cut(source, target) == topology.is_cut(source, target)

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from p2pledger.engine.network.tracing import Moment, Timelines, Trace, header_line, line_of, parse_trace
-from p2pledger.engine.node.effects import Mark, Stage
+from p2pledger.engine.network.tracing import Timelines, Trace, TraceEvent, format_trace_line, header_line, parse_trace
+from p2pledger.engine.node.effects import Stage, TraceMark
 from p2pledger.primitives.errors import BadConfiguration
 
 KEY = bytes(range(32))
@@ -14,22 +14,22 @@ BATCH, OTHER_BATCH, BLOCK, OTHER_BLOCK = (bytes([number]) * 32 for number in (1,
 
 def test_a_trace_round_trips() -> None:
     text = header_line("VENUE A, the first", KEY)
-    text += line_of(5, Mark(Stage.ARRIVED, BATCH, 900), "first_byte")
-    text += line_of(7, Mark(Stage.CHECKED, BLOCK, 200, is_block=True))
-    text += line_of(8, Mark(Stage.NAMED, BATCH, block=BLOCK))
+    text += format_trace_line(5, TraceMark(Stage.ARRIVED, BATCH, 900), "first_byte")
+    text += format_trace_line(7, TraceMark(Stage.CHECKED, BLOCK, 200, is_block=True))
+    text += format_trace_line(8, TraceMark(Stage.NAMED, BATCH, block=BLOCK))
     assert parse_trace(text) == Trace(
         "VENUE A, the first",
         KEY,
         (
-            Moment(5, "first_byte", False, BATCH, 900),
-            Moment(7, "checked", True, BLOCK, 200),
-            Moment(8, "named", False, BATCH, 0, BLOCK),
+            TraceEvent(5, "first_byte", False, BATCH, 900),
+            TraceEvent(7, "checked", True, BLOCK, 200),
+            TraceEvent(8, "named", False, BATCH, 0, BLOCK),
         ),
     )
 
 
 def test_a_trace_may_end_in_the_middle_of_a_line_and_say_that_it_is_full() -> None:
-    whole = header_line("a", KEY) + line_of(7, Mark(Stage.FINAL, BLOCK, is_block=True))
+    whole = header_line("a", KEY) + format_trace_line(7, TraceMark(Stage.FINAL, BLOCK, is_block=True))
     assert len(parse_trace(whole + "123,chec").moments) == 1
     assert parse_trace(whole + "full\n").is_full
     assert parse_trace(header_line("a", KEY)).moments == ()
@@ -50,7 +50,7 @@ def test_an_invalid_trace_is_refused(text: str, what: str) -> None:
         parse_trace(text, where="trace.csv")
 
 
-def trace(name: str, *moments: Moment) -> Trace:
+def trace(name: str, *moments: TraceEvent) -> Trace:
     return Trace(name, KEY, moments)
 
 
@@ -59,40 +59,44 @@ def test_the_first_of_each_stage_counts_and_batches_go_with_their_block() -> Non
         [
             trace(
                 "maker",
-                Moment(10, Stage.MADE, False, BATCH, 900),
-                Moment(20, Stage.MADE, True, BLOCK, 200),
-                Moment(20, Stage.NAMED, False, BATCH, 0, BLOCK),
-                Moment(25, Stage.VOTED, True, BLOCK, 0),
-                Moment(30, Stage.VOTED, True, BLOCK, 0),
+                TraceEvent(10, Stage.MADE, False, BATCH, 900),
+                TraceEvent(20, Stage.MADE, True, BLOCK, 200),
+                TraceEvent(20, Stage.NAMED, False, BATCH, 0, BLOCK),
+                TraceEvent(25, Stage.VOTED, True, BLOCK, 0),
+                TraceEvent(30, Stage.VOTED, True, BLOCK, 0),
             ),
             trace(
                 "other",
-                Moment(17, "complete", False, BATCH, 900),
-                Moment(15, "complete", False, BATCH, 900),
-                Moment(60, Stage.FINAL, True, BLOCK, 0),
+                TraceEvent(17, "complete", False, BATCH, 900),
+                TraceEvent(15, "complete", False, BATCH, 900),
+                TraceEvent(60, Stage.FINAL, True, BLOCK, 0),
             ),
         ]
     )
     assert lines.nodes == ["maker", "other"]
     assert lines.sizes == {BATCH: 900, BLOCK: 200}
     assert lines.made_by == {BATCH: "maker", BLOCK: "maker"}
-    assert lines.first("maker", Stage.VOTED, BLOCK) == lines.first("maker", Stage.VOTED, BATCH) == 25
-    assert lines.first("other", "complete", BATCH) == 15
-    assert lines.first("other", Stage.FINAL, BATCH) == 60
-    assert lines.first("other", Stage.EXECUTED, BATCH) is None
+    assert (
+        lines.first_reached_us("maker", Stage.VOTED, BLOCK) == lines.first_reached_us("maker", Stage.VOTED, BATCH) == 25
+    )
+    assert lines.first_reached_us("other", "complete", BATCH) == 15
+    assert lines.first_reached_us("other", Stage.FINAL, BATCH) == 60
+    assert lines.first_reached_us("other", Stage.EXECUTED, BATCH) is None
 
 
 def test_a_batch_belongs_to_the_first_block_that_names_it() -> None:
     lines = Timelines(
         [
             trace(
-                "a", Moment(30, Stage.MADE, True, OTHER_BLOCK, 1), Moment(31, Stage.NAMED, False, BATCH, 0, OTHER_BLOCK)
+                "a",
+                TraceEvent(30, Stage.MADE, True, OTHER_BLOCK, 1),
+                TraceEvent(31, Stage.NAMED, False, BATCH, 0, OTHER_BLOCK),
             ),
             trace(
                 "b",
-                Moment(20, Stage.MADE, True, BLOCK, 1),
-                Moment(20, Stage.NAMED, False, BATCH, 0, BLOCK),
-                Moment(20, Stage.NAMED, False, OTHER_BATCH, 0, BLOCK),
+                TraceEvent(20, Stage.MADE, True, BLOCK, 1),
+                TraceEvent(20, Stage.NAMED, False, BATCH, 0, BLOCK),
+                TraceEvent(20, Stage.NAMED, False, OTHER_BATCH, 0, BLOCK),
             ),
         ]
     )

@@ -28,7 +28,7 @@ from p2pledger.engine.network.effects import (
     SessionOpened,
     TimedReceived,
 )
-from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
+from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, encode_frame
 from p2pledger.engine.network.handshake import Handshake, Hello, Refuse, decode_handshake
 from p2pledger.engine.network.shaping import Link, LinkShape, Uplink
 from p2pledger.engine.network.transport import (
@@ -36,8 +36,8 @@ from p2pledger.engine.network.transport import (
     OBSERVER,
     VALIDATOR,
     CannotConnect,
-    Ending,
-    LocalEnd,
+    CloseReason,
+    LocalIdentity,
     Refused,
     connect,
 )
@@ -142,14 +142,14 @@ async def test_a_banned_peer_is_disconnected_refused_and_redialled_after_the_ban
     async with running(one, two):
         one.sessions.set_peers({two.key: two.address})
         await one.wait_for(1, SessionOpened)
-        one.sessions.shun([two.key])
+        one.sessions.set_banned([two.key])
         await one.wait_for(1, SessionClosed)
         await two.wait_for(1, SessionClosed)
         two.sessions.set_peers({one.key: one.address})
         await wait_all_tasks_blocked(0.01)
         mock_clock.jump(2)  # the larger key waits politely before it dials
         await _wait_until(lambda: any(each["code"] == "shunned" for each in two.logged("session_refused_by_peer")))
-        one.sessions.shun([])
+        one.sessions.set_banned([])
         await one.wait_for(2, SessionOpened)
 
 
@@ -280,12 +280,12 @@ async def test_a_hello_that_is_replayed_over_another_tls_session_is_refused(mock
     async with running(large):
         overheard = await tls(large)
         first = Handshake(
-            LocalEnd(GENESIS, SMALL, VALIDATOR, "small"),
+            LocalIdentity(GENESIS, SMALL, VALIDATOR, "small"),
             certificate=b"the certificate of the honest session",
             peer_certificate=overheard.getpeercert(binary_form=True),  # type: ignore[arg-type]
             admit=lambda identity: None,
         ).hello()
-        await overheard.send_all(frame(first))
+        await overheard.send_all(encode_frame(first))
         assert last_refusal(await rest_of(overheard)).refusal_code == "bad_signature"
         await overheard.aclose()
         [refused] = large.logged("session_refused")
@@ -425,7 +425,7 @@ async def test_a_stalled_receiver_applies_backpressure(mock_clock: MockClock) ->
         await large.wait_for(1, SessionOpened)
         await wait_all_tasks_blocked()
         large.accepts = trio.Event()
-        ending: list[Ending] = []
+        ending: list[CloseReason] = []
 
         async def run() -> None:
             ending.append(await session.run(ignore))
@@ -442,7 +442,7 @@ async def test_a_stalled_receiver_applies_backpressure(mock_clock: MockClock) ->
             large.accepts.set()
             await large.wait_for(sent, Received)
             session.end("closed", "done")
-        assert ending == [Ending("closed", "done")]
+        assert ending == [CloseReason("closed", "done")]
 
 
 async def test_a_session_is_renewed_before_its_key_has_carried_too_much(
@@ -489,14 +489,14 @@ async def test_hello_exposes_the_fields_for_logging(mock_clock: MockClock) -> No
     async with running(large):
         stream = await tls(large)
         handshake = Handshake(
-            LocalEnd(GENESIS, SMALL, VALIDATOR, "impostor"),
+            LocalIdentity(GENESIS, SMALL, VALIDATOR, "impostor"),
             certificate=b"",
             peer_certificate=b"",
             admit=lambda identity: None,
         )
         hello = decode_handshake(handshake.hello())
         assert isinstance(hello, Hello)
-        await stream.send_all(frame(replace(hello, role=CLIENT).encode()))
+        await stream.send_all(encode_frame(replace(hello, role=CLIENT).encode()))
         await rest_of(stream)
         await trio.aclose_forcefully(stream)
         assert large.logged("session_refused")[0]["name"] == "impostor"
@@ -598,7 +598,7 @@ async def test_a_write_that_has_begun_ends_before_the_session_is_shaped(mock_clo
     small, large = Node(SMALL, queue_limit_bytes=4 * 1_048_576), Node(LARGE)
     async with running(small, large):
         sent = await _stopped_in_the_middle_of_a_write(small, large)
-        small.sessions.shape(shaped_links(LinkShape(latency_us=100_000)))
+        small.sessions.shape_links(shaped_links(LinkShape(latency_us=100_000)))
         await wait_all_tasks_blocked(0.01)
         large.accepts.set()
         await large.wait_for(len(sent) - 2, Received)
@@ -632,7 +632,7 @@ async def test_a_write_that_began_before_its_session_runs_is_finished_although_t
         [session] = large.sessions._sessions.values()
         sent = b""
         while not session.queued_bytes:  # Till the socket is full: the session runs when its opening was delivered.
-            sent += frame(bytes([len(sent) % 251]) * 1_000_000)
+            sent += encode_frame(bytes([len(sent) % 251]) * 1_000_000)
             assert large.sessions.send(1, sent[-1_000_000:])
             await wait_all_tasks_blocked(0.01)
         large.sessions.end(1, "stopped", "enough")
@@ -673,7 +673,7 @@ async def test_a_blocked_session_does_not_block_others(mock_clock: MockClock) ->
         broken._stream.socket.shutdown(socket.SHUT_WR)
         for number in (1, 2):
             assert small.sessions.send(number, b"to all")
-        assert await visitor._stream.receive_some() == frame(b"to all")
+        assert await visitor._stream.receive_some() == encode_frame(b"to all")
         await small.wait_for(1, SessionClosed)
         [closed] = small.logged("session_closed")
         assert (closed["session"], closed["sentence"]) == (1, "[Errno 32] Broken pipe")
@@ -685,7 +685,7 @@ async def test_a_node_that_is_cancelled_leaves_no_connection_open(
 ) -> None:
     """In whatever state: held here, since the system closes for Python what nobody holds any more."""
     held: list[TlsStream] = []
-    build, refusal = TlsStream.__init__, Handshake.refusal
+    build, refusal = TlsStream.__init__, Handshake.encode_refusal
     large = Node(LARGE)
     large.accepts = trio.Event()
 
@@ -703,14 +703,14 @@ async def test_a_node_that_is_cancelled_leaves_no_connection_open(
             nursery.cancel_scope.cancel()
             return refusal(fault)
 
-        monkeypatch.setattr(Handshake, "refusal", refuse_and_be_cancelled)
+        monkeypatch.setattr(Handshake, "encode_refusal", refuse_and_be_cancelled)
         silent_before_tls, silent_after_tls = await connect(large.address), await tls(large)
         not_delivered = await visit(large)
         refused = await tls(large)
         await wait_all_tasks_blocked(0.02)
         assert len(held) == 4
         assert len(large.sessions._sessions) == 1
-        await refused.send_all(frame(b"nonsense"))
+        await refused.send_all(encode_frame(b"nonsense"))
         await trio.sleep_forever()
     assert [stream.socket.fileno() for stream in held] == [-1] * 4
     not_delivered.close()
@@ -738,7 +738,7 @@ async def at_rest(clock: MockClock, jump_s: float) -> None:
 
 async def test_a_shaped_session_hands_frames_over_when_they_would_have_arrived(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
-    small.sessions.shape(shaped_links(LinkShape(latency_us=100_000)))
+    small.sessions.shape_links(shaped_links(LinkShape(latency_us=100_000)))
     async with running(small, large):
         await _meet(small, large)
         small.sessions.send(1, b"slow")
@@ -752,7 +752,7 @@ async def test_a_shaped_session_hands_frames_over_when_they_would_have_arrived(m
 
 async def test_frames_stay_in_order_and_whole_whatever_their_sizes(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
-    small.sessions.shape(
+    small.sessions.shape_links(
         shaped_links(LinkShape(latency_us=5_000, jitter_us=50_000, loss=0.05, window=True), Uplink(100 * MBIT))
     )
     async with running(small, large):
@@ -772,7 +772,7 @@ async def test_frames_stay_in_order_and_whole_whatever_their_sizes(mock_clock: M
 async def test_sessions_take_turns_on_an_uplink(mock_clock: MockClock) -> None:
     """A small frame to one does not wait for all that another one is being sent."""
     small, large, third = Node(SMALL), Node(LARGE), Node(VISITOR)
-    small.sessions.shape(shaped_links(LinkShape(), Uplink(8 * MBIT)))
+    small.sessions.shape_links(shaped_links(LinkShape(), Uplink(8 * MBIT)))
     async with running(small, large, third):
         small.sessions.set_peers({large.key: large.address, third.key: third.address})
         third.sessions.set_peers({small.key: small.address})
@@ -793,7 +793,7 @@ async def test_sessions_take_turns_on_an_uplink(mock_clock: MockClock) -> None:
 async def test_a_late_wake_up_costs_no_bandwidth(mock_clock: MockClock) -> None:
     """Turns begin when the link was free, however late their task gets to it."""
     small, large = Node(SMALL), Node(LARGE)
-    small.sessions.shape(shaped_links(LinkShape(), Uplink(8 * MBIT)))
+    small.sessions.shape_links(shaped_links(LinkShape(), Uplink(8 * MBIT)))
     async with running(small, large):
         await _meet(small, large)
         small.sessions.send(1, bytes(1_000_000))
@@ -808,11 +808,11 @@ async def test_shaping_can_be_added_to_and_removed_from_a_running_session(mock_c
         await _meet(small, large)
         small.sessions.send(1, b"1")
         await large.wait_for(1, Received)
-        small.sessions.shape(shaped_links(LinkShape(latency_us=300_000)))
+        small.sessions.shape_links(shaped_links(LinkShape(latency_us=300_000)))
         small.sessions.send(1, b"2")
         await wait_all_tasks_blocked(0.02)
         assert _payloads(large) == [b"1"]
-        small.sessions.shape(None)
+        small.sessions.shape_links(None)
         small.sessions.send(1, b"3")
         await wait_all_tasks_blocked(0.02)
         assert _payloads(large) == [b"1"], "what is under way stays under way, and nothing overtakes it"
@@ -824,7 +824,7 @@ async def test_shaping_can_be_added_to_and_removed_from_a_running_session(mock_c
 
 async def test_final_frames_arrive_over_a_shaped_link(mock_clock: MockClock) -> None:
     small, large = Node(SMALL), Node(LARGE)
-    small.sessions.shape(shaped_links(LinkShape(latency_us=200_000)))
+    small.sessions.shape_links(shaped_links(LinkShape(latency_us=200_000)))
     async with running(small, large):
         await _meet(small, large)
         small.sessions.send(1, b"farewell")
@@ -844,11 +844,11 @@ async def test_arrivals_are_timestamped_when_tracing(mock_clock: MockClock) -> N
         session = await visit(large)
         await large.wait_for(1, SessionOpened)
         began_us = int(trio.current_time() * 1e6)
-        data = frame(b"first") + frame(b"second" * 10_000)
+        data = encode_frame(b"first") + encode_frame(b"second" * 10_000)
         await session._stream.send_all(data[:100])
         await wait_all_tasks_blocked(0.02)
         mock_clock.jump(2)
-        await session._stream.send_all(data[100:] + frame(b"third"))
+        await session._stream.send_all(data[100:] + encode_frame(b"third"))
         received = [event for event in await large.wait_for(3, TimedReceived) if isinstance(event, TimedReceived)]
         times_s = [((event.begun_us - began_us) // 10**6, (event.came_us - began_us) // 10**6) for event in received]
         assert times_s == [(0, 0), (0, 2), (2, 2)]

@@ -7,7 +7,15 @@ import trio
 
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import Event, Identity
-from p2pledger.engine.network.transport import CLIENT, VALIDATOR, LocalEnd, Session, Sessions, connect, open_session
+from p2pledger.engine.network.transport import (
+    CLIENT,
+    VALIDATOR,
+    LocalIdentity,
+    Session,
+    Sessions,
+    connect,
+    open_session,
+)
 from p2pledger.primitives.keys import Keypair
 
 GENESIS = bytes(range(32))
@@ -39,7 +47,7 @@ class Node:
         self.accepts = trio.Event()
         self.accepts.set()
         self.sessions = Sessions(
-            LocalEnd(genesis_hash, keypair, role, f"node {keypair.public_key.hex()[:4]}"),
+            LocalIdentity(genesis_hash, keypair, role, f"node {keypair.public_key.hex()[:4]}"),
             NodeCertificate.fresh(),
             admit=admit,
             deliver=self._deliver,
@@ -88,7 +96,7 @@ async def visit(
     raw = await connect(node.address)
     return await open_session(
         raw,
-        LocalEnd(genesis_hash, keypair, role, "visitor"),
+        LocalIdentity(genesis_hash, keypair, role, "visitor"),
         NodeCertificate.fresh(),
         is_server=False,
         admit=lambda identity: None,

@@ -16,8 +16,8 @@ from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import (
     SEAL_KIND,
     BatchRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
     VoteRecord,
@@ -192,7 +192,7 @@ def _check_forgetting(keeper: Keeper) -> None:
     # The finalisation of view 3 is of a block that has not arrived; it is final nevertheless.
     kept = [certificate(FINALISE, 1, final.id), certificate(FINALISE, 3, NODE), certificate(NOTARISE, 9, young.id)]
     keeper.commit([*kept, certificate(NOTARISE, 1, final.id), certificate(NULLIFY, 2, NOBODY)])
-    keeper.commit([ForgetRecord((dropped.digest, ordered.digest, NOBODY), 9)])
+    keeper.commit([DeletionRecord((dropped.digest, ordered.digest, NOBODY), 9)])
     recovery = keeper.restart()
     archive = keeper.archive
     assert [archive.batch(batch.digest) for batch in (ordered, waiting, dropped)] == [ordered.data, waiting.data, None]
@@ -334,7 +334,7 @@ class _World:
 
     def _forget(self) -> list[Record]:
         digests = self.chance.sample(sorted(self.batches), len(self.batches) // 3)
-        return [ForgetRecord(tuple(digests), self.finals[-1].header.view if self.finals else 0)]
+        return [DeletionRecord(tuple(digests), self.finals[-1].header.view if self.finals else 0)]
 
     def answers(self, archive: Archive) -> list[bytes | None]:
         """Everything that can be asked."""

@@ -12,7 +12,16 @@ from p2pledger import core
 from p2pledger.engine.consensus import engine as consensus
 from p2pledger.engine.ledger.tables import Holding, Table, holding_key
 from p2pledger.engine.node import heaviest
-from p2pledger.engine.node.effects import Admitted, Compute, Effect, Halt, Log, Persist, Tell, TellFinal
+from p2pledger.engine.node.effects import (
+    Compute,
+    Effect,
+    Halt,
+    Log,
+    Persist,
+    ReportAdmission,
+    ReportFinal,
+    ReportProgress,
+)
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.outbox import NodeEffect
 from p2pledger.market.features.accounts.conservation import check_conservation
@@ -68,13 +77,13 @@ class ForkedNode:
         self._slots = count(1)
         self._salts = count(1)
         self._do(self.node.start(self.now_ms))
-        self.node.follow(CLIENT, wanted=True)
+        self.node.set_following(CLIENT, wanted=True)
 
     # --- the node's surroundings ----------------------------------------------------------------------------------
 
     def _do(self, effects: list[NodeEffect]) -> None:
         self._apply(effects)
-        self._apply(self.node.proceed(self.now_ms))
+        self._apply(self.node.make_progress(self.now_ms))
 
     def _apply(self, effects: list[NodeEffect]) -> None:
         for effect in effects:
@@ -83,13 +92,13 @@ class ForkedNode:
                 case Persist(records):
                     self.disk.write(records)
                 case Compute(job=job, run=run):
-                    self._do(self.node.computed(job, run(), self.now_ms))
-                case Admitted(codes=codes):
+                    self._do(self.node.on_computed(job, run(), self.now_ms))
+                case ReportAdmission(codes=codes):
                     self.admitted += codes
-                case TellFinal(client, height, _, ids, codes):
+                case ReportFinal(client, height, _, ids, codes):
                     assert client == CLIENT
                     self._record_status("settled", height, ids, codes)
-                case Tell(client, status, height, _, ids, codes):
+                case ReportProgress(client, status, height, _, ids, codes):
                     assert client == CLIENT
                     self._record_status(status.name.lower(), height, ids, codes)
                 case Effect() | consensus.Effect():
@@ -106,7 +115,7 @@ class ForkedNode:
 
     def _emit(self, *effects: consensus.Effect) -> None:
         self.engine.script = effects
-        self._do(self.node.engine_input(consensus.TimerFired(), self.now_ms))
+        self._do(self.node.on_engine_input(consensus.TimerFired(), self.now_ms))
 
     # --- what a test does -----------------------------------------------------------------------------------------
 
@@ -137,7 +146,7 @@ class ForkedNode:
         entry = self.node.chain.get(parent)
         assert entry is not None
         assert entry.outcome is not None
-        ordered = self.node.chain.ordered(entry)
+        ordered = self.node.chain.ordered_digests(entry)
         digests = [digest for digest in self.node.pool.open if digest not in ordered][skip : skip + most_batches]
         state_root, receipts_root = entry.outcome.roots
         header = Header(
@@ -157,7 +166,7 @@ class ForkedNode:
         self.node.chain.add(block)
         self._do(self.node.tick(self.now_ms))
         self._persist(block)
-        self._emit(consensus.Accepted(consensus.BlockRef.of(header)))
+        self._emit(consensus.BlockAccepted(consensus.BlockRef.of(header)))
         return block.id
 
     def _persist(self, block: Block) -> None:

@@ -42,7 +42,7 @@ class NodeHarness:
             if isinstance(effect, Persist):
                 self.disk.write(effect.records)
             elif isinstance(effect, Compute):
-                self.do(self.node.computed(effect.job, effect.run(), self.now_ms))
+                self.do(self.node.on_computed(effect.job, effect.run(), self.now_ms))
 
     def wait(self, most_ms: int = 5_000) -> None:
         """Until the node has no timer any more, or so long."""

@@ -6,7 +6,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.engine.node.batches import BadBatch, BatchPool, HeldBatch, check_batch, likely_digest, make_batch
+from p2pledger.engine.node.batches import BadBatch, BatchPool, HeldBatch, check_batch, make_batch, peek_digest
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.keys import Keypair
@@ -22,7 +22,7 @@ def signed(maker: Keypair = NODE_KEYS[0], *, sequence: int = 1, epoch: int = 0) 
 
 
 def _may_make(key: bytes, epoch: int) -> bool:
-    return epoch == 0 and NETWORK.genesis.validator_set.signer_of(key) is not None
+    return epoch == 0 and NETWORK.genesis.validator_set.signer_index(key) is not None
 
 
 def check(data: bytes, parameters: Parameters = NETWORK.genesis.parameters) -> core.Columns | BadBatch:
@@ -47,7 +47,7 @@ def test_a_good_batch_yields_its_columns_and_its_digest_is_seen_without_a_scan()
     columns = check(data)
     assert not isinstance(columns, BadBatch)
     assert (columns.count, columns.maker) == (3, NODE_KEYS[0].public_key)
-    assert likely_digest(data) == columns.digest
+    assert peek_digest(data) == columns.digest
 
 
 def test_a_built_batch_matches_its_scanned_form() -> None:
@@ -92,18 +92,18 @@ def test_a_lane_is_bounded_and_empties_when_its_batches_are_final() -> None:
     assert pool.finalise(5, (batches[0].digest,)) == [batches[0]]
     assert pool.has_room(maker, size_bytes)
     assert (list(pool.open), list(pool.recent)) == ([batches[1].digest], [batches[0].digest])
-    assert pool.data(batches[0].digest) == batches[0].data
+    assert pool.batch_bytes(batches[0].digest) == batches[0].data
     pool.finalise(5 + 65, ())
     assert not pool.recent
-    assert pool.data(batches[0].digest) is None
+    assert pool.batch_bytes(batches[0].digest) is None
 
 
 def test_a_batch_is_stale_after_heights_and_seconds_both() -> None:
     pool = BatchPool(Parameters(drop_after_heights=10, drop_after_ms=1_000))
     batch = held(1, received_ms=500, received_height=3)
     pool.add(batch)
-    assert list(pool.stale(13, 1_499)) == []
-    assert list(pool.stale(12, 1_500)) == []
-    assert list(pool.stale(13, 1_500)) == [batch.digest]
+    assert list(pool.stale_digests(13, 1_499)) == []
+    assert list(pool.stale_digests(12, 1_500)) == []
+    assert list(pool.stale_digests(13, 1_500)) == [batch.digest]
     pool.drop(batch.digest)
     assert pool.open_bytes == 0

@@ -36,15 +36,15 @@ def test_a_block_is_executed_when_it_is_accepted_and_its_parent_is_executed() ->
     a1, a2 = chain.get(A1.id), chain.get(A2.id)
     assert a1 is not None
     assert a2 is not None
-    assert chain.ready() == []
+    assert chain.executable_entries() == []
     a2.accepted = True
-    assert chain.ready() == []
+    assert chain.executable_entries() == []
     a1.accepted = True
-    assert chain.ready() == [a1]
+    assert chain.executable_entries() == [a1]
     a1.executing = True
-    assert chain.ready() == []
+    assert chain.executable_entries() == []
     a1.executing, a1.outcome = False, ROOT_OUTCOME
-    assert chain.ready() == [a2]
+    assert chain.executable_entries() == [a2]
 
 
 def test_the_ancestry_ends_at_the_root_and_tracks_ordered_batches() -> None:
@@ -54,8 +54,8 @@ def test_the_ancestry_ends_at_the_root_and_tracks_ordered_batches() -> None:
     assert a2 is not None
     assert b1 is not None
     assert list(chain.ancestry(a2)) == [a2, a1]
-    assert chain.orders(a2, b"a" * 32)
-    assert not chain.orders(b1, b"a" * 32)
+    assert chain.has_ordered_batch(a2, b"a" * 32)
+    assert not chain.has_ordered_batch(b1, b"a" * 32)
 
 
 def test_the_final_child_becomes_the_root_and_the_branches_that_lost_are_gone() -> None:
@@ -66,14 +66,14 @@ def test_the_final_child_becomes_the_root_and_the_branches_that_lost_are_gone() 
     assert chain.next_final() is None
     a1.outcome = ROOT_OUTCOME
     assert chain.next_final() is a1
-    chain.advance(a1)
+    chain.advance_root(a1)
     assert chain.root is a1
     assert [chain.get(item.id) is not None for item in (ROOT, A1, A2, B1, B2)] == [False, True, True, False, False]
     a2 = chain.get(A2.id)
     assert a2 is not None
     a2.accepted = a2.final = True
     a2.outcome = ROOT_OUTCOME
-    chain.advance(a2)
+    chain.advance_root(a2)
     assert chain.get(STRANGER.id) is None
     assert len(chain) == 1
 

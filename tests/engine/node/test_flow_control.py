@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from p2pledger.engine.node.flow_control import Backlog, BlockRoom
+from p2pledger.engine.node.flow_control import Backlog, BlockSizeLimit
 
 MIB = 1_048_576
 
@@ -17,7 +17,7 @@ def test_a_fresh_burst_or_a_small_old_backlog_is_accepted() -> None:
 def test_the_backlog_is_limited_to_one_second_of_throughput() -> None:
     backlog = Backlog()
     for second in range(10):  # 3 MiB a second
-        backlog.final(3 * MIB, 1_000 * second)
+        backlog.record_finalised(3 * MIB, 1_000 * second)
     assert not backlog.is_too_long(3 * MIB, oldest_ms=5_000, now_ms=10_000)
     assert backlog.is_too_long(3 * MIB + 1, oldest_ms=5_000, now_ms=10_000)
     # What was fast long ago is no promise.
@@ -25,24 +25,24 @@ def test_the_backlog_is_limited_to_one_second_of_throughput() -> None:
 
 
 def test_blocks_shrink_to_the_execution_budget_and_grow_when_full() -> None:
-    room = BlockRoom(most_bytes=4 * MIB, least_bytes=MIB // 4, patience_ms=250)
-    room.executed(4 * MIB, took_ms=1_000)
+    room = BlockSizeLimit(most_bytes=4 * MIB, least_bytes=MIB // 4, patience_ms=250)
+    room.record_execution(4 * MIB, took_ms=1_000)
     assert room.size_bytes == MIB
-    room.executed(MIB // 100, took_ms=1)
+    room.record_execution(MIB // 100, took_ms=1)
     assert room.size_bytes == MIB, "a small block says nothing about a large one"
-    room.executed(MIB, took_ms=100)
+    room.record_execution(MIB, took_ms=100)
     assert room.size_bytes == 2 * MIB
-    room.executed(MIB, took_ms=250)
-    room.executed(4 * MIB, took_ms=250)
+    room.record_execution(MIB, took_ms=250)
+    room.record_execution(4 * MIB, took_ms=250)
     assert room.size_bytes == 4 * MIB, "never more than a block may hold"
-    room.executed(MIB // 8, took_ms=60_000)
+    room.record_execution(MIB // 8, took_ms=60_000)
     assert room.size_bytes == MIB // 4, "a whole batch always fits"
 
 
 def overloaded(wait_ms=1_000):
     backlog = Backlog()
     backlog.overload_wait_ms = wait_ms
-    backlog.final(400_000, 0)  # 200,000 bytes a second
+    backlog.record_finalised(400_000, 0)  # 200,000 bytes a second
     assert backlog.is_too_long(MIB + 1, oldest_ms=0, now_ms=2_000)
     return backlog
 
@@ -67,7 +67,7 @@ def test_light_load_in_bursts_does_not_keep_a_node_overloaded():
 
     def refuses_a_burst(backlog, now_ms):
         refusals = [backlog.is_too_long(60_000 * earlier, now_ms, now_ms) for earlier in range(10)]
-        backlog.final(600_000, now_ms + 100)
+        backlog.record_finalised(600_000, now_ms + 100)
         return any(refusals)
 
     fresh, recovering, moments_ms = Backlog(), overloaded(), range(5_000, 300_000, 5_000)

@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger.engine.node import mempool as module
-from p2pledger.engine.node.batches import Segment
+from p2pledger.engine.node.batches import ClientSegment
 from p2pledger.engine.node.mempool import Candidate, Mempool, check_transactions
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.reasons import Reason
@@ -28,7 +28,7 @@ def test_a_batch_takes_transactions_in_order_and_remembers_whose_they_are() -> N
         mempool.add(client, candidate(number), now_ms=number)
     transactions, segments = mempool.take_batch(now_ms=9)
     assert [data[0] for data in transactions] == [0, 1, 2, 3]
-    assert segments == (Segment(7, 0, 2), Segment(8, 2, 3), Segment(7, 3, 4))
+    assert segments == (ClientSegment(7, 0, 2), ClientSegment(8, 2, 3), ClientSegment(7, 3, 4))
     assert (len(mempool), mempool.size_bytes, mempool.oldest_ms) == (0, 0, None)
 
 
@@ -36,7 +36,7 @@ def test_a_batch_ends_before_its_bytes_or_signatures_are_exceeded() -> None:
     mempool = Mempool(PARAMETERS)
     for number in range(20):
         mempool.add(1, candidate(number), now_ms=0)
-    assert mempool.fills_batch
+    assert mempool.has_full_batch
     transactions, _ = mempool.take_batch(now_ms=5)
     assert len(transactions) == (2_000 - 160) // 300
     assert mempool.oldest_ms == 5
@@ -94,10 +94,10 @@ def test_adding_transactions_in_bulk_equals_adding_them_singly(
         for data, (_, signatures) in zip(transactions, sizes, strict=True):
             alone.add(client, Candidate(data, bytes(32), 100, signatures), 0)
     while alone.oldest_ms is not None:
-        assert (len(together), together.size_bytes, together.fills_batch) == (
+        assert (len(together), together.size_bytes, together.has_full_batch) == (
             len(alone),
             alone.size_bytes,
-            alone.fills_batch,
+            alone.has_full_batch,
         )
         assert together.take_batch(1) == alone.take_batch(1)
     assert (len(together), together.size_bytes, together.oldest_ms) == (0, 0, None)

@@ -9,7 +9,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.consensus.engine import Broadcast, Offence, Proposal, ProposalArrived, Send
 from p2pledger.engine.node import flow_control as room_module
-from p2pledger.engine.node.effects import Admitted, Compute, Halt, Persist, Settle, StreamBatch, WantBatches
+from p2pledger.engine.node.effects import Compute, Halt, Persist, ReportAdmission, Settle, StreamBatch, WantBatches
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BatchRecord, BlockRecord, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
@@ -35,12 +35,12 @@ def test_a_transaction_is_admitted_batched_ordered_and_its_outcome_told_once() -
     harness = NodeHarness()
     identifier = harness.submit()
     harness.wait()
-    assert [effect.codes for effect in harness.of(Admitted)] == [(0,)]
+    assert [effect.codes for effect in harness.of(ReportAdmission)] == [(0,)]
     [batch] = harness.of(StreamBatch)
     [told] = harness.of(Settle)
     assert (told.client, told.ids, told.codes) == (CLIENT, identifier, b"\0\0\0\0")
     assert Block.decode(harness.disk.blocks[harness.disk.finals[told.height]]).digests == (batch.digest,)
-    order = [harness.asked.index(effect) for effect in (harness.of(Admitted)[0], batch, told)]
+    order = [harness.asked.index(effect) for effect in (harness.of(ReportAdmission)[0], batch, told)]
     assert order == sorted(order)
     assert harness.node.next_timer_ms is None, "then it rests"
 
@@ -49,23 +49,25 @@ def test_a_refused_transaction_is_answered_and_not_batched() -> None:
     harness = NodeHarness()
     harness.do(harness.node.submit(CLIENT, 7, (b"no transaction",), harness.now_ms))
     harness.wait()
-    [answer] = harness.of(Admitted)
+    [answer] = harness.of(ReportAdmission)
     assert (answer.client, answer.request, answer.codes) == (CLIENT, 7, (int(Reason.MALFORMED),))
     assert harness.of(StreamBatch) == []
 
 
 def test_a_node_that_is_behind_is_busy_before_it_checks_anything(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(room_module, "_LEAST_BYTES", 100)
+    monkeypatch.setattr(room_module, "_MIN_BACKLOG_BYTES", 100)
     harness = NodeHarness(SEATS[0], FOUR)  # the others say nothing, so nothing gets final
     harness.submit()
     harness.wait(100)
     harness.submit(salt=2)
     harness.wait(100)
-    assert [effect.codes for effect in harness.of(Admitted)] == [(0,), (0,)], "nothing has waited for long"
+    assert [effect.codes for effect in harness.of(ReportAdmission)] == [(0,), (0,)], "nothing has waited for long"
     harness.now_ms += 500
     harness.asked.clear()
     harness.submit(salt=3)
-    assert [(effect.codes, effect.retry_after_ms) for effect in harness.of(Admitted)] == [((int(Reason.BUSY),), 500)]
+    assert [(effect.codes, effect.retry_after_ms) for effect in harness.of(ReportAdmission)] == [
+        ((int(Reason.BUSY),), 500)
+    ]
     assert harness.of(Compute) == []
 
 
@@ -73,14 +75,14 @@ def test_a_node_without_a_seat_admits_no_transaction() -> None:
     harness = NodeHarness(NODE_KEYS[4], FOUR)
     harness.submit()
     harness.wait()
-    assert [effect.codes for effect in harness.of(Admitted)] == [(int(Reason.NOT_READY),)]
+    assert [effect.codes for effect in harness.of(ReportAdmission)] == [(int(Reason.NOT_READY),)]
     assert harness.of(StreamBatch) == []
 
 
 def test_a_vote_is_sent_only_after_its_batches_are_stored() -> None:
     voter = NodeHarness(SEATS[2], FOUR)
     batch, proposal = proposed()
-    voter.do(voter.node.engine_input(ProposalArrived(LEADER, proposal), voter.now_ms))
+    voter.do(voter.node.on_engine_input(ProposalArrived(LEADER, proposal), voter.now_ms))
     [wanted] = voter.of(WantBatches)
     assert (wanted.digests, wanted.hints[0]) == ((batch.digest,), LEADER)
     assert not any(isinstance(record, VoteRecord) for record in voter.records())
@@ -124,7 +126,7 @@ def test_a_mismatched_certified_root_stops_the_node() -> None:
         signer: Vote.make(FOUR.network_id, 0, 1, VoteKind.FINALISE, foreign.id, signer, SEATS[signer])
         for signer in (1, 2, 3)
     }
-    harness.do(harness.node.chain_arrived([foreign], Certificate.of(votes), LEADER, harness.now_ms))
+    harness.do(harness.node.receive_final_blocks([foreign], Certificate.of(votes), LEADER, harness.now_ms))
     [halt] = harness.of(Halt)
     assert halt.code == "foreign_state_root"
     assert harness.node.final_height == 0

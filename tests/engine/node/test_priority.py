@@ -5,15 +5,15 @@ from dataclasses import replace
 from p2pledger import core
 from p2pledger.engine.ledger.capacity import BlockLimits, block_limits
 from p2pledger.engine.node.batches import HeldBatch
-from p2pledger.engine.node.effects import Admitted, StreamBatch, TellFinal
-from p2pledger.engine.node.priority import FastLane, choose
+from p2pledger.engine.node.effects import ReportAdmission, ReportFinal, StreamBatch
+from p2pledger.engine.node.priority import FastLane, choose_batches
 from p2pledger.market.application import MARKET
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
-from p2pledger.primitives.chain.work import LEAST_BLOCK_WORK
+from p2pledger.primitives.chain.work import MIN_BLOCK_WORK
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.policies import Policy
@@ -43,7 +43,7 @@ def batches(*operations, makers=None):
 
 
 def chosen(waiting, size_bytes, work=0):
-    digests = choose(
+    digests = choose_batches(
         waiting, BlockLimits(1_024, size_bytes, work, work, False), size_bytes, NEWEST_RULES, MARKET.urgent_operations
     )
     return [[held.digest for held in waiting].index(digest) for digest in digests]
@@ -71,9 +71,9 @@ def test_a_vote_does_not_overtake_a_proposal_from_its_node():
 def test_the_fast_lane_takes_only_governance_and_only_so_much():
     lane, vote = FastLane(FOUR.network_id, FOUR.parameters, MARKET.urgent_operations), signed(VOTE)
     for other in ([], [vote] * 5, [vote, signed(TRADE)], [signed(VOTE, TRADE)], [vote, b"junk"]):
-        assert not lane.takes(1, other, 0)
-    assert [sum(lane.takes(client, [vote], 0) for _ in range(40)) for client in (1, 2, 3)] == [32, 32, 0]
-    assert lane.takes(3, [vote], 1_000)
+        assert not lane.try_admit(1, other, 0)
+    assert [sum(lane.try_admit(client, [vote], 0) for _ in range(40)) for client in (1, 2, 3)] == [32, 32, 0]
+    assert lane.try_admit(3, [vote], 1_000)
 
 
 def test_a_busy_node_makes_a_batch_of_a_vote_at_once():
@@ -83,7 +83,7 @@ def test_a_busy_node_makes_a_batch_of_a_vote_at_once():
     def submit(*transactions):
         harness.do(harness.node.submit(CLIENT, 7, transactions, harness.now_ms))
         harness.wait(100)
-        return harness.of(Admitted)[-1].codes
+        return harness.of(ReportAdmission)[-1].codes
 
     submit(*(signed(*[TRADE] * 256, salt=salt, genesis=genesis) for salt in range(60)))
     harness.now_ms += 1_000
@@ -99,7 +99,7 @@ def test_the_client_of_a_vote_is_told_its_outcome():
     harness = NodeHarness(NODE_KEYS[0], genesis)
     harness.do(harness.node.submit(CLIENT, 7, (signed(VOTE, genesis=genesis),), harness.now_ms))
     harness.wait()
-    [told] = harness.of(TellFinal)
+    [told] = harness.of(ReportFinal)
     assert (told.client, Reason(int.from_bytes(told.codes[:2], "big"))) == (CLIENT, Reason.UNKNOWN_PROPOSAL)
 
 
@@ -112,11 +112,11 @@ def test_a_submission_of_more_work_than_a_block_is_cut_into_batches():
         harness.asked.clear()
         harness.do(harness.node.submit(CLIENT, 7, transactions, harness.now_ms))
         harness.wait()
-        return [Reason(code) for told in harness.of(TellFinal) for code in told.codes[1::4]]
+        return [Reason(code) for told in harness.of(ReportFinal) for code in told.codes[1::4]]
 
-    option = Option("yes", (SetParameter("block_work", LEAST_BLOCK_WORK).encode(),))
+    option = Option("yes", (SetParameter("block_work", MIN_BLOCK_WORK).encode(),))
     limit = Propose(voter.account, bytes(16), "Work", (option,))
     assert reasons(signed(limit, CastVote(voter.account, limit.id, (1,)), genesis=genesis)) == [Reason.OK]
-    assert block_limits(harness.node.final_version).batch_work == LEAST_BLOCK_WORK
+    assert block_limits(harness.node.final_version).batch_work == MIN_BLOCK_WORK
     ballots = [signed(*[VOTE] * 20, salt=salt, genesis=genesis) for salt in range(4)]
     assert reasons(*ballots) == [Reason.UNKNOWN_PROPOSAL] * 4

@@ -38,7 +38,7 @@ def test_a_small_table_is_read_whole() -> None:
 
 
 def test_a_large_table_is_scanned_in_pages_and_found_stakes_are_kept(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stakes_module, "_PAGE", 10)
+    monkeypatch.setattr(stakes_module, "_PAGE_ROWS", 10)
     finder, state = StakeFinder(), state_of(dict.fromkeys(range(8), 5), 400)
     counts = [len(finder.stakes_of(state, MINE)) for _ in range(12)]
     assert counts == sorted(counts)
@@ -50,7 +50,7 @@ def test_a_large_table_is_scanned_in_pages_and_found_stakes_are_kept(monkeypatch
 
 
 def test_dust_stakes_do_not_displace_large_stakes_of_the_same_key(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(stakes_module, "_MOST_ROWS", 5)
+    monkeypatch.setattr(stakes_module, "_MAX_ROWS", 5)
     finder, state = StakeFinder(), state_of({**dict.fromkeys(range(200), 1), 500: 1_000, 501: 900}, 0)
     for _ in range(3):
         found = finder.stakes_of(state, MINE)

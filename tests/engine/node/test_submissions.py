@@ -5,9 +5,9 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.node.batches import HeldBatch, Segment
-from p2pledger.engine.node.effects import StreamBatch, TellFinal
-from p2pledger.engine.node.submissions import Desk
+from p2pledger.engine.node.batches import ClientSegment, HeldBatch
+from p2pledger.engine.node.effects import ReportFinal, StreamBatch
+from p2pledger.engine.node.submissions import SubmissionTracker
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.reasons import Reason
 from tests.engine.node.node_harness import ALONE, CLIENT, NodeHarness
@@ -19,9 +19,11 @@ def test_the_client_of_a_copy_is_told_the_outcome_of_the_original(reason):
     untouched, harness = NodeHarness(), NodeHarness()
     harness.submit()
     harness.wait()
-    [batch], [original] = harness.of(StreamBatch), harness.of(TellFinal)
+    [batch], [original] = harness.of(StreamBatch), harness.of(ReportFinal)
     columns = core.scan_batch(batch.data, ALONE.network_id, limits_of(ALONE.parameters))
-    copy, codes = HeldBatch(batch.data, columns, 0, 0, (Segment(CLIENT, 0, 1),)), bytes([0, reason, 255, 255])
-    assert Desk(ALONE.parameters, harness.disk).tell(copy, codes, harness.node.chain.root) == [original]
-    [told] = Desk(ALONE.parameters, untouched.disk).tell(copy, codes, untouched.node.chain.root)
+    copy, codes = HeldBatch(batch.data, columns, 0, 0, (ClientSegment(CLIENT, 0, 1),)), bytes([0, reason, 255, 255])
+    assert SubmissionTracker(ALONE.parameters, harness.disk).report_final(copy, codes, harness.node.chain.root) == [
+        original
+    ]
+    [told] = SubmissionTracker(ALONE.parameters, untouched.disk).report_final(copy, codes, untouched.node.chain.root)
     assert replace(told, height=original.height, time_ms=original.time_ms) == replace(original, codes=codes)

@@ -77,11 +77,11 @@ async def settle(client: Client, *operations: Operation) -> None:
 
 async def trade(server: RunningServer, blocks: int) -> None:
     """At least so many blocks more; the network rests afterwards."""
-    height = server.standing().height + blocks
+    height = server.chain_status().height + blocks
     async with client_of(server) as client:
-        while server.standing().height < height:
+        while server.chain_status().height < height:
             await settle(client, *[Issue(CASH, BANK, 1)] * 200)
-            await until(lambda: server.standing().at_rest)
+            await until(lambda: server.chain_status().at_rest)
 
 
 async def until(holds: Callable[[], object]) -> None:
@@ -90,7 +90,7 @@ async def until(holds: Callable[[], object]) -> None:
 
 
 async def caught_up(node: RunningServer, other: RunningServer) -> None:
-    await until(lambda: other.standing().at_rest and node.standing() == other.standing())
+    await until(lambda: other.chain_status().at_rest and node.chain_status() == other.chain_status())
 
 
 def events(config: ServerConfig, name: str) -> list[dict[str, Any]]:
@@ -111,7 +111,7 @@ async def _grow(root: Path) -> None:
             seats, key = (Validator(node_key(VALIDATOR).public_key, 1, "node-1"),), node_key(FOUNDER)
             approval = key.public_key, key.sign(approval_message(GENESIS.network_id, 2, seats))
             await settle(client, SetValidators(2, seats, (approval,)))
-        await until(lambda: validator.standing().height >= 2 * EPOCH_BLOCKS)
+        await until(lambda: validator.chain_status().height >= 2 * EPOCH_BLOCKS)
         await trade(validator, 84)
         await caught_up(founder, validator)
 

@@ -9,7 +9,7 @@ from trio.testing import wait_all_tasks_blocked
 
 from p2pledger.engine.network.effects import Computed, Effect, Event, Log, Received, Started, TimerFired
 from p2pledger.engine.server.clock import Clock
-from p2pledger.engine.server.driver import Driver, Steps
+from p2pledger.engine.server.driver import Driver, SteppablePeer
 from p2pledger.primitives.chain.records import FinalRecord, Record, VoteRecord
 
 A, B, C = (VoteRecord(0, view, 1, bytes([view]) * 32, b"") for view in (1, 2, 3))
@@ -17,7 +17,7 @@ LAZY = FinalRecord(1, bytes(32))
 NOON_MS = 1_700_000_000_000
 
 
-class ScriptedPeer(Steps):
+class ScriptedPeer(SteppablePeer):
     """A peer that answers each payload with the effects written down for it, and those of b"around" afterwards, once.
 
     ``turns``: how many events came between one look around and the next.
@@ -28,7 +28,7 @@ class ScriptedPeer(Steps):
         self.events: list[tuple[Event, int]] = []
         self.turns: list[int] = []
 
-    def look_around(self, now_ms: int) -> list[Effect]:
+    def poll(self, now_ms: int) -> list[Effect]:
         self.turns.append(len(self.events) - sum(self.turns))
         return self.effects.pop(b"around", [])
 

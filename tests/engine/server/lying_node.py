@@ -26,8 +26,8 @@ def lying(kind: str, lie: Callable[..., tuple[Any, ...]]) -> MakePeer:
                     asked.add((event.session, query.request))
             return [falsified(effect) for effect in super().step(event, now_ms, more=more)]
 
-        def look_around(self, now_ms: int) -> list[Effect]:
-            return [falsified(effect) for effect in super().look_around(now_ms)]
+        def poll(self, now_ms: int) -> list[Effect]:
+            return [falsified(effect) for effect in super().poll(now_ms)]
 
     def falsified(effect: Effect) -> Effect:
         if isinstance(effect, Send):

@@ -17,11 +17,11 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 
 BANK_KEY = Keypair.from_seed(b"bank".ljust(32))
-BANK = account_named("bank")
+BANK = genesis_account_id("bank")
 CASH = asset_id("CNY@BANK")
 TIMEOUT_S = 120.0
 """Real time: only a test that fails waits so long."""

@@ -6,15 +6,15 @@ from pathlib import Path
 import pytest
 
 from p2pledger import core
-from p2pledger.engine.server.archive import StoreArchive, recovery_of
+from p2pledger.engine.server.archive import StoreArchive, load_recovery
 from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
 )
@@ -75,12 +75,12 @@ def everything(archive: StoreArchive) -> list[object]:
 def test_records_can_be_read_before_during_and_after_their_commit(store: Store) -> None:
     archive = StoreArchive(store)
     assert everything(archive) == [None] * 8
-    archive.hold(RECORDS)
+    archive.add_pending(RECORDS)
     held = everything(archive)
     assert held == [FIRST.encode(), SECOND.encode(), FIRST.encode(), None, b"a finalisation", None, b"code", None]
     store.commit(RECORDS)
     assert everything(archive) == held
-    archive.release(RECORDS)
+    archive.mark_durable(RECORDS)
     assert everything(archive) == held
     store.commit([ReceiptsRecord(1, FIRST.id, b"more")])
     assert archive.receipts(1) == b"more", "nothing is held back any longer"
@@ -90,42 +90,42 @@ def test_a_finalisation_that_came_after_its_block_was_stored_is_found(store: Sto
     archive = StoreArchive(store)
     store.commit(RECORDS[:3])
     assert archive.finalisation(1) is None
-    archive.hold(RECORDS[4:5])
+    archive.add_pending(RECORDS[4:5])
     assert archive.finalisation(1) == b"a finalisation"
 
 
 def test_a_record_that_was_handed_over_again_stays_until_its_own_commit(store: Store) -> None:
     archive = StoreArchive(store)
     again = ReceiptsRecord(1, FIRST.id, b"more")
-    archive.hold(RECORDS[2:3])
-    archive.hold([again])
-    archive.release(RECORDS[2:3])
+    archive.add_pending(RECORDS[2:3])
+    archive.add_pending([again])
+    archive.mark_durable(RECORDS[2:3])
     assert archive.receipts(1) == b"more"
-    archive.release([again])
+    archive.mark_durable([again])
     assert archive.receipts(1) is None
 
 
 def test_deleted_records_are_hidden_at_once(store: Store) -> None:
     """A node that has dropped a batch must not take it for one that was ordered long ago when a block names it."""
     archive, digest = StoreArchive(store), bytes(32)
-    held, forgotten = BatchRecord(digest, KEY, 1, b"a batch"), ForgetRecord((digest,), 0)
-    archive.hold([held])
+    held, forgotten = BatchRecord(digest, KEY, 1, b"a batch"), DeletionRecord((digest,), 0)
+    archive.add_pending([held])
     store.commit([held])
-    archive.release([held])
+    archive.mark_durable([held])
     assert archive.batch(digest) == b"a batch"
-    archive.hold([forgotten])
+    archive.add_pending([forgotten])
     assert archive.batch(digest) is None
-    archive.hold([held])
+    archive.add_pending([held])
     assert archive.batch(digest) == b"a batch", "it came again"
     store.commit([forgotten, held])
-    archive.release([forgotten])
-    archive.release([held])
+    archive.mark_durable([forgotten])
+    archive.mark_durable([held])
     assert archive.batch(digest) == b"a batch"
 
 
 def test_recovery_comes_from_the_store(store: Store) -> None:
     store.commit(RECORDS)
-    recovery = recovery_of(store)
+    recovery = load_recovery(store)
     assert (recovery.final_height, recovery.final_block) == (1, FIRST.id)
     assert recovery.blocks == (SECOND.encode(),)
     assert b"a finalisation" in recovery.certificates

@@ -29,11 +29,11 @@ class Machine:
 async def test_the_clock_jumps_forward(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
-    clock.skew(400)
+    clock.set_skew(400)
     assert round(clock.exact_ms() - machine.time_ms) == 400
     mock_clock.jump(10)
     assert round(clock.exact_ms() - machine.time_ms) == 400
-    clock.skew(5_000)
+    clock.set_skew(5_000)
     assert round(clock.exact_ms() - machine.time_ms) == 5_000
 
 
@@ -41,7 +41,7 @@ async def test_the_clock_slews_back_at_half_speed(mock_clock: MockClock) -> None
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
     seen = [clock.exact_ms()]
-    clock.skew(-3_000)
+    clock.set_skew(-3_000)
     behind_ms = []
     for _ in range(80):
         mock_clock.jump(0.1)
@@ -57,7 +57,7 @@ async def test_a_reverted_skew_leaves_no_offset(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
     for skew_ms in (700, -700, 20_000, -1_500, 0):
-        clock.skew(skew_ms)
+        clock.set_skew(skew_ms)
         mock_clock.jump(1)
         clock.exact_ms()
     for _ in range(100):
@@ -70,7 +70,7 @@ async def test_the_clock_follows_a_machine_that_slept(mock_clock: MockClock) -> 
     slept_s = 0.0
     machine = Machine(mock_clock)
     clock = Clock(lambda: machine.time_s() + slept_s)
-    clock.skew(-2_000)
+    clock.set_skew(-2_000)
     mock_clock.jump(10)
     assert round(clock.exact_ms() - machine.time_ms) == -2_000
     slept_s = 3_600.0
@@ -109,8 +109,8 @@ async def test_the_clock_follows_a_forward_step_of_up_to_a_leap_second(mock_cloc
 async def test_the_clock_resumes_from_a_known_time(mock_clock: MockClock) -> None:
     machine = Machine(mock_clock)
     clock = Clock(machine.time_s)
-    assert clock.reach(machine.time_ms - 1) == 0
-    assert clock.reach(machine.time_ms + 8_000) == pytest.approx(8_000)
+    assert clock.advance_to(machine.time_ms - 1) == 0
+    assert clock.advance_to(machine.time_ms + 8_000) == pytest.approx(8_000)
     assert clock.exact_ms() == pytest.approx(machine.time_ms + 8_000)
     mock_clock.jump(4)
     assert clock.exact_ms() == pytest.approx(machine.time_ms + 6_000)
@@ -119,14 +119,14 @@ async def test_the_clock_resumes_from_a_known_time(mock_clock: MockClock) -> Non
 async def test_a_steady_clock_reports_each_step_of_the_machine_and_follows_none(mock_clock: MockClock) -> None:
     machine, wrong_s = Machine(mock_clock), 0.0
     clock = Clock(lambda: machine.time_s() + wrong_s)
-    clock.keep_steady()
+    clock.stop_following_wall_clock()
     for wrong_s in (86_400.0, -3.0, 0.0):
         mock_clock.jump(7)
-        assert clock.change() == ClockSet(round(1_000 * wrong_s))
-        assert clock.change() is None
+        assert clock.detect_clock_step() == ClockSet(round(1_000 * wrong_s))
+        assert clock.detect_clock_step() is None
         assert clock.exact_ms() == pytest.approx(machine.time_ms, abs=1)
         assert clock.unix_ms() == pytest.approx(machine.time_ms + 1_000 * wrong_s, abs=1)
-    clock.skew(-40)
-    assert clock.change() == ClockSet(-40)
-    assert clock.reach(machine.time_ms + 8_000) == pytest.approx(8_040, abs=1)
+    clock.set_skew(-40)
+    assert clock.detect_clock_step() == ClockSet(-40)
+    assert clock.advance_to(machine.time_ms + 8_000) == pytest.approx(8_040, abs=1)
     assert clock.exact_ms() == pytest.approx(machine.time_ms, abs=1)

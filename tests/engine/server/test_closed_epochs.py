@@ -12,7 +12,7 @@ from p2pledger.engine.storage.store import Store
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.messages import VoteMessage, decode_message
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.records import ForgetRecord
+from p2pledger.primitives.chain.records import DeletionRecord
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.votes import Vote, VoteKind
 from tests.engine.network.small_network import ACCOUNTS, CASH, SmallNetwork, genesis_of
@@ -36,7 +36,7 @@ class SlowNetwork(SmallNetwork):
 
 @pytest.mark.parametrize("is_cleaned", [False, True])
 def test_closing_blocks_of_earlier_epochs_are_served(is_cleaned, tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr(Retention, "keeps_turns", is_cleaned)
+    monkeypatch.setattr(Retention, "keeps_validator_proofs", is_cleaned)
     network = SlowNetwork(genesis_of(parameters=Parameters(epoch_blocks=EPOCH_BLOCKS)))
     network.first = int(is_cleaned)
     network.crash(3)
@@ -49,7 +49,7 @@ def test_closing_blocks_of_earlier_epochs_are_served(is_cleaned, tmp_path: Path,
     with Store.open(tmp_path, network_id=network_id, node_key=bytes(32), name="v0", fresh=True) as store:
         store.commit(network.disks[0].records)
         if is_cleaned:
-            store.commit([ForgetRecord((), network.peers[0].node.final_block.header.view)])
+            store.commit([DeletionRecord((), network.peers[0].node.final_block.header.view)])
         network.peers[0].node.retention = RetainingArchive(store, Snapshots(tmp_path, network_id=network_id))
         network.restart(3)
         network.run(60_000)

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.server.disk import Disk
+from p2pledger.engine.server.disk import CommitRunner
 
 SMALL, LARGE = 10_000, 100_000
 
@@ -40,17 +40,17 @@ def watch() -> CommitClock:
 
 
 async def test_small_commits_run_inline_once_the_disk_has_proved_fast(watch: CommitClock) -> None:
-    with Disk(lambda: watch.now_s) as disk:
+    with CommitRunner(lambda: watch.now_s) as disk:
         for _ in range(100):
             await disk.run(watch.commit, SMALL)
         await disk.run(watch.commit, LARGE)
         await disk.run(watch.commit, SMALL)
     assert list(watch.came()) == [("thread", 8), ("task", 92), ("thread", 1), ("task", 1)]
-    assert disk.at_once == 93
+    assert disk.inline_commits == 93
 
 
 async def test_a_slow_commit_returns_to_the_thread_with_backoff(watch: CommitClock) -> None:
-    with Disk(lambda: watch.now_s) as disk:
+    with CommitRunner(lambda: watch.now_s) as disk:
         for _ in range(600):
             await disk.run(partial(watch.commit, 0.1), SMALL)
     assert list(watch.came()) == [
@@ -65,7 +65,7 @@ async def test_a_slow_commit_returns_to_the_thread_with_backoff(watch: CommitClo
 
 
 async def test_a_disk_that_is_always_a_little_slow_gets_the_thread(watch: CommitClock) -> None:
-    with Disk(lambda: watch.now_s) as disk:
+    with CommitRunner(lambda: watch.now_s) as disk:
         for _ in range(200):
             await disk.run(partial(watch.commit, 0.02), SMALL)
     assert [count for _, count in watch.came()] == [8, 11, 128, 11, 42]
@@ -73,7 +73,7 @@ async def test_a_disk_that_is_always_a_little_slow_gets_the_thread(watch: Commit
 
 async def test_a_recovered_disk_gets_inline_commits_again(watch: CommitClock) -> None:
     took_s = [0.001] * 8 + [0.1] + [0.001] * 128 + [0.001] * 200 + [0.1] + [0.001] * 129
-    with Disk(lambda: watch.now_s) as disk:
+    with CommitRunner(lambda: watch.now_s) as disk:
         for one_s in took_s:
             await disk.run(partial(watch.commit, one_s), SMALL)
     assert list(watch.came()) == [
@@ -92,7 +92,7 @@ async def test_commit_errors_are_raised_inline_and_from_the_thread(watch: Commit
         watch.commit()
         raise OSError("no space left")
 
-    with Disk(lambda: watch.now_s) as disk:
+    with CommitRunner(lambda: watch.now_s) as disk:
         for _ in range(before):
             await disk.run(watch.commit, SMALL)
         with pytest.raises(OSError, match="no space left"):
@@ -108,7 +108,7 @@ async def test_cpu_wait_does_not_count_as_disk_latency(watch, monkeypatch, queue
 
     monkeypatch.setattr("p2pledger.engine.server.disk.perf_counter", real_clock)
     monkeypatch.setattr(os, "pread", lambda *_: b"1 %d 1\n" % (len(watch.threads) * queued_s * 1e9))
-    with Disk(real_clock) as disk:
+    with CommitRunner(real_clock) as disk:
         for _ in range(20):
             await disk.run(partial(watch.commit, 0.1), SMALL)
-    assert disk.at_once == inline
+    assert disk.inline_commits == inline

@@ -16,7 +16,6 @@ from p2pledger.engine.network.effects import (
     Disconnect,
     Effect,
     Halt,
-    Mark,
     Persist,
     Received,
     Send,
@@ -24,9 +23,10 @@ from p2pledger.engine.network.effects import (
     Stage,
     Started,
     TimerFired,
+    TraceMark,
 )
 from p2pledger.engine.server.clock import Clock
-from p2pledger.primitives.chain.records import LAZY_MS
+from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS
 from p2pledger.primitives.errors import NodeStopped
 from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, C, Disk, DriverHarness, driving
 
@@ -49,8 +49,13 @@ async def test_a_send_waits_for_the_records_before_it_and_not_for_those_after_it
 
 
 async def test_a_vote_is_timed_when_it_leaves_and_everything_else_when_it_happens(mock_clock: MockClock) -> None:
-    marks: list[Effect] = [Mark(Stage.CHECKED, b"block"), Persist((A,)), Send(1, b"vote"), Mark(Stage.VOTED, b"block")]
-    effects: dict[bytes, list[Effect]] = {b"vote": [*marks, Mark(Stage.EXECUTED, b"block")]}
+    marks: list[Effect] = [
+        TraceMark(Stage.CHECKED, b"block"),
+        Persist((A,)),
+        Send(1, b"vote"),
+        TraceMark(Stage.VOTED, b"block"),
+    ]
+    effects: dict[bytes, list[Effect]] = {b"vote": [*marks, TraceMark(Stage.EXECUTED, b"block")]}
     async with driving(effects, Disk()) as harness:
         await harness.deliver(b"vote")
         assert harness.did == ["checked", "executed"]
@@ -62,7 +67,7 @@ async def test_records_without_a_vote_are_committed_lazily_and_block_nothing(moc
     async with driving({b"final": [Persist((LAZY,)), Send(1, b"settled")]}, Disk(is_open=True)) as harness:
         await harness.deliver(b"final")
         assert harness.did == [b"settled"]
-        mock_clock.jump(LAZY_MS / 1_000)
+        mock_clock.jump(LAZY_WRITE_DELAY_MS / 1_000)
         await harness.wait_for_actions([b"settled", [LAZY]])
 
 

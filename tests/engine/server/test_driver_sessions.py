@@ -23,13 +23,13 @@ from p2pledger.engine.network.effects import (
     TimedReceived,
     TimerFired,
 )
-from p2pledger.engine.network.queries import is_check
-from p2pledger.engine.network.transport import VALIDATOR, LocalEnd, Sessions
+from p2pledger.engine.network.queries import is_pre_trade_check
+from p2pledger.engine.network.transport import VALIDATOR, LocalIdentity, Sessions
 from p2pledger.engine.network.transport.poller import Poller
 from p2pledger.engine.server.clock import Clock
 from p2pledger.engine.server.driver import Driver
 from p2pledger.primitives.chain.messages import Query
-from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord
+from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord
 from tests.engine.network.transports import GENESIS, LARGE, visit
 from tests.engine.server.driver_harness import LAZY, NOON_MS, A, B, Disk, ScriptedPeer, driving
 
@@ -63,14 +63,14 @@ class Served:
             flush=lambda session: (self.did.append(session), self.sessions.flush(session)),
         )
         self.sessions = Sessions(
-            LocalEnd(GENESIS, LARGE, VALIDATOR, "node"),
+            LocalIdentity(GENESIS, LARGE, VALIDATOR, "node"),
             NodeCertificate.fresh(),
             admit=lambda identity: None,
             deliver=self.driver.deliver,
             log=lambda *line: None,
             clock_us=clock_us,
         )
-        self.sessions.poll_with(poller, self.driver.take)
+        self.sessions.poll_with(poller, self.driver.enqueue_frames)
 
     async def client(self):
         """Open the next session. ``heard`` gets its payloads, read by read, under its number."""
@@ -135,7 +135,7 @@ async def test_one_loop_iteration_reads_all_pending_input():
         for client in clients:
             client.send(b"small")
             client.send(bytes(70_000))  # More than one read.
-            client.write_at_once()
+            client.write_nowait()
         await until(lambda: len(node.events(Received)) == 6)
         assert node.peer.turns[1:] == [6]
 
@@ -177,7 +177,7 @@ async def test_a_postponed_timer_fires_at_its_last_time_and_lazy_records_at_thei
         for step in range(1, 5):
             effects[b"postpone"] = [SetTimer(NOON_MS + 100 * step)]
             await harness.deliver(b"postpone", b"lazy")
-            mock_clock.jump(LAZY_MS / 4_000 + 0.000_01)
+            mock_clock.jump(LAZY_WRITE_DELAY_MS / 4_000 + 0.000_01)
         await harness.wait_for_actions([[LAZY] * 4])
         for _ in range(40):
             mock_clock.jump(0.01)
@@ -193,9 +193,9 @@ ANSWERED = {CHECK: [Send(1, b"answer", overtakes=True)]}
 
 @pytest.mark.parametrize("number", [0, 10, 127, 128, 0x0A0A, 2**16, 2**32, 2**63])
 def test_a_check_is_recognised_whatever_its_request_number(number):
-    assert is_check(Query(number, "check", (b"",)).encode())
-    assert not is_check(Query(number, "head", ("check",)).encode())
-    assert not is_check(Query(number, "checks", ()).encode())
+    assert is_pre_trade_check(Query(number, "check", (b"",)).encode())
+    assert not is_pre_trade_check(Query(number, "head", ("check",)).encode())
+    assert not is_pre_trade_check(Query(number, "checks", ()).encode())
 
 
 async def test_a_check_is_answered_during_a_commit_and_settled_is_not():
@@ -230,7 +230,7 @@ async def test_a_check_does_not_overtake_the_opening_of_its_session():
     async with driving({}, Disk()) as harness:
         opened = SessionOpened(1, Identity(bytes(32), CLIENT, "venue"))
         await harness.driver.deliver([opened])
-        harness.driver.take([Received(1, CHECK)])
+        harness.driver.enqueue_frames([Received(1, CHECK)])
         await wait_all_tasks_blocked()
         assert [event for event, _ in harness.peer.events[1:]] == [opened, Received(1, CHECK)]
 
@@ -239,7 +239,7 @@ async def test_a_check_that_arrives_during_an_iteration_is_answered_between_step
     def take_a_millisecond():
         monkeypatch.setattr("p2pledger.engine.server.driver.perf_counter", lambda: 0.001)
         client.send(CHECK)
-        client.write_at_once()
+        client.write_nowait()
 
     async with serving({**ANSWERED, b"slow": [Compute(1, take_a_millisecond, 100)], b"computed": []}, Disk()) as node:
         client = await node.client()
@@ -257,7 +257,7 @@ async def test_a_millisecond_job_moves_to_a_thread_while_checks_arrive():
     job = Compute(1, lambda: threads.append(threading.current_thread().name), 1_000)
     async with driving({b"block": [job]}, Disk()) as harness:
         await harness.deliver(b"block")
-        harness.driver.take([Received(1, CHECK)])
+        harness.driver.enqueue_frames([Received(1, CHECK)])
         await harness.deliver(b"block")
         await until(lambda: len(threads) == 2)
     assert threads == [threading.current_thread().name, "compute"]

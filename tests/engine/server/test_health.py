@@ -44,7 +44,7 @@ async def test_the_first_query_after_a_stall_reports_it(autojump_clock: MockCloc
     network.submit(0, network.transaction(Transfer(ACCOUNTS["A"], ACCOUNTS["B"], CASH, 1)))
     network.run(1_000)
     with trio.move_on_after(60):
-        await monitor.watch()
+        await monitor.watch_for_stalls()
     assert monitor.health().state == "stalled"
 
 

@@ -34,7 +34,7 @@ def test_a_crash_keeps_its_traceback(tmp_path: Path) -> None:
     try:
         raise ZeroDivisionError("by nothing")
     except ZeroDivisionError as error:
-        journal.crash(error)
+        journal.log_crash(error)
     journal.close()
     [line] = lines_of(tmp_path / "node.log")
     assert line["event"] == "crashed"

@@ -34,13 +34,13 @@ from p2pledger.engine.network.effects import (
 )
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.server import ServerConfig, serve
-from p2pledger.engine.server.anchor import final_block, scanned
-from p2pledger.engine.server.archive import recovery_of
+from p2pledger.engine.server.anchor import final_block, scan_stored_batch
+from p2pledger.engine.server.archive import load_recovery
 from p2pledger.engine.server.disk_usage import usage_of
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.pruning import prune_directory
 from p2pledger.engine.server.retention import RetainingArchive
-from p2pledger.engine.server.snapshots import with_snapshot
+from p2pledger.engine.server.snapshots import load_newest_snapshot
 from p2pledger.engine.storage.holds import HOLDS_FOLDER, place_hold, release_hold
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.market.execution.transition import execute_block
@@ -232,7 +232,7 @@ async def test_a_batch_from_before_the_oldest_block_is_not_proposed_and_stops_no
         prune_directory(config.directory, 1)
     with store_of(config) as store, closing(Journal(config.directory / "node.log", level="info")) as journal:
         assert store.batch(digest) is None
-        recovery = with_snapshot(store, snapshots_of(config), recovery_of(store), journal)
+        recovery = load_newest_snapshot(store, snapshots_of(config), load_recovery(store), journal)
         archive = RetainingArchive(store, snapshots_of(config))
         peer = Peer(GENESIS, node_key(NEWCOMER), name="", archive=archive, recovery=recovery)
 
@@ -262,7 +262,7 @@ async def test_a_batch_from_before_the_oldest_block_is_not_proposed_and_stops_no
                     parent_receipts_root=outcome.receipts_root,
                 )
                 blocks.append(Block(header, (digest,)))
-                columns = [scanned(GENESIS, digest, batch)]
+                columns = [scan_stored_batch(GENESIS, digest, batch)]
                 outcome = execute_block(outcome.version, columns, header=header, spec=Chainspec.of(GENESIS))
             vote = header.epoch, header.view, VoteKind.FINALISE, header.id
             signature = node_key(VALIDATOR).sign(vote_message(GENESIS.network_id, *vote))
@@ -282,8 +282,8 @@ async def test_a_chain_without_certificates_is_pruned_and_continues(tmp_path: Pa
     async with started(config):
         await until(lambda: events(config, "pruned"))
     async with started(config) as server:
-        height = server.standing().height
-        await until(lambda: server.standing().height > height + 3)
+        height = server.chain_status().height
+        await until(lambda: server.chain_status().height > height + 3)
     found = audit_store(genesis, config.directory, node_key=node_key(0).public_key, name="")
     assert found.findings == ()
     assert 1 < found.first_height <= found.height - 256

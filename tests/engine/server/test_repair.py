@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 import trio
 
-from p2pledger.client.api.index import earlier, index_of
+from p2pledger.client.api.index import connect_index, open_historical
 from p2pledger.cluster.backups import _is_beyond_repair
 from p2pledger.engine.directory.config import ServerConfig, load_keypair
 from p2pledger.engine.rpc.connection import RequestFailed
@@ -24,11 +24,11 @@ from p2pledger.engine.server.pruning import prune_directory
 from p2pledger.engine.server.repair import NoGoodCopy, Repairer
 from p2pledger.engine.server.running import RunningServer
 from p2pledger.engine.server.scrubbing import Progress
-from p2pledger.engine.storage.copies import checked_height
+from p2pledger.engine.storage.copies import verify_block_log
 from p2pledger.engine.storage.errors import DamagedStore
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.tables import META, repeated_name, turn_name
+from p2pledger.engine.storage.tables import META, repeated_batch_key, validator_proof_key
 from p2pledger.oversight.verification.node_checks import node_checks
 from p2pledger.oversight.verification.stores import audit_store
 from p2pledger.primitives.backoff import Backoff
@@ -64,13 +64,13 @@ PAGE_BYTES = 4_096
 
 @pytest.fixture
 def scrubs_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scrubbing, "FIRST_PASS_S", 0)
-    monkeypatch.setattr(scrubbing, "_REST_FACTOR", 0)
+    monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", 0)
+    monkeypatch.setattr(scrubbing, "_SLEEP_FACTOR", 0)
 
 
 @pytest.fixture(autouse=True)
 def retries_soon(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scrubbing, "_LOOK_S", 0.05)
+    monkeypatch.setattr(scrubbing, "_POLL_INTERVAL_S", 0.05)
     monkeypatch.setattr(scrubbing, "_BACKOFF_S", Backoff(0.1, 60.0))
 
 
@@ -152,7 +152,7 @@ async def test_a_scrub_repairs_every_part_of_old_blocks(tmp_path: Path, scrubs_a
     run(config, "DELETE FROM batches WHERE digest = ?", gone.digests[0])
     corrupt_block(config, shared)
     corrupt_receipts(founder, shared)  # Each has what the other lacks.
-    corrupt(config, "meta", "value", "name = ?", turn_name(3))
+    corrupt(config, "meta", "value", "name = ?", validator_proof_key(3))
     for [number] in run(
         config, "SELECT rowid FROM certificates WHERE kind = ? ORDER BY view LIMIT 6 OFFSET 40", FINALISE
     ):
@@ -192,7 +192,8 @@ async def test_a_read_fails_alone_and_has_its_block_repaired(tmp_path: Path) -> 
                 assert caught.value.code == "damaged_store"
                 await until(lambda count=count: len(events(config, "repaired")) == count)
                 await client.query(*query)
-        with closing(Finals(config.directory, GENESIS.network_id, key)) as finals:  # As another process reads.
+        # As another process reads.
+        with closing(FinalBlockReader(config.directory, GENESIS.network_id, key)) as finals:
             with pytest.raises(DamagedStore):
                 finals.block(indexed.height)
             await until(lambda: indexed.height in heights(config, "repaired"))
@@ -360,7 +361,7 @@ async def test_a_damaged_batch_of_a_pruned_block_is_deleted(
     corrupt_batch(config, both)
     corrupt_block(config, only_block)
     if is_repeated:
-        run(config, META.replace, *META.seal(repeated_name(both.digests[0]), b""))
+        run(config, META.replace, *META.add_checksum(repeated_batch_key(both.digests[0]), b""))
     else:
         corrupt_block(config, both)
     assert prune_directory(config.directory, 15) > 50
@@ -464,7 +465,7 @@ async def test_a_node_with_damaged_votes_becomes_a_permanent_observer(tmp_path: 
 
 
 async def test_damaged_votes_that_only_a_write_meets_do_not_prevent_the_start(tmp_path: Path, monkeypatch) -> None:
-    monkeypatch.setattr("p2pledger.engine.storage.store._CHECKED_PAGES", 0)  # As in a large file.
+    monkeypatch.setattr("p2pledger.engine.storage.store._MAX_CHECKED_PAGES", 0)  # As in a large file.
     config = grown(tmp_path)
     [(page,)] = run(config, "SELECT rootpage FROM sqlite_master WHERE name = 'meta'", file="votes.db")
     with (config.directory / "votes.db").open("r+b") as file:
@@ -492,7 +493,7 @@ async def test_a_backup_accepts_only_damage_that_the_node_could_not_repair(tmp_p
     copy = tmp_path / "copy"
     copy.mkdir()
     shutil.copy(config.directory / "chain.db", copy)
-    check = partial(checked_height, copy, partial(_is_beyond_repair, config.directory))
+    check = partial(verify_block_log, copy, partial(_is_beyond_repair, config.directory))
     async with started(config):
         for count in (1, 2):
             with pytest.raises(DamagedStore):
@@ -507,9 +508,9 @@ async def test_a_damaged_index_is_rebuilt_only_from_all_blocks(tmp_path: Path, i
 
     async def holdings_at(server: RunningServer, height: int) -> Any:
         async with client_of(server) as client:
-            index = await index_of(client, patience_s=60)
-            await index.reach(server.standing().height, wait_ms=20_000)
-            async with earlier(client, height) as past:
+            index = await connect_index(client, patience_s=60)
+            await index.wait_for_height(server.chain_status().height, wait_ms=20_000)
+            async with open_historical(client, height) as past:
                 return await past.positions(BANK)
 
     async with started(config) as server:
@@ -560,7 +561,7 @@ async def test_a_damaged_log_after_a_crash_does_not_prevent_the_start(
     config = grown(tmp_path)
     async with started(config) as server:
         await trade(server, 4)
-        await until(lambda: run(config, "SELECT max(height) FROM finals") == [(server.standing().height,)])
+        await until(lambda: run(config, "SELECT max(height) FROM finals") == [(server.chain_status().height,)])
         crashed = replace(config, directory=shutil.copytree(config.directory, tmp_path / "crashed"))
         (crashed.directory / "node.log").write_bytes(b"")
     damaged = bytearray((crashed.directory / file).read_bytes())

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.engine.server.resources import cache_kib, memory, processors
+from p2pledger.engine.server.resources import cache_kib, processor_count, read_memory
 
 V1 = "9:name=systemd:/\n3:cpuset:/\n2:cpu,cpuacct:/kubepods/pod/node\n0::/"
 
@@ -40,7 +40,7 @@ def test_the_lowest_quota_limits_the_processors(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, groups: str, files: dict[str, str], count: int
 ) -> None:
     monkeypatch.setattr(os, "sched_getaffinity", lambda _: set(range(48)))
-    assert processors(machine(tmp_path, groups, files)) == count
+    assert processor_count(machine(tmp_path, groups, files)) == count
 
 
 @pytest.mark.parametrize(
@@ -53,4 +53,4 @@ def test_the_lowest_quota_limits_the_processors(
 def test_caches_shrink_with_the_memory_limit(tmp_path: Path, groups: str, limit: str, used: str) -> None:
     assert cache_kib(32_768, machine(tmp_path, groups, {})) == 32_768
     machine(tmp_path, groups, {limit: str(2**29), used: "0"})
-    assert (memory(tmp_path), cache_kib(32_768, tmp_path)) == ((2**29, 2**29), 8_192)
+    assert (read_memory(tmp_path), cache_kib(32_768, tmp_path)) == ((2**29, 2**29), 8_192)

@@ -58,8 +58,8 @@ def test_each_kind_of_damage_is_found_at_its_own_height(tmp_path: Path) -> None:
     run(config, f"UPDATE certificates SET data = {FLIPPED.format('data')} WHERE block = ?", certified.id)
     # Somebody who tampers computes the checksums again.
     [other] = run(config, BATCHES.select + "WHERE digest = ?", forged.digests[0])
-    run(config, BATCHES.replace, *BATCHES.seal(swapped.digests[0], *other[1:-1]))
-    run(config, RECEIPTS.replace, *RECEIPTS.seal(forged.height, forged.id, b"\0\0\0\1"))
+    run(config, BATCHES.replace, *BATCHES.add_checksum(swapped.digests[0], *other[1:-1]))
+    run(config, RECEIPTS.replace, *RECEIPTS.add_checksum(forged.height, forged.id, b"\0\0\0\1"))
     snapshots = Snapshots(config.directory / "snapshots", network_id=GENESIS.network_id)
     older = snapshots.path_of(snapshots.heights()[1])
     older.write_bytes(older.read_bytes()[:-1])
@@ -114,7 +114,7 @@ def test_the_check_takes_a_fiftieth_of_the_time() -> None:
 
 
 async def test_a_running_node_reports_damage_and_continues(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(scrubbing, "FIRST_PASS_S", 0)
+    monkeypatch.setattr(scrubbing, "FIRST_PASS_DELAY_S", 0)
     config = grown(tmp_path)
     block = loaded_blocks(config)[1]
     run(config, f"UPDATE batches SET data = {FLIPPED.format('data')} WHERE digest = ?", block.digests[0])

@@ -20,10 +20,10 @@ from p2pledger.engine.node.archive import Archive, Recovery
 from p2pledger.engine.server import ServerConfig, serve
 from p2pledger.engine.server.journal import Journal
 from p2pledger.engine.server.safety_stop import clear_stop
-from p2pledger.engine.server.serve import PeerFace, RunningServer
+from p2pledger.engine.server.serve import PeerInterface, RunningServer
 from p2pledger.engine.storage.database import Connection
 from p2pledger.engine.storage.errors import StorageFailed
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.tables import LOG_FILE
 from p2pledger.market.overview import views
 from p2pledger.market.serving import queries
@@ -111,7 +111,7 @@ async def test_snapshots_are_written_and_read_and_a_damaged_one_is_passed_over(t
         await _until(lambda: "snapshot" in events_of(config))
     states = []
 
-    def spy(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerFace:
+    def spy(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerInterface:
         states.append(recovery.state_height)
         return Peer(genesis, keypair, name=name, archive=archive, recovery=recovery)
 
@@ -165,8 +165,10 @@ async def test_an_idle_node_transfers_its_log_and_removes_it_when_it_stops(tmp_p
         await open_books(client, genesis)
         height = (await client.status()).final_height
         assert (config.directory / LOG_FILE).exists()
-        with closing(Finals(config.directory, genesis.network_id, load_keypair(config.directory).public_key)) as finals:
-            while finals.newest() < height:  # noqa: ASYNC110 - another thread writes it
+        with closing(
+            FinalBlockReader(config.directory, genesis.network_id, load_keypair(config.directory).public_key)
+        ) as finals:
+            while finals.newest_height() < height:  # noqa: ASYNC110 - another thread writes it
                 await trio.sleep(0.01)
     assert not (config.directory / LOG_FILE).exists()
 
@@ -188,7 +190,7 @@ async def test_a_failed_transfer_stops_the_node_and_loses_no_vote(
     with trio.fail_after(TIMEOUT_S), monkeypatch.context() as patch:
         async with trio.open_nursery() as nursery:
             server = await nursery.start(fail)
-            patch.setattr(Connection, "end", full)
+            patch.setattr(Connection, "commit", full)
             with suppress(P2PLedgerError):
                 await _issue(server, genesis)
     assert (config.directory / LOG_FILE).exists()
@@ -203,7 +205,7 @@ async def test_a_halt_ends_the_node_with_its_code_and_the_log_says_why(tmp_path:
                 return [Halt("foreign_state_root", "another root was certified")]
             return super().step(event, now_ms, more=more)
 
-    def make(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerFace:
+    def make(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerInterface:
         return Halting(genesis, keypair, name=name, archive=archive, recovery=recovery)
 
     config = make_directory(tmp_path, genesis_of(1), 0)
@@ -223,7 +225,7 @@ async def test_a_safety_stop_lasts_until_the_operator_acts(tmp_path: Path, code:
         def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
             return [Halt(code, "two blocks are final")]
 
-    def make(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerFace:
+    def make(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerInterface:
         return Halting(genesis, keypair, name=name, archive=archive, recovery=recovery)
 
     config = make_directory(tmp_path, genesis_of(1), 0)
@@ -252,7 +254,7 @@ async def test_a_bug_is_not_hidden(tmp_path: Path) -> None:
         def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]:
             raise ZeroDivisionError("a bug")
 
-    def make(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerFace:
+    def make(genesis: Genesis, keypair: Keypair, name: str, archive: Archive, recovery: Recovery) -> PeerInterface:
         return Broken(genesis, keypair, name=name, archive=archive, recovery=recovery)
 
     config = make_directory(tmp_path, genesis_of(1), 0)

@@ -13,13 +13,13 @@ import pytest
 import trio
 from prometheus_client.parser import text_string_to_metric_families
 
-from p2pledger.engine.rpc.staleness import accept
+from p2pledger.engine.rpc.staleness import accept_stale
 from p2pledger.engine.server import serve
-from p2pledger.engine.server.monitoring import Probe, blocked, label_set, ledger_faults, serving
+from p2pledger.engine.server.monitoring import Probe, blocked_status, find_ledger_faults, label_set, serving_status
 from p2pledger.engine.server.runner import Runner
 from p2pledger.engine.server.safety_stop import record_stop
 from p2pledger.engine.signers import passphrases
-from p2pledger.primitives.errors import P2PLedgerError, leaves
+from p2pledger.primitives.errors import P2PLedgerError, leaf_exceptions
 from p2pledger.primitives.responses.freshness import Staleness
 from tests.engine.server.small_node import genesis_of, make_directory, running
 
@@ -52,13 +52,15 @@ def test_the_endpoints_follow_the_status(port: int, capsys: pytest.CaptureFixtur
 
     async def work() -> None:
         await look()
-        runner.probe.watch(check, lambda metrics: metrics.add("jobs_total", "Jobs.", {label_set(kind='a"\n\\'): 3}))
-        for status in blocked("no node"), serving("", "a link has lapsed"), serving(""):
+        runner.probe.set_callbacks(
+            check, lambda metrics: metrics.add("jobs_total", "Jobs.", {label_set(kind='a"\n\\'): 3})
+        )
+        for status in blocked_status("no node"), serving_status("", "a link has lapsed"), serving_status(""):
             statuses[:] = [status]
             await look()
         statuses.clear()  # A bug in a check.
         assert (await get(port, "/health"))[0] == 500
-        statuses.append(serving())
+        statuses.append(serving_status())
         families = text_string_to_metric_families((await get(port, "/metrics"))[1])
         samples = {(one.name, *one.labels.values()): one.value for family in families for one in family.samples}
         assert samples["p2pledger_jobs_total", 'a"\n\\'] == 3
@@ -84,7 +86,7 @@ def test_systemd_is_notified_of_start_and_stop(number: signal.Signals, monkeypat
 
     async def work() -> None:
         await trio.lowlevel.wait_readable(manager)
-        runner.started()
+        runner.notify_started()
         for each in signal.SIGHUP, number:
             signal.raise_signal(each)
         await trio.sleep_forever()
@@ -105,18 +107,18 @@ def test_ctrl_c_ends_a_prompt_for_a_passphrase(monkeypatch: pytest.MonkeyPatch, 
     monkeypatch.setattr(passphrases, "getpass", lambda prompt: signal.raise_signal(signal.SIGINT))
 
     async def work() -> None:
-        passphrases.typed(tmp_path)
+        passphrases.prompt_passphrase(tmp_path)
 
     with pytest.raises(BaseExceptionGroup) as caught:
         Runner("sample").run(work)
-    assert [type(each) for each in leaves(caught.value)] == [KeyboardInterrupt]
+    assert [type(each) for each in leaf_exceptions(caught.value)] == [KeyboardInterrupt]
 
 
 @pytest.mark.parametrize(("address", "code"), [("7402", "bad_configuration"), ("127.0.0.1:{}", "cannot_listen")])
 def test_an_unusable_address_is_refused_before_the_work(address: str, code: str) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken, pytest.raises(ExceptionGroup) as caught:
         Runner("sample", address.format(taken.getsockname()[1])).run(pytest.fail)
-    assert [each.code for each in leaves(caught.value)] == [code]
+    assert [each.code for each in leaf_exceptions(caught.value)] == [code]
 
 
 async def test_a_ledger_that_fails_hangs_or_is_stale_is_reported(autojump_clock) -> None:
@@ -124,15 +126,15 @@ async def test_a_ledger_that_fails_hangs_or_is_stale_is_reported(autojump_clock)
         raise P2PLedgerError("the session has ended")
 
     async def stale() -> None:
-        accept(Staleness("A", "behind", 7))
+        accept_stale(Staleness("A", "behind", 7))
 
     reads = {"good": trio.lowlevel.checkpoint, "lost": fails, "hung": trio.sleep_forever, "stale": stale}
-    assert await ledger_faults(reads) == {
+    assert await find_ledger_faults(reads) == {
         "lost": "lost: the session has ended",
         "hung": "hung: no node answers",
         "stale": f"stale: {Staleness('A', 'behind', 7)}",
     }
-    (probe := Probe("sample")).watch(trio.sleep_forever, print)
+    (probe := Probe("sample")).set_callbacks(trio.sleep_forever, print)
     assert (await probe.status()).state == "blocked"
 
 
@@ -140,10 +142,10 @@ def test_a_service_that_finishes_its_work_is_live_and_not_ready(port: int) -> No
     runner, asked, seen = Runner("sample", f"127.0.0.1:{port}"), trio.Event(), []
 
     async def check():
-        return serving()
+        return serving_status()
 
     async def work() -> None:
-        runner.probe.watch(check, pytest.fail)
+        runner.probe.set_callbacks(check, pytest.fail)
         runner.on_stop = asked.set
         signal.raise_signal(signal.SIGTERM)
         await asked.wait()

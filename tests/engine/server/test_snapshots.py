@@ -21,7 +21,7 @@ class Processor:
 
 def test_a_small_state_is_snapshotted_at_a_fixed_height_interval() -> None:
     schedule = Schedule(Processor())
-    schedule.written(100_000, 0.0)
+    schedule.record_write(100_000, 0.0)
     assert [schedule.is_due(heights, 9) for heights in (0, 8, 9)] == [False, False, True]
 
 
@@ -37,7 +37,7 @@ def test_one_expensive_block_brings_a_snapshot_and_idling_does_not() -> None:
 def test_snapshots_of_a_large_state_take_a_small_share_and_bound_the_replay(cost_s: float) -> None:
     cpu = Processor()
     schedule, heights, works_s = Schedule(cpu), 0, []
-    schedule.written(GIB, cost_s)
+    schedule.record_write(GIB, cost_s)
     cpu.used_s = cost_s
     while len(works_s) < 20:
         cpu.used_s += cost_s / 10
@@ -46,7 +46,7 @@ def test_snapshots_of_a_large_state_take_a_small_share_and_bound_the_replay(cost
             works_s.append(cpu.used_s - schedule.since_s)
             schedule.since_s, heights = cpu.used_s, 0
             cpu.used_s += cost_s
-            schedule.written(GIB, cost_s)
+            schedule.record_write(GIB, cost_s)
     assert 19.9 * cost_s < min(works_s) < max(works_s) < 30.2 * cost_s
 
 

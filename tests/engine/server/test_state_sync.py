@@ -16,11 +16,11 @@ import pytest
 import trio
 import trio.testing
 
-from p2pledger.client.api.client import Client, Place, RequestFailed
+from p2pledger.client.api.client import Client, Endpoint, RequestFailed
 from p2pledger.engine.directory.config import PeerAddress, load_config, write_config
 from p2pledger.engine.server import serve
 from p2pledger.engine.server.journal import Journal
-from p2pledger.engine.server.state_sync import StateSync, _offers, _Source
+from p2pledger.engine.server.state_sync import StateSync, _rank_offers, _Source
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.errors import NodeStopped
 from tests.engine.server.aged_network import (
@@ -55,7 +55,7 @@ async def test_a_node_joins_a_pruned_peer_that_the_genesis_does_not_know_and_ser
         [synced] = events(config, "state_synced")
         assert synced["height"] > 70
         async with started(config) as node, client_of(node, NEWCOMER) as client:
-            assert node.standing() == validator.standing()
+            assert node.chain_status() == validator.chain_status()
             with pytest.raises(RequestFailed, match=f"answers from height {synced['height']} on"):
                 await client.block(3)
             last = newcomer(tmp_path, address_of(node, NEWCOMER), index=3)
@@ -90,13 +90,13 @@ async def test_a_lying_peer_is_reported_and_another_is_asked(tmp_path: Path, cod
 
 def test_one_peer_cannot_put_all_its_offers_first() -> None:
     told = {"huge": ((99, 2**30),), "eager": ((98, 100), (97, 100)), "honest": ((50, 100),)}
-    sources = [_Source(Place("127.0.0.1", 1), name, 1, snapshots) for name, snapshots in told.items()]
-    assert [source.name for *_, source in _offers(sources)] == ["eager", "honest", "eager", "huge"]
+    sources = [_Source(Endpoint("127.0.0.1", 1), name, 1, snapshots) for name, snapshots in told.items()]
+    assert [source.name for *_, source in _rank_offers(sources)] == ["eager", "honest", "eager", "huge"]
 
 
 def test_one_peer_cannot_end_the_wait_for_admission(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     async def ask(_: StateSync, source: _Source) -> None:
-        source.first_height, source.code = (1, "") if source.place.port == 1 else (0, "stranger")
+        source.first_height, source.code = (1, "") if source.endpoint.port == 1 else (0, "stranger")
 
     async def join() -> None:
         config = newcomer(tmp_path, *(PeerAddress(f"{port}" * 64, "127.0.0.1", port) for port in (1, 2, 3)))
@@ -105,7 +105,7 @@ def test_one_peer_cannot_end_the_wait_for_admission(tmp_path: Path, monkeypatch:
             with pytest.raises(trio.TooSlowError), trio.fail_after(60):
                 await StateSync(config, GENESIS, node_key(NEWCOMER), store, snapshots, journal).run()
 
-    monkeypatch.setattr(StateSync, "_ask", ask)
+    monkeypatch.setattr(StateSync, "_query_offers", ask)
     trio.run(join, clock=trio.testing.MockClock(autojump_threshold=0))
 
 
@@ -235,6 +235,6 @@ async def test_a_released_peer_is_reported_as_too_old_and_gives_blocks(tmp_path:
                 await open_books(client, GENESIS)
             config = newcomer(tmp_path, PeerAddress(node_key(FOUNDER).public_key.hex(), *place))
             async with started(config) as node:
-                await until(lambda: node.standing().height >= 3)
+                await until(lambda: node.chain_status().height >= 3)
             nursery.cancel_scope.cancel()
     assert "too old" in events(config, "state_sync_fallback")[0]["sentence"]

@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.engine.directory.config import NETWORK_FILE, load_config, load_network
-from p2pledger.engine.network.effects import Event, Mark, Stage, TimedReceived
+from p2pledger.engine.network.effects import Event, Stage, TimedReceived, TraceMark
 from p2pledger.engine.network.tracing import Timelines
 from p2pledger.engine.server import write_config
 from p2pledger.engine.server.tracing import TRACE_FILE, Tracer, clock_us, read_trace
@@ -22,8 +22,8 @@ KEY, BATCH, BLOCK = (bytes([number]) * 32 for number in (1, 2, 3))
 def test_an_arrival_records_first_and_last_byte_and_other_marks_the_current_time(tmp_path: Path) -> None:
     tracer = Tracer(tmp_path / TRACE_FILE, "a", KEY)
     before_us = clock_us()
-    tracer.note(Mark(Stage.ARRIVED, BATCH, 900), TimedReceived(1, b"", 17, 23))
-    tracer.note(Mark(Stage.VOTED, BLOCK, is_block=True), Event())
+    tracer.record_mark(TraceMark(Stage.ARRIVED, BATCH, 900), TimedReceived(1, b"", 17, 23))
+    tracer.record_mark(TraceMark(Stage.VOTED, BLOCK, is_block=True), Event())
     tracer.close()
     first, last, vote = read_trace(tmp_path / TRACE_FILE).moments
     assert (first.time_us, first.stage, first.id) == (17, "first_byte", BATCH)
@@ -35,7 +35,7 @@ def test_a_trace_continues_after_its_last_whole_line(tmp_path: Path) -> None:
     path = tmp_path / TRACE_FILE
     for tail in ("", "12,voted,blo"):
         tracer = Tracer(path, "a", KEY)
-        tracer.note(Mark(Stage.FINAL, BLOCK, is_block=True), Event())
+        tracer.record_mark(TraceMark(Stage.FINAL, BLOCK, is_block=True), Event())
         tracer.close()
         with path.open("a") as file:
             file.write(tail)
@@ -46,7 +46,7 @@ def test_a_trace_continues_after_its_last_whole_line(tmp_path: Path) -> None:
 def test_a_trace_is_bounded_and_reports_it(tmp_path: Path) -> None:
     tracer = Tracer(tmp_path / TRACE_FILE, "a", KEY, limit_bytes=2_000)
     for _ in range(1_000):
-        tracer.note(Mark(Stage.FINAL, BLOCK, is_block=True), Event())
+        tracer.record_mark(TraceMark(Stage.FINAL, BLOCK, is_block=True), Event())
     tracer.close()
     trace = read_trace(tmp_path / TRACE_FILE)
     assert trace.is_full
@@ -91,7 +91,7 @@ async def test_two_nodes_trace_batches_and_blocks_over_a_shaped_link(tmp_path: P
     for batch in batches:
         assert lines.made_by[batch] == "node-0"
         made, came, checked = (
-            lines.first(name, stage, batch)
+            lines.first_reached_us(name, stage, batch)
             for name, stage in (("node-0", "made"), ("node-1", "complete"), ("node-1", "checked"))
         )
         assert made is not None
@@ -99,12 +99,18 @@ async def test_two_nodes_trace_batches_and_blocks_over_a_shaped_link(tmp_path: P
         assert checked is not None
         assert made + 39_000 <= came <= checked, "it is held back on the way"
         for name in lines.nodes:
-            voted, executed = lines.first(name, Stage.VOTED, batch), lines.first(name, Stage.EXECUTED, batch)
+            voted, executed = (
+                lines.first_reached_us(name, Stage.VOTED, batch),
+                lines.first_reached_us(name, Stage.EXECUTED, batch),
+            )
             assert voted is not None
             assert executed is not None
-            assert lines.first(name, Stage.FINAL, batch) is not None
+            assert lines.first_reached_us(name, Stage.FINAL, batch) is not None
     for block in lines.blocks:
         [other] = {*lines.nodes} - {lines.made_by[block]}
-        first, last = lines.first(other, "first_byte", block), lines.first(other, "complete", block)
+        first, last = (
+            lines.first_reached_us(other, "first_byte", block),
+            lines.first_reached_us(other, "complete", block),
+        )
         if first is not None and last is not None:
             assert first <= last

@@ -3,7 +3,7 @@
 import pytest
 from nacl.signing import SigningKey
 
-from p2pledger.engine.signers.example import answer
+from p2pledger.engine.signers.example import handle_request
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import asset_id
@@ -22,4 +22,4 @@ def test_the_allowances_of_a_transaction_count_together(asset, units, refusal):
     operations = DeployProgram(by, bytes(16), "a", b"\0", 1, allowances), CallProgram(by, by, b"", 1, allowances)
     body = Transaction(bytes(8), 1, bytes(16), by, operations, 0)
     request = {"version": 1, "request": "sign", "message": body.message.hex(), "transaction": body.encode().hex()}
-    assert answer(request, SigningKey(bytes(32)), [], {"CNY@ICBC": 100}).get("refused") == refusal
+    assert handle_request(request, SigningKey(bytes(32)), [], {"CNY@ICBC": 100}).get("refused") == refusal

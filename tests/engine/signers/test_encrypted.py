@@ -10,7 +10,7 @@ from pathlib import Path
 import pytest
 
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
-from p2pledger.engine.signers.passphrases import FILE_VARIABLE, VARIABLE
+from p2pledger.engine.signers.passphrases import PASSPHRASE_FILE_VARIABLE, PASSPHRASE_VARIABLE
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 
 KEY, WORDS = development_keypair(1, "member", "alice"), "grüne Äpfel 北京"
@@ -18,7 +18,7 @@ KEY, WORDS = development_keypair(1, "member", "alice"), "grüne Äpfel 北京"
 
 @pytest.fixture
 def path(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    for name in (VARIABLE, FILE_VARIABLE):
+    for name in (PASSPHRASE_VARIABLE, PASSPHRASE_FILE_VARIABLE):
         monkeypatch.delenv(name, raising=False)
     KeyFile("alice", KEY).save(tmp_path / "alice.json", WORDS)
     return tmp_path / "alice.json"
@@ -30,12 +30,12 @@ def test_the_passphrase_comes_by_argument_file_or_environment(path: Path, monkey
     assert locked.public_key == KEY.public_key
     with pytest.raises(BadConfiguration, match="no terminal"):
         locked.sign(b"m")
-    monkeypatch.setenv(VARIABLE, "wrong words")
+    monkeypatch.setenv(PASSPHRASE_VARIABLE, "wrong words")
     with pytest.raises(BadConfiguration, match="passphrase is wrong"):
         locked.sign(b"m")
     assert KeyFile.load(path, WORDS.replace("ü", "u\u0308")).keypair.seed == KEY.seed
     folder = path.parent / "secrets"
-    monkeypatch.setenv(FILE_VARIABLE, str(folder))
+    monkeypatch.setenv(PASSPHRASE_FILE_VARIABLE, str(folder))
     with pytest.raises(BadConfiguration, match="passphrase file cannot be used"):
         locked.sign(b"m")
     folder.mkdir()
@@ -76,7 +76,7 @@ def test_damaged_files_are_refused(path: Path) -> None:
 def test_a_change_follows_links_and_loses_nothing(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     link = path.with_name("link.json")
     link.symlink_to(path)
-    monkeypatch.setenv(VARIABLE, WORDS)
+    monkeypatch.setenv(PASSPHRASE_VARIABLE, WORDS)
     with pytest.raises(InvalidInput, match="too short"):
         KeyFile.set_passphrase(link, lambda: "")
     KeyFile.set_passphrase(link, lambda: "other words")

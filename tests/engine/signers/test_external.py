@@ -13,7 +13,7 @@ import trio
 from p2pledger.client.access.keyfiles import KeyFile, development_keypair
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import CLIENT, VALIDATOR
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.opening import connect, open_session
 from p2pledger.engine.signers.external import ExternalSigner
@@ -92,7 +92,7 @@ def test_a_stranger_cannot_make_a_node_wait_for_its_signer(tmp_path: Path) -> No
     codes: list[object] = []
 
     async def call(port: int, name: str) -> str:
-        caller = LocalEnd(bytes(32), development_keypair(1, "member", name), CLIENT, name)
+        caller = LocalIdentity(bytes(32), development_keypair(1, "member", name), CLIENT, name)
         raw = await connect(("127.0.0.1", port))
         with pytest.raises(P2PLedgerError) as caught:
             await open_session(raw, caller, NodeCertificate.fresh(), is_server=False, admit=lambda _: None)
@@ -100,7 +100,7 @@ def test_a_stranger_cannot_make_a_node_wait_for_its_signer(tmp_path: Path) -> No
 
     async def run() -> None:
         sessions = Sessions(
-            LocalEnd(bytes(32), signer, VALIDATOR, "node"),
+            LocalIdentity(bytes(32), signer, VALIDATOR, "node"),
             NodeCertificate.fresh(),
             admit=lambda who: None if who.name == "bob" else ("stranger", "it is no member"),
             deliver=AsyncMock(),

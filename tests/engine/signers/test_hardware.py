@@ -168,7 +168,7 @@ def test_a_wrong_pin_is_sent_once(device: Device, tmp_path: Path, monkeypatch: p
 def test_a_typed_pin_is_asked_for_once(device: Device, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     answers = [PIN, "mistyped"]
     monkeypatch.delenv(PIN_FILE_VARIABLE)
-    monkeypatch.setattr(pins, "typed", lambda token: answers.pop())
+    monkeypatch.setattr(pins, "prompt_pin", lambda token: answers.pop())
     init = "node", "init", "A", "--address", "127.0.0.1:7400", "--role", "bank", "-d", tmp_path, *device.options
     assert (code_of(*init), list(tmp_path.iterdir())) == ("wrong_pin", [])
     assert ok(*init)["member_key"] == ok("keys", "check", tmp_path / "keys" / "A.json")["public_key"]

@@ -12,7 +12,7 @@ from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.engine.directory.config import load_keypair
 from p2pledger.engine.directory.restore_detection import is_marked_original
 from p2pledger.engine.signers.external import ExternalSigner
-from p2pledger.engine.signers.passphrases import VARIABLE
+from p2pledger.engine.signers.passphrases import PASSPHRASE_VARIABLE
 from tests.cluster.institutions.market import market_in, ok, p2pledger
 from tests.engine.server.aged_network import NEWCOMER, address_of, caught_up, events, grown, newcomer, started
 from tests.engine.server.small_node import node_key
@@ -22,7 +22,7 @@ EXAMPLE = ("--", sys.executable, "-m", "p2pledger.engine.signers.example")
 
 @pytest.mark.slow
 def test_institutions_without_a_plain_key(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(VARIABLE, "correct horse")
+    monkeypatch.setenv(PASSPHRASE_VARIABLE, "correct horse")
     secret, module, file = tmp_path / "secret.json", tmp_path / "B.json", tmp_path / "vote.draft"
     ok("keys", "new", secret)
     assert "external" in p2pledger("keys", "external", module, *EXAMPLE, secret, "--refuse", 9).data
@@ -45,13 +45,13 @@ def test_institutions_without_a_plain_key(tmp_path: Path, monkeypatch: pytest.Mo
                 ledger.do("pay", source="B", target="A", amount=1)
             assert ledger.holdings("B", at=1) == {}, "the index has the key, too"
         market.stop("A")
-        monkeypatch.setenv(VARIABLE, "wrong horse")
+        monkeypatch.setenv(PASSPHRASE_VARIABLE, "wrong horse")
         market.start("A")
         assert (market.nodes["A"].wait(90), "passphrase is wrong" in market.said("A")) == (3, True)
 
 
 def test_encrypting_a_node_key_neither_makes_nor_hides_a_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setenv(VARIABLE, "correct horse")
+    monkeypatch.setenv(PASSPHRASE_VARIABLE, "correct horse")
     ok("node", "init", "A", "--address", "127.0.0.1:7400", "--role", "bank", "-d", tmp_path / "A")
     folder = tmp_path / "A" / "nodes" / "A"
     copy, before = shutil.copytree(folder, tmp_path / "copy"), load_keypair(folder)
@@ -76,7 +76,7 @@ def test_rekeying_leaves_an_external_signer_only_when_told(tmp_path: Path, monke
         told = market.tried("A", "node", "rekey", "--yes", *options, "--json").values
         return told.get("code") or ok("keys", "show", key)["protection"]
 
-    monkeypatch.setenv(VARIABLE, "correct horse")
+    monkeypatch.setenv(PASSPHRASE_VARIABLE, "correct horse")
     with market_in(tmp_path) as market:
         market.init("A", "--role", "depository", "--register", "AAAA")
         market.found(["A"])
@@ -110,14 +110,15 @@ UNSTEADY_SIGNER = """
 import json, sys
 from pathlib import Path
 from nacl.signing import SigningKey
-from p2pledger.engine.signers.example import answer
+from p2pledger.engine.signers.example import handle_request
 
 crashed, key = Path(sys.argv[1]), SigningKey(bytes.fromhex(sys.argv[2]))
 for request in map(json.loads, sys.stdin):
     message = bytes.fromhex(request.get("message", ""))
     if message.startswith(b"p2pl.he1") and any(message[8:]) and not crashed.exists():
         sys.exit(crashed.touch())
-    print(json.dumps({"refused": "no"} if message.startswith(b"p2pl.dl1") else answer(request, key, [])), flush=True)
+    reply = {"refused": "no"} if message.startswith(b"p2pl.dl1") else handle_request(request, key, [])
+    print(json.dumps(reply), flush=True)
 """
 """It allows no session key, and crashes in its first handshake."""
 

@@ -50,12 +50,12 @@ def test_a_session_key_is_renewed_after_a_day_and_ends_after_a_week(
     def after(days: float) -> tuple[bool, bool]:
         monkeypatch.setattr(session_keys, "_now_ms", lambda: int(1_000 * (now_s + days * 86_400)))
         held = session_keys.load(path, ALICE.keypair.public_key)
-        return held is not None, session_keys.is_due(held, bytes(8))
+        return held is not None, session_keys.is_renewal_due(held, bytes(8))
 
     path, now_s = tmp_path / "session.key", time.time()
     path.touch(0o600)
     assert after(0) == (False, True)
-    path.write_bytes(session_keys.renewed(ALICE.keypair, bytes(8)))
+    path.write_bytes(session_keys.generate_key_file(ALICE.keypair, bytes(8)))
     assert [after(days) for days in (0.9, 1.1, 6.9, 7)] == [(True, False), (True, True), (True, True), (False, True)]
     assert (after(0), session_keys.load(path, BOB.keypair.public_key)) == ((True, False), None)
     path.chmod(0o604)
@@ -68,7 +68,7 @@ async def test_only_an_earlier_release_needs_the_signer_for_a_handshake(
     signer = ExternalSigner(["false"], ALICE.keypair.public_key)
     signer.session_key_file = tmp_path / "session.key"
     signer.session_key_file.touch(0o600)
-    signer.session_key_file.write_bytes(session_keys.renewed(ALICE.keypair, GENESIS[:8]))
+    signer.session_key_file.write_bytes(session_keys.generate_key_file(ALICE.keypair, GENESIS[:8]))
     codes, certificate, caller = [], NodeCertificate.fresh(), replace(BOB, role=CLIENT)
     sessions = Sessions(
         replace(ALICE, keypair=signer),

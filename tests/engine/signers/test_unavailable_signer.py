@@ -8,7 +8,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2pledger.engine.consensus.engine import Build, Built
+from p2pledger.engine.consensus.engine import BlockBuilt, BuildBlock
 from p2pledger.engine.network.events import SignerAvailable
 from p2pledger.engine.network.peer import Peer
 from p2pledger.engine.node.archive import Recovery
@@ -17,7 +17,7 @@ from p2pledger.engine.signers.external import ExternalSigner
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.chain.votes import VoteKind
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import decode_trusted
 from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.hashing import VOTE_TAG
 from p2pledger.primitives.keys import Keypair
@@ -101,7 +101,7 @@ def test_signers_that_come_and_go_sign_nothing_conflicting(seed: int) -> None:
         votes = defaultdict(set)
         for message in network.key(number).signed:
             if message.startswith(VOTE_TAG):
-                *_, view, kind, block = decode_own(message[8:], what="vote")
+                *_, view, kind, block = decode_trusted(message[8:], what="vote")
                 votes[view, kind].add(block)
         assert {len(blocks) for blocks in votes.values()} == {1}
         assert not [view for view, kind in votes if kind == VoteKind.NULLIFY and (view, VoteKind.FINALISE) in votes]
@@ -144,23 +144,23 @@ def test_a_lost_nullify_vote_rules_out_a_finalise_vote() -> None:
     harness = SimplexHarness(keypair=(key := Flaky(KEYPAIRS[0])))
     key.fails_in = 0
     harness.work()
-    assert (harness.wait_until(TIMEOUT_MS), len(key.signed), harness.engine.votes) == ([], 1, False)
+    assert (harness.wait_until(TIMEOUT_MS), len(key.signed), harness.engine.is_voting) == ([], 1, False)
     key.trouble = ""
     harness.engine.release_votes()
     harness.certify(VoteKind.NOTARISE, 1, FIRST.id)
-    assert (len(key.signed), harness.engine.votes) == (1, True)
+    assert (len(key.signed), harness.engine.is_voting) == (1, True)
 
 
 def test_a_lost_proposal_is_not_followed_by_another_in_its_view() -> None:
     harness = SimplexHarness(keypair=(key := Flaky(KEYPAIRS[1])))
     key.fails_in = 0
     harness.work()
-    harness.inject(Built(1, FIRST))
+    harness.inject(BlockBuilt(1, FIRST))
     assert harness.broadcasts() == []
     key.trouble = ""
     harness.engine.release_votes()
     harness.work()
-    assert harness.all(Build) == []
+    assert harness.all(BuildBlock) == []
     assert harness.wait_until(TIMEOUT_MS) == [(TIMEOUT_MS, VoteKind.NULLIFY, 1)]
 
 
@@ -183,7 +183,7 @@ async def test_a_hanging_signer_holds_up_the_loop_once(tmp_path: Path, monkeypat
     assert key.session_key()[1].is_signed_by(key.public_key)
     signer.answers.clear()
     with monkeypatch.context() as patch:
-        patch.setattr(signer_watch, "_DEADLINE_S", 0.01)
+        patch.setattr(signer_watch, "_SIGN_TIMEOUT_S", 0.01)
         for code in ("signer_timeout", "signer_away"):
             with pytest.raises(SignerFailed) as caught:
                 key.sign(b"m")

@@ -7,8 +7,8 @@ from contextlib import closing
 from pathlib import Path
 
 from p2pledger.engine.node.archive import Recovery
-from p2pledger.engine.server.archive import StoreArchive, recovery_of
-from p2pledger.primitives.chain.records import BatchRecord, ForgetRecord, Record
+from p2pledger.engine.server.archive import StoreArchive, load_recovery
+from p2pledger.primitives.chain.records import BatchRecord, DeletionRecord, Record
 from tests.engine.storage.power_cut import Arrived, Disk, traced
 from tests.engine.storage.workload import Chain, make_batch, open_store
 
@@ -25,7 +25,7 @@ class StoreKeeper:
     def _open(self, *, fresh: bool) -> Recovery:
         self.store = open_store(self.directory / "node", fresh=fresh)
         self.archive = StoreArchive(self.store)
-        return recovery_of(self.store)
+        return load_recovery(self.store)
 
     def commit(self, records: Sequence[Record]) -> None:
         self.store.commit(records)
@@ -52,7 +52,7 @@ class StoreKeeper:
                 left = self.directory / f"{number}-{arrived}"
                 disk.leave(left, arrived, chance)
                 with open_store(left, fresh=False) as store:
-                    yield recovery_of(store)
+                    yield load_recovery(store)
 
 
 def rows(directory: Path) -> dict[str, list[tuple[object, ...]]]:
@@ -77,8 +77,8 @@ def history(chance: random.Random) -> list[Record]:
     for _ in range(20):
         records += chain.group()
         records += chance.sample(strays, 3)
-        records += [known for known in chance.sample(records, 6) if not isinstance(known, ForgetRecord)]
+        records += [known for known in chance.sample(records, 6) if not isinstance(known, DeletionRecord)]
         if not chance.randrange(3):
             batches = tuple(known.digest for known in records if isinstance(known, BatchRecord))
-            records.append(ForgetRecord(tuple(chance.sample(batches, 5)), chain.blocks[-1].header.view))
+            records.append(DeletionRecord(tuple(chance.sample(batches, 5)), chain.blocks[-1].header.view))
     return records

@@ -221,7 +221,7 @@ def killed(tmp_path: Path) -> Path:
 def test_a_read_only_store_is_read_with_its_logs(killed: Path, tmp_path: Path) -> None:
     with read_only_copy(killed, tmp_path / "auditor") as copy:
         assert list(verify_directory(copy, name="verify")) == []
-        with Store.read(copy, network_id=NETWORK, node_key=NODE, name="verify") as store:
+        with Store.open_read_only(copy, network_id=NETWORK, node_key=NODE, name="verify") as store:
             loaded = store.load()
             assert (loaded.height, loaded.vote_count) == (7, 21)
             with pytest.raises(StorageFailed):
@@ -231,7 +231,7 @@ def test_a_read_only_store_is_read_with_its_logs(killed: Path, tmp_path: Path) -
 def test_reading_changes_nothing(killed: Path) -> None:
     (killed / "lock").write_bytes(b"")
     before = {path.name: path.read_bytes() for path in killed.iterdir()}
-    with Store.read(killed, network_id=NETWORK, node_key=NODE, name="verify") as store:
+    with Store.open_read_only(killed, network_id=NETWORK, node_key=NODE, name="verify") as store:
         assert store.load().height == 7
         with pytest.raises(DirectoryInUse, match="verify"):
             open_store(killed)

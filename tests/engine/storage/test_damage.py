@@ -64,7 +64,7 @@ def test_a_forged_checksum_does_not_hide_a_changed_block(tmp_path: Path) -> None
     database = sqlite3.connect(tmp_path / "chain.db")
     row = list(database.execute(BLOCKS.select + "WHERE id = ?", (chain.blocks[1].id,)).fetchone()[:-1])
     row[-1] = flipped(row[-1], row[-1].index(chain.blocks[1].header.parent_state_root))
-    database.execute(BLOCKS.replace, BLOCKS.seal(*row))
+    database.execute(BLOCKS.replace, BLOCKS.add_checksum(*row))
     database.commit()
     database.close()
     assert [finding.what for finding in verify_directory(tmp_path, name="verify")] == [

@@ -6,9 +6,9 @@ from pathlib import Path
 
 from p2pledger.engine.storage.database import CHAIN, Connection
 from p2pledger.engine.storage.digest_filter import DigestFilter
-from p2pledger.engine.storage.pruning import number_in, set_anchor
-from p2pledger.engine.storage.tables import PROVED_NAME
-from p2pledger.primitives.chain.records import TurnRecord
+from p2pledger.engine.storage.pruning import read_meta_number, set_anchor
+from p2pledger.engine.storage.tables import PROVED_EPOCH_KEY
+from p2pledger.primitives.chain.records import ValidatorProofRecord
 from tests.engine.storage.workload import open_store
 
 
@@ -30,10 +30,10 @@ def test_a_filter_denies_nothing_until_it_has_loaded_every_digest(tmp_path: Path
 
 def test_the_search_for_missing_validator_set_proofs_resumes_and_skips_no_gap(tmp_path: Path) -> None:
     with open_store(tmp_path) as store:
-        store.commit([TurnRecord(epoch, b"turn") for epoch in range(2, 200) if epoch != 100])
+        store.commit([ValidatorProofRecord(epoch, b"turn") for epoch in range(2, 200) if epoch != 100])
     with closing(Connection(tmp_path, CHAIN)) as chain:
-        assert number_in(chain, PROVED_NAME) == 99
+        assert read_meta_number(chain, PROVED_EPOCH_KEY) == 99
     with open_store(tmp_path) as store:
         assert store.proved_epoch() == 99
-        store.commit([TurnRecord(100, b"turn")])
+        store.commit([ValidatorProofRecord(100, b"turn")])
         assert store.proved_epoch() == 199

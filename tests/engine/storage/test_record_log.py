@@ -15,14 +15,14 @@ import pytest
 
 from p2pledger.engine.server.archive import StoreArchive
 from p2pledger.engine.storage import log_recovery, record_log
-from p2pledger.engine.storage.copies import checked_height, copy_database
+from p2pledger.engine.storage.copies import copy_database, verify_block_log
 from p2pledger.engine.storage.errors import DamagedStore, StorageFailed
-from p2pledger.engine.storage.final_blocks import Finals
-from p2pledger.engine.storage.log_recovery import complete_chain, logged_entries
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
+from p2pledger.engine.storage.log_recovery import apply_log_entries, logged_entries
 from p2pledger.engine.storage.record_log import PAGE_BYTES
 from p2pledger.engine.storage.store import Store, newest_block_of, verify_directory
 from p2pledger.engine.storage.tables import LOG_FILE
-from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, TurnRecord
+from p2pledger.primitives.chain.records import BatchRecord, FinalRecord, Record, ValidatorProofRecord
 from tests.engine.storage.power_cut import Arrived, Disk, Event, recorded, recording, traced
 from tests.engine.storage.stores import history, rows, written
 from tests.engine.storage.workload import (
@@ -78,7 +78,7 @@ def crashed(store: Store) -> Path:
     for number, group in enumerate(groups_of(7), 1):
         store.append(group)
         if number == 3:
-            store.transfer()
+            store.transfer_log()
     return crash(store)
 
 
@@ -104,7 +104,7 @@ def test_appending_and_committing_give_the_same_rows(tmp_path: Path, store: Stor
     for start, end in zip([0, *cuts], [*cuts, len(records)], strict=True):
         (store.append if chance.randrange(12) else store.commit)(records[start:end])
         if not chance.randrange(8):
-            store.transfer()
+            store.transfer_log()
     expected = written(tmp_path / "committed", [records])
     with open_store(tmp_path / "committed") as committed:
         loaded = committed.load()
@@ -148,7 +148,7 @@ def test_a_full_ring_is_transferred_before_it_is_overwritten(store: Store) -> No
     groups = groups_of(40, 2_500)
     for group in groups:
         store.append(group)
-    assert 0 < store.transferred < store.appended
+    assert 0 < store.transferred_groups < store.appended_groups
     assert (store.directory / LOG_FILE).stat().st_size == SMALL_LOG_BYTES
     with open_store(crash(store)) as after:
         assert missing(after, groups) == []
@@ -158,8 +158,8 @@ def test_large_groups_and_epoch_changes_bypass_the_log(store: Store) -> None:
     small, large = make_batch(1, 10), make_batch(2, SMALL_GROUP_BYTES)
     store.append([small])
     store.append([large])
-    store.append([TurnRecord(2, b"proof")])
-    assert (store.appended, store.load().batches, store.proved_epoch()) == (1, (small, large), 2)
+    store.append([ValidatorProofRecord(2, b"proof")])
+    assert (store.appended_groups, store.load().batches, store.proved_epoch()) == (1, (small, large), 2)
 
 
 def test_an_append_does_not_wait_for_a_transfer(store: Store) -> None:
@@ -167,23 +167,23 @@ def test_an_append_does_not_wait_for_a_transfer(store: Store) -> None:
     store.append(first)
     with closing(sqlite3.connect(store.directory / "chain.db", isolation_level=None)) as other:
         other.execute("BEGIN IMMEDIATE")
-        transfer = threading.Thread(target=store.transfer)
+        transfer = threading.Thread(target=store.transfer_log)
         transfer.start()
         store.append(second)
-        assert (store.appended, store.transferred) == (2, 0)
+        assert (store.appended_groups, store.transferred_groups) == (2, 0)
     transfer.join()
-    store.transfer()
+    store.transfer_log()
     assert missing(store, [first, second]) == []
 
 
 def test_the_archive_keeps_records_until_they_are_transferred(store: Store) -> None:
     archive, batch = StoreArchive(store), make_batch(1, 10)
-    archive.hold([batch])
+    archive.add_pending([batch])
     store.append([batch])
-    archive.release([batch])
+    archive.mark_durable([batch])
     assert (archive.batch(batch.digest), store.batch(batch.digest)) == (batch.data, None)
-    store.transfer()
-    archive.release([])
+    store.transfer_log()
+    archive.mark_durable([])
     assert archive.batch(batch.digest) == store.batch(batch.digest) == batch.data
 
 
@@ -247,7 +247,7 @@ def test_readers_of_a_crashed_directory_see_the_log_and_change_nothing(crashed: 
     (crashed / "lock").write_bytes(b"")
     before = {path.name: path.read_bytes() for path in crashed.iterdir()}
     assert list(verify_directory(crashed, name="verify")) == []
-    with Store.read(crashed, network_id=NETWORK, node_key=NODE, name="verify") as store:
+    with Store.open_read_only(crashed, network_id=NETWORK, node_key=NODE, name="verify") as store:
         assert missing(store, groups_of(7)) == []
         with pytest.raises(StorageFailed):
             store.commit([vote(NOTARISE, 99, NODE)])
@@ -259,12 +259,12 @@ def test_readers_of_a_crashed_directory_see_the_log_and_change_nothing(crashed: 
 
 
 def test_readers_beside_a_running_node_learn_of_the_log(crashed: Path, store: Store, tmp_path: Path) -> None:
-    with closing(Finals(store.directory, NETWORK, NODE)) as finals:
-        assert (finals.newest(), finals.newest_durable()) == (3, 7)
+    with closing(FinalBlockReader(store.directory, NETWORK, NODE)) as finals:
+        assert (finals.newest_height(), finals.newest_durable_height()) == (3, 7)
     entries = logged_entries(store.directory)
     copy_database(store.directory / "chain.db", tmp_path / "chain.db")
-    complete_chain(tmp_path, entries)
-    assert checked_height(tmp_path) == 7
+    apply_log_entries(tmp_path, entries)
+    assert verify_block_log(tmp_path) == 7
 
 
 @pytest.mark.parametrize("offset", [3, 20, 60], ids=["id", "sequence", "records"])
@@ -309,7 +309,7 @@ def test_without_its_newest_log_a_node_never_votes_again(store: Store, fate: str
         store.stop_log()
         store.start_log()
     store.append(second)
-    store.transfer()
+    store.transfer_log()
     store.append(third)
     crashed = crash(store)
     (crashed / LOG_FILE).write_bytes(b"" if fate == "emptied" else older)
@@ -318,7 +318,7 @@ def test_without_its_newest_log_a_node_never_votes_again(store: Store, fate: str
     assert [finding.file for finding in verify_directory(crashed, name="verify")] == [LOG_FILE]
     for _ in range(2):
         with open_store(crashed) as after:
-            assert (after.may_vote, after.knows_votes, after.load().height) == (False, False, 2)
+            assert (after.may_vote, after.has_complete_vote_log, after.load().height) == (False, False, 2)
 
 
 def test_an_older_vote_database_is_refused_beside_a_log(tmp_path: Path) -> None:
@@ -341,7 +341,7 @@ def test_a_deleted_chain_gets_nothing_from_the_log_and_the_votes_stay(crashed: P
         store.start_log()
         for group in (groups := groups_of(8)):
             store.append(group)
-        store.transfer()
+        store.transfer_log()
         assert missing(store, groups) == []
 
 
@@ -357,7 +357,7 @@ def test_a_wrong_final_block_stops_the_store_and_does_not_prevent_the_next_start
     block = make_block(1, 1, GENESIS, ())
     store.append([FinalRecord(1, NODE), block_record(block), own := vote(NOTARISE, 1, block.id)])
     with pytest.raises(AssertionError, match="is not stored"):
-        store.transfer()
+        store.transfer_log()
     with pytest.raises(StorageFailed):
         store.append([vote(NOTARISE, 2, NODE)])
     store.close()

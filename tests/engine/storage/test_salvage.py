@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from p2pledger.engine.storage.damaged_rows import want_rebuild, wanted_rebuild
+from p2pledger.engine.storage.damaged_rows import rebuild_reason, request_rebuild
 from p2pledger.engine.storage.database import CHAIN, VOTES_LOG, Connection
 from p2pledger.engine.storage.errors import DamagedStore
 from p2pledger.engine.storage.pruning import delete_blocks
@@ -34,7 +34,7 @@ def salvaged(directory: Path) -> Store:
 def rebuilt_after(directory: Path, sql: str, *values: object) -> Store:
     with closing(sqlite3.connect(directory / "chain.db", isolation_level=None)) as file:
         file.execute(sql, values)
-    want_rebuild(directory, "a page is damaged")
+    request_rebuild(directory, "a page is damaged")
     store = salvaged(directory)
     assert store.is_rebuilt
     return store
@@ -42,7 +42,7 @@ def rebuilt_after(directory: Path, sql: str, *values: object) -> Store:
 
 def test_a_final_batch_does_not_stay_open(tmp_path):
     digest = next(digest for block in filled(tmp_path).blocks for digest in block.digests)
-    with rebuilt_after(tmp_path, OPEN_BATCHES.replace, *OPEN_BATCHES.seal(digest)) as store:
+    with rebuilt_after(tmp_path, OPEN_BATCHES.replace, *OPEN_BATCHES.add_checksum(digest)) as store:
         assert store.load().batches == ()
         assert store.batch(digest) is not None
         assert list(store.verify()) == []
@@ -82,7 +82,7 @@ def test_a_final_entry_that_a_damaged_page_hides_is_damage_and_no_broken_invaria
     blocks, votes = Connection(tmp_path, CHAIN), Connection(tmp_path, VOTES_LOG)
     with closing(blocks), closing(votes), pytest.raises(DamagedStore):
         Writer(tmp_path, blocks, votes).commit(chain.group())
-    assert wanted_rebuild(tmp_path)
+    assert rebuild_reason(tmp_path)
 
 
 def test_delete_blocks_keeps_its_released_return_value(tmp_path):
@@ -146,7 +146,7 @@ def test_a_write_ahead_log_whose_first_sector_is_zeroed_is_not_taken_for_empty(t
 
 def test_the_copy_of_a_killed_rebuild_does_not_use_up_the_room_for_the_next(tmp_path, monkeypatch):
     filled(tmp_path)
-    want_rebuild(tmp_path, "a page is damaged")
+    request_rebuild(tmp_path, "a page is damaged")
     (leftover := tmp_path / "rebuilding").mkdir()
     monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=0 if leftover.exists() else 2**30))
     with salvaged(tmp_path) as store:
@@ -155,7 +155,7 @@ def test_the_copy_of_a_killed_rebuild_does_not_use_up_the_room_for_the_next(tmp_
 
 def test_a_rebuild_without_room_waits_and_the_old_file_stays_in_use(tmp_path, monkeypatch):
     filled(tmp_path)
-    want_rebuild(tmp_path, "a page is damaged")
+    request_rebuild(tmp_path, "a page is damaged")
     with monkeypatch.context() as patch:
         free_bytes = (tmp_path / "chain.db").stat().st_size // 2
         patch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=free_bytes))

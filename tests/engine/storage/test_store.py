@@ -130,7 +130,7 @@ def test_numbers_of_a_peers_choosing_may_be_as_large_as_the_format_allows(tmp_pa
 
 def test_a_certificate_is_never_durable_without_the_own_vote_in_it(tmp_path: Path, monkeypatch) -> None:
     """Found by the simulator: the power failed between the transactions of the two databases."""
-    real_end = Connection.end
+    real_end = Connection.commit
 
     def end_all_but_votes(connection: Connection) -> None:
         if connection.row("SELECT 1 FROM sqlite_master WHERE name = 'votes'"):
@@ -139,7 +139,7 @@ def test_a_certificate_is_never_durable_without_the_own_vote_in_it(tmp_path: Pat
 
     batch, zero = make_batch(1, 10), bytes(32)
     with open_store(tmp_path) as store, monkeypatch.context() as patch:
-        patch.setattr(Connection, "end", end_all_but_votes)
+        patch.setattr(Connection, "commit", end_all_but_votes)
         with pytest.raises(StorageFailed):
             store.commit([batch, vote(NULLIFY, 5, zero), certificate(NULLIFY, 5, zero)])
     with open_store(tmp_path) as store:

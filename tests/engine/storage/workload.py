@@ -19,15 +19,15 @@ from p2pledger import core
 from p2pledger.engine.storage import database, record_log
 from p2pledger.engine.storage.files import remove_durably, write_durably
 from p2pledger.engine.storage.snapshots import Snapshots
-from p2pledger.engine.storage.store import Recovered, Store
+from p2pledger.engine.storage.store import RecoveredRecords, Store
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import (
     BatchRecord,
     BlockRecord,
     CertificateRecord,
+    DeletionRecord,
     FinalRecord,
-    ForgetRecord,
     ReceiptsRecord,
     Record,
     VoteRecord,
@@ -133,7 +133,7 @@ class Chain:
             vote(NULLIFY, view - 1, bytes(32)),
             vote(NOTARISE, view, block.id),
             vote(FINALISE, view, block.id),
-            *([ForgetRecord((), view)] if index % 5 == 4 else []),
+            *([DeletionRecord((), view)] if index % 5 == 4 else []),
         ]
 
 
@@ -143,7 +143,7 @@ def missing(store: Store, groups: list[list[Record]]) -> list[str]:
     return [fault for index, group in enumerate(groups) for fault in _missing(store, loaded, index, group)]
 
 
-def _missing(store: Store, loaded: Recovered, index: int, group: list[Record]) -> list[str]:
+def _missing(store: Store, loaded: RecoveredRecords, index: int, group: list[Record]) -> list[str]:
     votes = {(row.view, row.kind): row.data for row in loaded.votes}
     lost = []
     for record in group:
@@ -209,7 +209,7 @@ def run_appends(directory: Path, count: int) -> None:
             store.append(chain.group())
             os.write(1, b"%d\n" % len(chain.blocks))
             if len(chain.blocks) % 7 == 0:
-                store.transfer()
+                store.transfer_log()
 
 
 def run_recovery(directory: Path, _: int) -> None:
@@ -222,7 +222,7 @@ def run_appends_until_full(directory: Path, limit_bytes: int) -> None:
     resource.setrlimit(resource.RLIMIT_FSIZE, (limit_bytes, limit_bytes))
     with open_store(directory) as store, ThreadPoolExecutor(1) as pool:
         store.start_log()
-        pool.submit(store.keep_transferring)
+        pool.submit(store.run_transfer_loop)
         chain = Chain(3_000)
         try:
             while True:

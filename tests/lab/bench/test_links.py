@@ -51,7 +51,7 @@ async def test_a_manifest_of_one_node_cannot_be_measured() -> None:
 def test_the_manifest_that_is_built_in_is_one() -> None:
     topology = Topology.parse(MANIFEST)
     ways = [(one, other) for one in topology.nodes for other in topology.nodes if one != other]
-    delays_us = [topology.shape(*way).latency_us for way in ways]
+    delays_us = [topology.link_shape(*way).latency_us for way in ways]
     assert min(delays_us) > 20_000, "five percent of less would be lost among what a scheduler takes"
 
 

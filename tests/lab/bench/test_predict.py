@@ -61,8 +61,8 @@ def test_a_network_without_a_quorum_is_reported():
 def test_a_hundred_validators_spread_evenly_over_the_default_regions():
     topology = placed(in_regions(), names_of(100))
     assert [len(region.nodes) for region in topology.regions] == [20] * 5
-    assert topology.shape("CCDC", "CSDC").latency_us == 8_800
-    assert Topology.parse(topology.manifest()) == topology
+    assert topology.link_shape("CCDC", "CSDC").latency_us == 8_800
+    assert Topology.parse(topology.to_manifest()) == topology
 
 
 def test_validators_inherit_the_places_and_links_of_a_manifest_s_nodes():
@@ -72,8 +72,8 @@ def test_validators_inherit_the_places_and_links_of_a_manifest_s_nodes():
     )
     topology = placed(manifest, "uvwxyz")
     assert [region.nodes for region in topology.regions] == [tuple("uvwx"), tuple("yz")]
-    assert [topology.shape(name, "z").latency_us for name in "uvwx"] == [500_000, 500_000, 109_800, 109_800]
-    assert topology.uplink("y") == 1_000_000
+    assert [topology.link_shape(name, "z").latency_us for name in "uvwx"] == [500_000, 500_000, 109_800, 109_800]
+    assert topology.uplink_rate("y") == 1_000_000
     assert placed(manifest, "CBA") == manifest
 
 

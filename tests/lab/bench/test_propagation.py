@@ -7,7 +7,7 @@ import random
 
 import pytest
 
-from p2pledger.engine.network.tracing import Moment, Timelines, Trace
+from p2pledger.engine.network.tracing import Timelines, Trace, TraceEvent
 from p2pledger.lab.bench.finality import broadcast_rows
 from p2pledger.lab.bench.propagation import BlockTimes, block_times, distinct_shares, fit_times, stale_share
 from p2pledger.primitives.errors import InvalidInput
@@ -18,10 +18,10 @@ BLOCK, BATCH, OTHER = b"b" * 32, b"1" * 32, b"2" * 32
 
 def traces() -> list[Trace]:
     """A makes the first batch at 1,000 us, B the second one at 3,000; A names both in a block at 10,000."""
-    rows: dict[str, list[Moment]] = {name: [] for name in NAMES}
+    rows: dict[str, list[TraceEvent]] = {name: [] for name in NAMES}
 
     def mark(name: str, time_us: int, stage: str, item: bytes, size_bytes: int = 0, block: bytes = b"") -> None:
-        rows[name].append(Moment(time_us, stage, item == BLOCK, item, size_bytes, block))
+        rows[name].append(TraceEvent(time_us, stage, item == BLOCK, item, size_bytes, block))
 
     mark("A", 1_000, "made", BATCH, 600)
     mark("B", 3_000, "made", OTHER, 400)

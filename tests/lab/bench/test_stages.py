@@ -8,8 +8,8 @@ import pytest
 
 from p2pledger.cli.measurement.bench_options import tell
 from p2pledger.client.access.consortium import node_directory
-from p2pledger.engine.network.tracing import header_line, line_of
-from p2pledger.engine.node.effects import Mark, Stage
+from p2pledger.engine.network.tracing import format_trace_line, header_line
+from p2pledger.engine.node.effects import Stage, TraceMark
 from p2pledger.engine.server.tracing import TRACE_FILE
 from p2pledger.lab.bench.report import page
 from p2pledger.lab.bench.stages import STAGES, Journey, Recorder, merge, read_breakdown, sample, stage_rows
@@ -38,7 +38,9 @@ EVENTS = {
 def breakdown(folder: Path, events: dict) -> dict:
     for name in WEIGHTS:
         own = [(ms, stage, item) for (node, stage, item), ms in events.items() if node == name and ms]
-        lines = [line_of(1000 * ms, Mark(stage, item, is_block=item != BATCH)) for ms, stage, item in own]
+        lines = [
+            format_trace_line(1000 * ms, TraceMark(stage, item, is_block=item != BATCH)) for ms, stage, item in own
+        ]
         node_directory(folder, name).mkdir(parents=True)
         (node_directory(folder, name) / TRACE_FILE).write_text(header_line(name, bytes(32)) + "".join(lines))
     return read_breakdown([TRADE], folder, WEIGHTS)

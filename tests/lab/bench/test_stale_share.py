@@ -87,7 +87,7 @@ def count(engine: str, latency_ms: int) -> Counted:
         timelines, names = run.world.timelines(), list(run.world.machines)
         made = timelines.blocks
         height_of = {block: msgpack.unpackb(run.evidence.blocks[block])[0][HEIGHT] for block in made}
-        final = [b for b in made if any(timelines.first(name, Stage.FINAL, b) is not None for name in names)]
+        final = [b for b in made if any(timelines.first_reached_us(name, Stage.FINAL, b) is not None for name in names)]
         top = max(height_of[block] for block in final)
         rivals = Counter(height for height in height_of.values() if height <= top)
         assert len(rivals) == len(final) == top
@@ -152,7 +152,7 @@ def test_votes_are_marked_when_the_disk_has_let_them_go() -> None:
         (name, block): time_us
         for name in run.world.machines
         for block in timelines.blocks
-        if (time_us := timelines.first(name, Stage.VOTED, block)) is not None
+        if (time_us := timelines.first_reached_us(name, Stage.VOTED, block)) is not None
     }
     assert marked
     assert all(left[place] == time_us for place, time_us in marked.items())

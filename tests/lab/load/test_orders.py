@@ -13,7 +13,7 @@ from p2pledger.lab.load.orders import OrderDesk
 from p2pledger.lab.load.trades import Trade
 from p2pledger.primitives.chain.transactions import Define, SignedTransaction, Transfer
 from p2pledger.primitives.market.links import AgreeLink, Cross
-from p2pledger.primitives.names import AssetKind, asset_id, isin_is_valid
+from p2pledger.primitives.names import AssetKind, asset_id, is_valid_isin
 
 CONSORTIUM = Consortium.make(seed=7)
 DESK = OrderDesk(CONSORTIUM, 7)
@@ -90,4 +90,4 @@ def test_many_holdings_go_into_few_transactions_within_the_limits() -> None:
 def test_each_register_signs_for_itself() -> None:
     issued = issue_transactions(CONSORTIUM, sample_holdings(CONSORTIUM), valid_until=100)
     assert sorted(signers(data).pop() for data in issued) == ["CCDC", "CSDC", "ICBC"]
-    assert all(isin_is_valid(plan.asset[:12]) for plan in sample_assets() if plan.kind is AssetKind.SECURITY)
+    assert all(is_valid_isin(plan.asset[:12]) for plan in sample_assets() if plan.kind is AssetKind.SECURITY)

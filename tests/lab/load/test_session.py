@@ -3,7 +3,7 @@
 from types import SimpleNamespace
 from typing import cast
 
-from p2pledger.client.api.client import Client, News, Outcome, Progressions, ProgressStatus, Settlements
+from p2pledger.client.api.client import Client, Outcome, ProgressStatus, ProgressStream, ProgressUpdate, Settlements
 from p2pledger.lab.load.generator import Outcome as Final
 from p2pledger.lab.load.session import ClientSession
 from p2pledger.primitives.chain.messages import Settled
@@ -20,8 +20,12 @@ async def test_final_outcomes_are_told() -> None:
 
 
 async def test_of_other_news_only_those_who_asked_hear() -> None:
-    news = (News(ProgressStatus.PENDING, FIRST), News(None, SECOND), News(ProgressStatus.REVERTED, FIRST))
-    stream, heard = Progressions(NOBODY), list[News]()
+    news = (
+        ProgressUpdate(ProgressStatus.PENDING, FIRST),
+        ProgressUpdate(None, SECOND),
+        ProgressUpdate(ProgressStatus.REVERTED, FIRST),
+    )
+    stream, heard = ProgressStream(NOBODY), list[ProgressUpdate]()
     stream.put(news)
     session = ClientSession(NOBODY, stream, heard.append)
     assert await session.next_outcomes() == [Final(SECOND.id, 5, 8)]

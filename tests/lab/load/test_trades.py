@@ -5,7 +5,7 @@ from itertools import islice
 import pytest
 
 from p2pledger.lab.load.trades import generated_trades, generated_world, isin_of
-from p2pledger.primitives.names import asset_id, isin_is_valid
+from p2pledger.primitives.names import asset_id, is_valid_isin
 
 BROKERS = ("broker-1", "broker-2", "broker-3")
 
@@ -18,7 +18,7 @@ def test_check_digits_are_those_of_real_isins(isin: str) -> None:
 def test_all_instruments_have_valid_names() -> None:
     world = generated_world("ICBC", BROKERS)
     for instrument in world.instruments:
-        assert isin_is_valid(instrument.isin)
+        assert is_valid_isin(instrument.isin)
         for register in instrument.registers:
             asset_id(instrument.asset(register))
 

@@ -15,13 +15,13 @@ from collections import Counter
 
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
     Broadcast,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Effect,
     Evidence,
@@ -36,7 +36,7 @@ from p2pledger.engine.consensus.engine import (
     WantBlock,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
 from p2pledger.lab.sim.model import Model, Step, block_name
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import Record, VoteRecord
@@ -74,7 +74,7 @@ class Replay:
         self.finals: dict[int, BlockRef] = {node: BlockRef.of(GENESIS.header) for node in self.model.honest}
         self.now_ms = dict.fromkeys(self.model.honest, 0)
         self.timers: dict[int, int | None] = {}
-        self.builds: dict[int, Build] = {}
+        self.builds: dict[int, BuildBlock] = {}
         self.blocks: dict[bytes, Block] = {GENESIS.id: GENESIS}
         self.numbers: dict[bytes, int] = {GENESIS.id: 0}
         """The model's number of a block; it gets one with its first honest vote."""
@@ -89,7 +89,7 @@ class Replay:
             network_id=NETWORK,
             validators=VALIDATORS,
             keypair=KEYPAIRS[node],
-            recovered=Recovered.of(self.finals[node], self.disks[node]),
+            recovered=RecoveredState.from_records(self.finals[node], self.disks[node]),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
         )
@@ -115,9 +115,9 @@ class Replay:
                     assert vote.signer != node or self.cast[vote.kind, vote.view, vote.block][node] == vote
                 case SetTimer(at_ms):
                     self.timers[node] = at_ms
-                case Check(block):
-                    answers.append(Checked(block.header.view, block.id, True))
-                case Build():
+                case CheckBlock(block):
+                    answers.append(BlockChecked(block.header.view, block.id, True))
+                case BuildBlock():
                     self.builds[node] = effect
                 case WantBlock(name, _):
                     answers.append(BlockArrived(self.blocks[name]))
@@ -274,7 +274,7 @@ class Replay:
             block = make_block(VALIDATORS, step.view, build.parent, time_ms=build.parent.time_ms + 1)
             self.blocks[block.id] = block
             del self.builds[node]
-            self.tell(node, Built(step.view, block))
+            self.tell(node, BlockBuilt(step.view, block))
 
     def hear_proposal(self, node: int, step: Step, parent: int) -> None:
         leader = step.view % 4

@@ -34,7 +34,7 @@ def split(seed: int, *, quorum: int | None) -> Scenario:
     market = Market(seed, 4, stream(seed, "market"))
     seats = market.genesis.validator_set
     other_half = tuple(
-        name for name in NAMES if name != "node-1" and (seats.signer_of(market.node_keys[name].public_key) or 0) % 2
+        name for name in NAMES if name != "node-1" and (seats.signer_index(market.node_keys[name].public_key) or 0) % 2
     )
     return replace(
         calm(seed),

@@ -11,7 +11,7 @@ from p2pledger.lab.sim.checkers.books import Books, isin_is_right, list_root, ta
 from p2pledger.lab.sim.market import Market
 from p2pledger.lab.sim.random_streams import stream
 from p2pledger.market.execution.genesis_state import genesis_state
-from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.names import is_valid_isin
 
 
 @pytest.mark.parametrize("count", [0, 1, 2, 3, 7, 8, 9, 64])
@@ -43,4 +43,4 @@ def test_the_genesis_gives_the_same_state() -> None:
     "text", ["DE0001102531", "DE0001102532", "US0378331005", "US037833100", "us0378331005", "DE00011025A1"]
 )
 def test_check_digits_agree(text: str) -> None:
-    assert isin_is_right(text.encode()) == isin_is_valid(text)
+    assert isin_is_right(text.encode()) == is_valid_isin(text)

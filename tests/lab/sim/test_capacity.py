@@ -29,14 +29,14 @@ from p2pledger.market.features.validators.elastic import PERIOD_MS
 from p2pledger.market.overview.views import view
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.chain.capacity import MOST_LATENCY_MS, AttestLatency, Capacity
+from p2pledger.primitives.chain.capacity import MAX_LATENCY_MS, AttestLatency, Capacity
 from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import ActivateRules, Change, SetParameter
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.market.instructions import Settle
 from p2pledger.primitives.market.trading import CancelTradingOrder
-from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.responses.views import unpack
 from p2pledger.primitives.schema.forms import Operation
 
@@ -156,7 +156,7 @@ class Network:
             self.send(voter, keypair, CastVote(voter, proposal.id, (1,)))
 
     def trade(self, count: int, legs: int = 8) -> None:
-        payment = Transfer(account_named("broker-0"), account_named("broker-1"), CASH, 1)
+        payment = Transfer(genesis_account_id("broker-0"), genesis_account_id("broker-1"), CASH, 1)
         for _ in range(count):
             self.send(payment.source, self.client.keypair, *[payment] * legs)
 
@@ -224,7 +224,7 @@ def test_capacity_follows_a_step_in_load_and_stays_there(network: Network) -> No
     network.recount()
 
 
-@pytest.mark.parametrize("lie_ms", [1, MOST_LATENCY_MS])
+@pytest.mark.parametrize("lie_ms", [1, MAX_LATENCY_MS])
 def test_under_overload_latency_sets_the_capacity_whatever_a_liar_says(
     network: Network, lie_ms: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -305,9 +305,9 @@ def test_work_bounds_blocks_even_where_leaders_ignore_it(monkeypatch: pytest.Mon
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
 def test_batches_of_version_5_are_in_flight_when_a_vote_changes_the_charges(engine: str) -> None:
     """The cancellations get cheaper. The settlements beside a transfer come to cost more than a block."""
-    network, broker = Network(engine, 1, rules=5, epoch_blocks=8), account_named("broker-0")
+    network, broker = Network(engine, 1, rules=5, epoch_blocks=8), genesis_account_id("broker-0")
     network.vote({"block_work": 250_000, "due_per_block": 100})
-    payment = Transfer(broker, account_named("broker-1"), CASH, 1)
+    payment = Transfer(broker, genesis_account_id("broker-1"), CASH, 1)
     network.propose(ActivateRules(6))
     rounds = 0
 

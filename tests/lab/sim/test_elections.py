@@ -47,10 +47,10 @@ def test_both_elect_the_same_and_neither_more_than_a_quorum_can_spare(seed: int)
     begins = width * parameters.epoch_rounds
     last_slot = begins - 1
     schedule = dpos.Schedule(last_slot, bytes(32), 0, records, (), (), parameters, Rows(votes, reported))
-    elected = schedule.serving(begins)
+    elected = schedule.delegates_at(begins)
     second = Delegation(width, 1, b"", records={each.key: [each.made, each.missed, each.withheld] for each in records})
     second.elect(View({key: (b"", amount, 0, key) for key, amount in votes.items()}, frozenset(reported), ()))
     assert sorted(second.records) == list(elected)
     assert 1 <= len(elected) <= width
-    assert len(set(elected) - set(serving)) <= dpos.replaceable(len(serving))
-    assert len(set(serving) - reported - set(elected)) <= dpos.replaceable(len(serving))
+    assert len(set(elected) - set(serving)) <= dpos.max_replacements(len(serving))
+    assert len(set(serving) - reported - set(elected)) <= dpos.max_replacements(len(serving))

@@ -73,8 +73,8 @@ def test_an_upgrade_in_the_wrong_epoch_is_found(monkeypatch):
 
 @pytest.mark.slow
 def test_validators_that_change_without_a_quorum_are_found(monkeypatch):
-    approved = SetValidators.approved
-    monkeypatch.setattr(SetValidators, "approved", lambda *given: approved(*given[:3], list(given[3])[:1]))
+    approved = SetValidators.with_approvals
+    monkeypatch.setattr(SetValidators, "with_approvals", lambda *given: approved(*given[:3], list(given[3])[:1]))
     monkeypatch.setattr(seats, "approving_weight", lambda *_: 99)
     assert "applies an operation 13 that the reference ledger refuses" in findings(changing())
 

@@ -22,7 +22,7 @@ from p2pledger.engine.network.effects import (
 )
 from p2pledger.lab.sim.evidence import QueuePeak
 from p2pledger.lab.sim.links import Cut
-from p2pledger.primitives.chain.records import LAZY_MS, BatchRecord, VoteRecord
+from p2pledger.primitives.chain.records import LAZY_WRITE_DELAY_MS, BatchRecord, VoteRecord
 from tests.lab.sim.small_world import Puppet, SmallWorld
 
 
@@ -124,7 +124,7 @@ def test_a_turn_runs_small_jobs_inline_and_then_looks_around_once() -> None:
     machine, puppet = small.machines[0], small.puppet(0)
     machine.turn_us = 1
     began, looks = len(puppet.heard), []
-    puppet.look_around = lambda now_ms: looks.append(len(puppet.heard) - began) or []
+    puppet.poll = lambda now_ms: looks.append(len(puppet.heard) - began) or []
     small.make(0, Compute(1, lambda: "small", 1_000), Compute(2, lambda: "large", 2_000))
     small.run_for(0)
     assert puppet.of(Computed) == [Computed(1, "small")]
@@ -230,7 +230,7 @@ def test_records_without_a_vote_are_written_soon_and_nothing_waits_for_them() ->
     small.make(0, Persist((record(1),)), Send(session, b"at once"))
     small.run_for(3_000)
     assert payloads(small.puppet(1)) == [b"at once"]
-    small.run_for(1_000 * LAZY_MS + 100_000)
+    small.run_for(1_000 * LAZY_WRITE_DELAY_MS + 100_000)
     assert machine.disk.batch(record(1).digest) == b"batch"
 
 

@@ -294,12 +294,12 @@ class Walk(Business):
         books, network_id, epoch = self._stage.books, self._stage.spec.network_id, self._epoch
         approvers, changes = self._market.node_keys.values(), []
         if self._stage.rules_version < NEWEST_RULES and not activations(self.state):
-            changes.append(ActivateRules.approved(network_id, NEWEST_RULES, epoch + 3, approvers))
+            changes.append(ActivateRules.with_approvals(network_id, NEWEST_RULES, epoch + 3, approvers))
         if self._weights:
             convicted = {row_key[:32] for row_key, _ in rows(self.state, Table.EVIDENCE)}
             seats = tuple(seat for seat in self._market.seats(self._weights[0]) if seat.key not in convicted)
             if books.validators_in_force(epoch + 2).members != seats:
-                changes.append(SetValidators.approved(network_id, epoch + 2, seats, approvers))
+                changes.append(SetValidators.with_approvals(network_id, epoch + 2, seats, approvers))
             elif books.validators_in_force(epoch).members == seats:
                 del self._weights[0]
         return [self._signed([change], "keeper") for change in changes]

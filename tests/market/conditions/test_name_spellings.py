@@ -6,9 +6,9 @@ import pytest
 
 from p2pledger.market.conditions.lookalikes import Lookalike, NameKind, owner_of
 from p2pledger.primitives.chain.genesis import Member
-from p2pledger.primitives.market.lookalikes import skeleton, spelling
+from p2pledger.primitives.market.lookalikes import skeleton, skeleton_with_marks
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 from tests.market.market_world import World, account, founded, genesis, key
 
@@ -18,7 +18,7 @@ RAM, RIMA = "राम शर्मा", "रीमा शर्मा"
 @pytest.mark.parametrize(("one", "other"), [(RAM, RIMA), ("สมศรี", "สมศิริ"), ("கலா", "கால"), ("ゴトウ", "コトウ")])
 def test_these_are_spelled_differently(one: str, other: str) -> None:
     assert skeleton(one) == skeleton(other)
-    assert spelling(one) != spelling(other)
+    assert skeleton_with_marks(one) != skeleton_with_marks(other)
 
 
 @pytest.mark.parametrize(
@@ -33,7 +33,7 @@ def test_these_are_spelled_differently(one: str, other: str) -> None:
     ],
 )
 def test_these_still_look_alike(one: str, other: str) -> None:
-    assert spelling(one) == spelling(other)
+    assert skeleton_with_marks(one) == skeleton_with_marks(other)
 
 
 def test_names_across_the_upgrade() -> None:
@@ -69,8 +69,8 @@ def test_both_founders_keep_their_names(first_rules: int) -> None:
         for name in (taken, f"{taken}."):
             world.refuse("looks_alike", *naming(stranger, "stranger", name), rule=f"looks like {taken}")
     world.do(*naming(stranger, "stranger", "रोमा शर्मा"))
-    world.do(*naming(account_named(RAM), RAM, "Ram"))
+    world.do(*naming(genesis_account_id(RAM), RAM, "Ram"))
     world.refuse("looks_alike", *naming(stranger, "stranger", RIMA))
-    world.do(*naming(account_named(RIMA), RIMA, RIMA))
-    world.do(*naming(account_named(RIMA), RIMA, "Rima"))
+    world.do(*naming(genesis_account_id(RIMA), RIMA, RIMA))
+    world.do(*naming(genesis_account_id(RIMA), RIMA, "Rima"))
     world.do(*naming(stranger, "stranger", RIMA))

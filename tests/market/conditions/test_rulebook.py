@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.engine.ledger.rule import MOST_RULE_BYTES
+from p2pledger.engine.ledger.rule import MAX_RULE_BYTES
 from p2pledger.market.conditions.rulebook import ARTICLES, BOOK, Article, article_of, name_of
 from p2pledger.primitives.chain.transactions import OPERATIONS
 
@@ -17,7 +17,7 @@ def test_every_operation_stands_under_exactly_one_article() -> None:
 
 @pytest.mark.parametrize("article", ARTICLES, ids=lambda article: article.name)
 def test_names_fit_into_a_receipt(article: Article) -> None:
-    assert len(article.name.encode()) <= MOST_RULE_BYTES
+    assert len(article.name.encode()) <= MAX_RULE_BYTES
     assert sum(other.name == article.name for other in ARTICLES) == 1
 
 

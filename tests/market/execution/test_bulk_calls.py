@@ -24,8 +24,8 @@ from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import Power
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import MAX_GAS, Allowance, CallProgram
 from p2pledger.primitives.policies import Policy
 from tests.core.allocation_faults import fail_each_allocation, until_it_succeeds
@@ -66,9 +66,11 @@ def test_other_calls_run_in_python():
     send = call(program, "send", allowances=ALLOWED)
     assert not in_bulk(world, [send, send], "alice")
     assert [name for name in bodies if in_bulk(world, call(program, name, allowances=ALLOWED), "alice")] == []
-    world.do(by_authority(power=Power.FREEZE, account=BOB, asset=CASH), "regulator", "court")
+    world.do(by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=CASH), "regulator", "court")
     assert (in_bulk(world, send, "alice"), in_bulk(world, call(program, "count"), "alice")) == (False, True)
-    world.do(SetPermission(account("csdc"), "p", Effect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC", 4), "csdc")
+    world.do(
+        SetPermission(account("csdc"), "p", PermissionEffect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC", 4), "csdc"
+    )
     assert not in_bulk(world, call(program, "count"), "alice")
 
 
@@ -107,7 +109,17 @@ def test_the_core_leaves_a_row_of_a_later_version_to_python():
 
 def decides(world, version, operation):
     columns, _ = core.scan_transactions([world.signed(operation, "alice")], world.spec.network_id, LIMITS)
-    place = world.height + 1, 10**6, 0, bytearray(4), world.now_ms, world.rules_version, 0, 0, GasBudget().for_core(1)
+    place = (
+        world.height + 1,
+        10**6,
+        0,
+        bytearray(4),
+        world.now_ms,
+        world.rules_version,
+        0,
+        0,
+        GasBudget().to_core_tuple(1),
+    )
     return version.branch().execute_plain(columns, 0, *place)
 
 
@@ -115,7 +127,17 @@ def test_a_lack_of_memory_never_changes_the_result():
     world = founded()
     send = call(deploy(world, PAYMENT), "any", allowances=ALLOWED)
     columns, _ = core.scan_transactions([world.signed(send, "alice") for _ in range(2)], world.spec.network_id, LIMITS)
-    place = world.height + 1, 10**6, 0, bytearray(8), world.now_ms, world.rules_version, 0, 0, GasBudget().for_core(1)
+    place = (
+        world.height + 1,
+        10**6,
+        0,
+        bytearray(8),
+        world.now_ms,
+        world.rules_version,
+        0,
+        0,
+        GasBudget().to_core_tuple(1),
+    )
     whole, compiled = world.version.branch(), import_module("p2pledger._core")
     assert whole.execute_plain(columns, 0, *place) == 2
 
@@ -364,7 +386,7 @@ def test_random_calls_have_the_same_results_on_both_paths(seed, monkeypatch):
     with world.version.branch() as branch:
         books = Books(branch)
         for name in ROLES.keys() - {"dave"}:
-            books.put_native(account(name), 10_000 * (seed % 2))
+            books.put_native_balance(account(name), 10_000 * (seed % 2))
         books.post(branch)
         world.version = branch.commit()
     world.set_parameters(program_gas=MIN_BLOCK_GAS, block_work=250_000 * (seed % 4 > 1))
@@ -372,7 +394,7 @@ def test_random_calls_have_the_same_results_on_both_paths(seed, monkeypatch):
     for number in range(6):
         if number == 3:
             world.do(SetHolderRules(account("csdc"), SHARE, most_holders=3), "csdc")
-            world.do(by_authority(power=Power.FREEZE, **orders[seed % 3]), "regulator", "court")
+            world.do(by_authority(power=RegulatoryPower.FREEZE, **orders[seed % 3]), "regulator", "court")
             world.set_parameters(least_fee=seed % 2)
         batches = [[random_transaction(rng, world, programs) for _ in range(rng.randrange(1, 60))] for _ in range(3)]
         batches[-1] += batches[0][:2]

@@ -33,9 +33,9 @@ from p2pledger.primitives.chain.transactions import (
     Lock as LockOperation,
 )
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.names import AssetKind, account_opened, asset_id, isin_is_valid
+from p2pledger.primitives.names import AssetKind, asset_id, is_valid_isin, opened_account_id
 from p2pledger.primitives.policies import Policy
-from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.reasons import Reason, reason_message
 from tests.market.small_market import (
     BOND,
     BOND_ACROSS,
@@ -234,7 +234,7 @@ def test_each_rule_refuses_with_its_reason_and_changes_nothing(refusal: Refusal,
     before, memory, root = books_without_memory(market), market.version.count(Table.REPLAY), market.version.root()
     [receipt] = market.block(refusal.transaction, fee=refusal.fee)
     assert (receipt.reason, receipt.operation) == (refusal.reason, refusal.operation)
-    assert sentence_of(refusal.reason) in receipt.sentence
+    assert reason_message(refusal.reason) in receipt.sentence
     assert books_without_memory(market) == before
     if isinstance(refusal, Unheard):
         assert market.version.root() == root
@@ -256,7 +256,7 @@ def test_every_operation_has_a_rule_with_the_same_headings() -> None:
 
 def test_a_refusal_carries_the_stable_code() -> None:
     assert Refused(Reason.OVERFLOW).code == "overflow"
-    assert str(Refused(Reason.OVERFLOW)) == sentence_of(Reason.OVERFLOW)
+    assert str(Refused(Reason.OVERFLOW)) == reason_message(Reason.OVERFLOW)
 
 
 # What the operations do when nothing stands in their way.
@@ -333,7 +333,7 @@ def test_the_last_unit_of_64_bits_can_be_issued_and_no_more() -> None:
 def test_an_opened_account_acts_under_its_own_policy() -> None:
     market = founded()
     policy = policy_of("fund-1", "fund-2", threshold=2)
-    opened = account_opened(ALICE, b"s" * 16, policy.values())
+    opened = opened_account_id(ALICE, b"s" * 16, policy.values())
     ok(market, (Open(ALICE, b"s" * 16, policy), Transfer(ALICE, opened, BOND, 70)), "alice")
     pay = Transfer(opened, BOB, BOND, 70)
     assert market.reasons(signed(pay, "alice", "fund-1")) == [("unauthorised", 0)]
@@ -394,10 +394,10 @@ def test_the_real_isins_of_a_trading_day_can_be_defined(shared_data) -> None:
     with gzip.open(tape, "rt", encoding="utf-8") as lines:
         isins = sorted({row["ISIN"] for row in csv.DictReader(lines)})
     assert len(isins) > 500
-    assert all(isin_is_valid(isin) for isin in isins)
+    assert all(is_valid_isin(isin) for isin in isins)
     for isin in isins:
         wrong = {isin[:11] + digit for digit in "0123456789"} - {isin}
-        assert not any(isin_is_valid(other) for other in wrong)
+        assert not any(is_valid_isin(other) for other in wrong)
     market = founded()
     defines = [Define(asset_id(f"{isin}@CSDC"), SECURITY, 0, account("csdc"), isin) for isin in isins[:30]]
     ok(market, tuple(defines), "csdc")

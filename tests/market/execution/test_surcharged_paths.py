@@ -18,14 +18,14 @@ from p2pledger.market.execution.surcharges import Surcharges
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.chain.work import simple_marks
+from p2pledger.primitives.chain.work import simple_flag_tables
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
-from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
+from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
 from p2pledger.primitives.names import register_code
 from tests.market import market_world
 from tests.market.features.exchange.flow import Flow, HugeFlow, TroubledFlow
@@ -52,7 +52,7 @@ def watch_paths(monkeypatch, report):
         outcome = transition.execute_block(parent, batches, header=header, spec=spec)
         charged.clear()
         transition.execute_block_in_python(parent, batches, header=header, spec=spec)
-        marks = [mark for columns in batches for mark in columns.work(simple_marks(header.protocol_version))]
+        marks = [mark for columns in batches for mark in columns.work(simple_flag_tables(header.protocol_version))]
         for index, (receipt, is_simple) in enumerate(zip(outcome.receipts(), marks, strict=True)):
             is_surcharged, operations = charged.get((receipt.id, receipt.code), (False, ()))
             if operations and (is_simple or is_surcharged):
@@ -167,7 +167,10 @@ def test_allocations_and_crossings(seen):
     registers = register_code("CSDC"), register_code("CCDC")
     links = [AgreeLink(*each, BOND[:12], 10**6) for each in (registers, registers[::-1])]
     world.do(
-        [RegisterAccount(broker, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS), *links], "broker", "csdc", "ccdc"
+        [RegisterAccount(broker, broker, csdc, CustodyTier.BROKER, AccountKind.OMNIBUS), *links],
+        "broker",
+        "csdc",
+        "ccdc",
     )
     world.do(SetLimit(account("bob"), account("bob"), LimitKind.TRUST, BOND, 10_050), "bob")
     mixture = Mixture(1, world)

@@ -12,11 +12,11 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.execution import surcharges
 from p2pledger.market.execution.transition import execute_block, execute_block_in_python, simulate
 from p2pledger.market.features.exchange.rows import open_order
-from p2pledger.market.features.validators.elastic import period_of
+from p2pledger.market.features.validators.elastic import current_period
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
-from p2pledger.primitives.chain.work import COSTS, costs_in, is_simple, simple_marks
+from p2pledger.primitives.chain.work import COSTS, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.market.links import Cross
-from p2pledger.primitives.market.orders import Order, Power, StopMarket
+from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.trading import TimeInForce
 from tests.market.features.exchange.venue import ask, bid, cancel, outcome_of
@@ -83,7 +83,7 @@ def test_only_simple_transactions_of_version_5_are_cheap(implementation):
     signed = sent(world, [PLAIN] * 2, mixed, [PLAIN] * 64, [PLAIN] * 65, [PLAIN, Issue(BOND, BOB, 1)])
     columns, _ = implementation.scan_transactions(signed, world.spec.network_id, LIMITS)
     assert columns.work(COSTS) == [12, 17, 322, 45_600, 1_600]
-    assert columns.work(costs_in(4)) == [1_500, 2_400, 44_900, 45_600, 1_600]
+    assert columns.work(cost_tables(4)) == [1_500, 2_400, 44_900, 45_600, 1_600]
 
 
 @pytest.mark.parametrize("implementation", [core, _reference])
@@ -98,10 +98,14 @@ def test_version_6_adds_two_groups_of_simple_operations(implementation):
     ]
     others = [[order] * 17, [order, PLAIN], [order, allocation], [lock(trade.id, "bob")]]
     columns, _ = implementation.scan_transactions(sent(world, *simple, *others), world.spec.network_id, LIMITS)
-    assert columns.work(costs_in(6))[:7] == [122, 537, 52, 1_922, 102_100, 6_800, 7_600]
-    assert columns.work(costs_in(5))[0] == 3_100
+    assert columns.work(cost_tables(6))[:7] == [122, 537, 52, 1_922, 102_100, 6_800, 7_600]
+    assert columns.work(cost_tables(5))[0] == 3_100
     for version, expected in (5, [False] * 8), (6, [True] * 4 + [False] * 4):
-        assert columns.work(simple_marks(version)) == [is_simple(each, version) for each in simple + others] == expected
+        assert (
+            columns.work(simple_flag_tables(version))
+            == [is_simple(each, version) for each in simple + others]
+            == expected
+        )
 
 
 @pytest.mark.parametrize("costly", [GUARDED, INELIGIBLE, Transfer(ALICE, BOB, RULED, 10**9)])
@@ -115,14 +119,14 @@ def test_a_spent_budget_defers_flagged_transactions_and_no_others(costly):
     assert "block_full" not in titles[:5]
     assert titles[5:] == ["block_full", "block_full", "ok", "insufficient_free", "ok"]
     assert world.version.count(Table.REPLAY) == rows + 8
-    assert not core.compiled or world.last.told.keys() == {0, 1, 2, 3, 4, 9}
+    assert not core.compiled or world.last.report_entries.keys() == {0, 1, 2, 3, 4, 9}
     assert run(world, ("csdc", flood[5:] + late)) == [*titles[:2], "ok"]
 
 
 def test_transfers_that_the_rules_allow_bear_no_surcharge():
     world = narrow_world(8_000)
     assert set(run(world, ("csdc", sent(world, *[ALLOWED, Transfer(ALICE, BOB, PERMISSIONED, 1)] * 20)))) == {"ok"}
-    assert not core.compiled or not world.last.told
+    assert not core.compiled or not world.last.report_entries
 
 
 def test_a_flood_through_one_node_leaves_the_others_their_share():
@@ -137,7 +141,7 @@ def test_a_block_full_of_static_work_keeps_a_budget_and_surcharges_count_as_full
     titles = run(world, ("csdc", sent(world, [PLAIN] * 65, *[INELIGIBLE] * 3)))
     assert titles == ["ok", "holder_limit", "holder_limit", "block_full"]
     run(world, ("csdc", sent(world, *[INELIGIBLE] * 9)))
-    assert period_of(world.books).full_blocks == 2
+    assert current_period(world.books).full_blocks == 2
 
 
 def test_rules_version_4_has_no_surcharges():
@@ -194,7 +198,7 @@ def test_a_simple_transaction_makes_at_most_128_matches(quantity, title):
     world = exchange(240_000, resting=150)
     order = bid("bob", quantity, 100, time_in_force=TimeInForce.FOK)
     assert run(world, ("csdc", [world.signed(order, "bob")])) == [title]
-    assert not core.compiled or bool(world.last.told) == (title != "ok")
+    assert not core.compiled or bool(world.last.report_entries) == (title != "ok")
 
 
 def test_an_order_beyond_its_effort_continues_as_a_task():
@@ -244,7 +248,7 @@ def test_the_search_for_a_mismatch_ends_at_a_large_instruction(rules_version, re
     similar = instruct("alice", dvp(), "bob", settle_day=TODAY + 1, reference="a")
     run(world, ("csdc", [*sent(world, large, similar), world.signed(instruct("bob", dvp(), "alice"), "bob")]))
     assert [str(state(world, each.id).reason) for each in (similar, large)] == reasons
-    assert not core.compiled or world.last.told.keys() == {0}
+    assert not core.compiled or world.last.report_entries.keys() == {0}
 
 
 def test_a_search_beyond_its_effort_continues_as_a_task(monkeypatch):
@@ -301,7 +305,7 @@ def test_all_paths_agree_while_budgets_run_out(seed, rules_version):
     for number in range(6):
         batches = [(chance.choice(["csdc", "ccdc", "pboc"]), [draw() for _ in range(25)]) for _ in range(4)]
         if number == 4:  # Flags change in the middle of a block.
-            freeze = Order(account("regulator"), account("court"), bytes([1]) * 16, Power.FREEZE, CAROL)
+            freeze = Order(account("regulator"), account("court"), bytes([1]) * 16, RegulatoryPower.FREEZE, CAROL)
             batches.insert(1, ("csdc", [world.signed(freeze, "regulator", "court")]))
         seen.update(run(world, *batches))
     wanted = {"ok", "block_full", "expired", "too_far_ahead", "duplicate", "unauthorised", "insufficient_free"}

@@ -12,7 +12,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from p2pledger import core
-from p2pledger.engine.ledger.queries import holding_of, remembered, rows
+from p2pledger.engine.ledger.queries import holding_of, read_replay_row, rows
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Account, Asset, Holding, Native, ReplayRow, Table, holding_key
@@ -115,8 +115,8 @@ def test_a_duplicate_never_replaces_the_first_receipt(market: Market) -> None:
     market.block(signed(Issue(BOND, ALICE, 10_000), "issuer", salt="more"))
     assert market.reasons(good, bad, bad) == [("duplicate", WHOLE)] * 3
     ids = [SignedTransaction.decode(data).id for data in (good, bad)]
-    assert remembered(market.version, 50, ids[0]) == ReplayRow(height, 0, 0)
-    assert remembered(market.version, 50, ids[1]) == ReplayRow(height, int(Reason.INSUFFICIENT_FREE), 0)
+    assert read_replay_row(market.version, 50, ids[0]) == ReplayRow(height, 0, 0)
+    assert read_replay_row(market.version, 50, ids[1]) == ReplayRow(height, int(Reason.INSUFFICIENT_FREE), 0)
     assert market.version.root() != root
 
 
@@ -133,9 +133,9 @@ def test_memory_lasts_until_valid_until_and_not_longer(market: Market) -> None:
     assert market.reasons(payment) == [("ok", 0)]
     count = market.version.count(Table.REPLAY)
     market.outcome([], height=9)
-    assert remembered(market.version, 9, identifier) is not None
+    assert read_replay_row(market.version, 9, identifier) is not None
     assert market.reasons() == []
-    assert remembered(market.version, 9, identifier) is None
+    assert read_replay_row(market.version, 9, identifier) is None
     assert market.version.count(Table.REPLAY) == count - 1
     assert market.reasons(payment) == [("expired", WHOLE)]
 
@@ -311,10 +311,10 @@ def test_the_rule_that_refuses_is_named_beside_the_receipt_and_remembered() -> N
     outcome = market.outcome(batches)
     assert [receipt.code for receipt in outcome.receipts()] == [0, 0, 0, Reason.LATE]
     assert dict(outcome.rules) == {3: "expiry of the offer"}
-    assert dict(outcome.rules_of(2, 2)) == {1: "expiry of the offer"}
-    assert dict(outcome.rules_of(0, 2)) == {}
+    assert dict(outcome.refusing_rules(2, 2)) == {1: "expiry of the offer"}
+    assert dict(outcome.refusing_rules(0, 2)) == {}
     assert said.rule == "expiry of the offer"
-    row = remembered(market.version, 50, SignedTransaction.decode(refused).id)
+    row = read_replay_row(market.version, 50, SignedTransaction.decode(refused).id)
     assert row == ReplayRow(2, int(Reason.LATE), 0, "expiry of the offer")
     again = market.outcome([[refused]])
     assert (again.receipt(0).reason, dict(again.rules)) == (Reason.DUPLICATE, {})

@@ -11,7 +11,7 @@ from p2pledger.market.index.layer import CHUNK_ENTRIES
 from p2pledger.market.index.legacy_layer import ADDED_TABLES
 from p2pledger.market.index.queries import Queries
 from p2pledger.market.index.reader import INDEX_FILE, IndexReader
-from p2pledger.primitives.codec import encode_own
+from p2pledger.primitives.codec import encode_trusted
 
 LEGACY_TABLES = f"""
 DROP TABLE log; DROP TABLE sorted_runs; DROP TABLE filters; DROP TABLE pages; DROP TABLE fences; DROP TABLE directory;
@@ -42,7 +42,7 @@ def content(index):
     """Return all rows, events and receipts. The views' indexes depend on the pace of writing, and are left out."""
     base, last, tables = index.base, index.height, range(RECENT)
     entries = [(*each[:2], list(each[2])) for each in index.entries_between(base + 1, last, explained=True)]
-    counts = index.streamed_counts(b"", base + 1, last)
+    counts = index.stream_sizes(b"", base + 1, last)
     return {
         "first": [index.rows(table, base, limit=10**9) for table in tables],
         "last": [index.rows(table, last, limit=10**9) for table in tables],
@@ -69,14 +69,14 @@ def rewrite_as_legacy(folder, network_id, found_format):
             file.executemany(f"INSERT INTO rows VALUES ({table}, ?2, ?1, ?3)", versions)
         file.execute("INSERT INTO segments SELECT tbl, tbl, -1, count(*) FROM rows GROUP BY tbl")
         for height, account, entries in found["entries"]:
-            plain = encode_own([each[:-5] if each[1] == 0 else each for each in entries])
-            causes = encode_own([each[-5:] for each in entries if each[1] == 0])
+            plain = encode_trusted([each[:-5] if each[1] == 0 else each for each in entries])
+            causes = encode_trusted([each[-5:] for each in entries if each[1] == 0])
             file.execute("INSERT INTO entries VALUES (?, ?, ?, ?)", (account, height, zlib.compress(plain), causes))
         for stream, blocks in found["streams"].items():
             for block in blocks:
                 for start in range(0, len(block.entries), CHUNK_ENTRIES):
                     chunk = block.entries[start : start + CHUNK_ENTRIES]
-                    values = stream, block.height, chunk[-1][0], encode_own([each[1:] for each in chunk])
+                    values = stream, block.height, chunk[-1][0], encode_trusted([each[1:] for each in chunk])
                     file.execute("INSERT INTO executions VALUES (?, ?, ?, ?)", values)
         file.executescript(TO_FORMAT_2 if found_format == 2 else "")
 
@@ -88,4 +88,6 @@ def falsify(folder, space, record):
         parts = dict(runs.Runs(Queries(file, folder)).parts_in(data))
         kept = [each for each in core.read_records(parts.get(space, b"")) if each[:2] != record[:2]]
         parts[int(space)] = b"".join(core.pack_record(*each) for each in sorted([*kept, record]))
-        file.execute("UPDATE log SET data = ? WHERE last = ?", (runs.with_checksum(encode_own([*parts.items()])), last))
+        file.execute(
+            "UPDATE log SET data = ? WHERE last = ?", (runs.with_checksum(encode_trusted([*parts.items()])), last)
+        )

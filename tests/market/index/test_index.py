@@ -13,11 +13,11 @@ import pytest
 import trio
 
 from p2pledger.client.api.client import CannotConnect, ConnectionLost, RequestFailed
-from p2pledger.client.api.index import index_of
-from p2pledger.client.api.queries import Questions, Viewed
+from p2pledger.client.api.index import connect_index
+from p2pledger.client.api.queries import Queries, Viewed
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.engine.ledger.tables import Table
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.past import NotKept, Past
 from p2pledger.market.index.store import Index
@@ -58,11 +58,11 @@ async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path
                 await client.wait_settled([identifier], TIMEOUT_S)
                 ids.append(identifier)
             count += len(ids)
-            index = await index_of(client)
+            index = await connect_index(client)
             entries = []
             position = Position()
             while len(entries) < count:
-                answer = await index.happened_to(BANK, position, limit=3, wait_ms=20_000)
+                answer = await index.account_events(BANK, position, limit=3, wait_ms=20_000)
                 position = answer.next
                 entries += [entry for block in answer.blocks for entry in block.entries]
             assert len(entries) == count
@@ -76,22 +76,22 @@ async def test_an_index_hears_of_all_blocks_and_goes_on_after_a_restart(tmp_path
 async def test_a_waiting_reader_gets_a_block_without_the_timers_of_the_store(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("p2pledger.engine.storage.writer._INTERVAL_S", 3_600)
-    monkeypatch.setattr("p2pledger.engine.server.driver._LAZY_S", 3_600)
+    monkeypatch.setattr("p2pledger.engine.storage.writer._TRANSFER_INTERVAL_S", 3_600)
+    monkeypatch.setattr("p2pledger.engine.server.driver._LAZY_COMMIT_S", 3_600)
     genesis = genesis_of(1)
     config = make_directory(tmp_path, genesis, 0, index=True)
     async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
-        index = await index_of(client)
+        index = await connect_index(client)
         for salt in range(10, 20):
             identifier, data = signed(genesis, salt, Issue(CASH, BANK, 7))
             await client.submit([data])
             height = (await client.wait_settled([identifier], TIMEOUT_S))[identifier].height
             if salt % 2:
-                assert (await index.reach(height, wait_ms=20_000)).height >= height
+                assert (await index.wait_for_height(height, wait_ms=20_000)).height >= height
             else:
-                assert (await index.happened_to(BANK, Position(height), wait_ms=20_000)).blocks[0].height == height
-        assert (await index.reach(height + 1_000, wait_ms=10)).height < height + 1_000
+                assert (await index.account_events(BANK, Position(height), wait_ms=20_000)).blocks[0].height == height
+        assert (await index.wait_for_height(height + 1_000, wait_ms=10)).height < height + 1_000
 
 
 async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_again(tmp_path: Path) -> None:
@@ -108,7 +108,7 @@ async def test_an_index_that_is_far_behind_does_not_begin_at_the_first_block_aga
 
     read: list[int] = []
 
-    class Watched(Finals):
+    class Watched(FinalBlockReader):
         def block(self, height: int) -> bytes:
             read.append(height)
             return super().block(height)
@@ -149,7 +149,7 @@ async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path)
     config = make_directory(tmp_path, genesis, 0, index=True)
     async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
-        before = await (await index_of(client)).happened_to(BANK, Position(), wait_ms=20_000)
+        before = await (await connect_index(client)).account_events(BANK, Position(), wait_ms=20_000)
         [process] = indexes_of(config.directory)
         os.kill(process, signal.SIGKILL)
         with (config.directory / "index" / "index.db").open("r+b") as file:
@@ -158,7 +158,7 @@ async def test_an_index_that_is_killed_or_damaged_is_there_again(tmp_path: Path)
         after = None
         while after is None:
             with suppress(CannotConnect, ConnectionLost):
-                after = await (await index_of(client)).happened_to(BANK, Position(), wait_ms=20_000)
+                after = await (await connect_index(client)).account_events(BANK, Position(), wait_ms=20_000)
         assert after.blocks == before.blocks
     assert "index_ended" in [line["event"] for line in log_of(config)]
 
@@ -173,7 +173,7 @@ async def test_a_node_without_one_says_what_to_do(tmp_path: Path) -> None:
     genesis = genesis_of(1)
     async with running(make_directory(tmp_path, genesis, 0)) as [server], connect(server, genesis) as client:
         with pytest.raises(RequestFailed, match="--index") as caught:
-            await index_of(client)
+            await connect_index(client)
         assert caught.value.code == "no_index"
         await trio.lowlevel.checkpoint()
 
@@ -189,8 +189,8 @@ async def test_a_process_beside_the_node_reads_every_view_at_every_height(tmp_pa
             await client.submit([data])
             height = (await client.wait_settled([identifier], TIMEOUT_S))[identifier].height
             held[height] = pack((await client.positions(BANK)).statement)
-        index = await index_of(client)
-        await index.happened_to(BANK, Position(height, b"", 0), wait_ms=20_000)
+        index = await connect_index(client)
+        await index.account_events(BANK, Position(height, b"", 0), wait_ms=20_000)
         past = Past.beside(config.directory)
         assert len(set(held.values())) == 4
         for height, statement in held.items():
@@ -210,7 +210,7 @@ async def test_an_index_answers_about_any_state_as_the_node_did(tmp_path: Path) 
     async with running(config, patience_s=3 * TIMEOUT_S) as [server], connect(server, genesis) as client:
         await open_books(client, genesis)
 
-        async def told(questions: Questions) -> list[Reply | Viewed[Any]]:
+        async def told(questions: Queries) -> list[Reply | Viewed[Any]]:
             asked = questions.holdings(BANK), questions.holders(CASH), questions.assets(), questions.party(BANK)
             more = questions.rows(Table.ASSETS), questions.supply(), questions.money_supply()
             return [await one for one in (*asked, *more)]

@@ -179,7 +179,7 @@ def test_an_index_that_lags_is_waited_for(market: Retired, monkeypatch, lagging:
     if not code:
         assert (market.ask("instruction", market.trade).statement, len(asked)) == (market.before, 3)
         return
-    monkeypatch.setattr(retired, "PATIENCE_S", 0.3)
+    monkeypatch.setattr(retired, "INDEX_TIMEOUT_S", 0.3)
     with pytest.raises(RequestFailed) as refused:
         market.ask("instruction", market.trade)
     assert refused.value.code == code
@@ -287,7 +287,7 @@ def test_the_index_outlives_the_blocks_until_it_is_pruned_itself(market: Retired
             monkeypatch.setattr(past.finals, gone, None)
         # A block that became final by its child has no certificate, so the index also looks among the node's.
         monkeypatch.setattr(past.finals, "certificate", lambda *_: None)
-        monkeypatch.setattr(past.finals, "first", lambda: last)
+        monkeypatch.setattr(past.finals, "first_height", lambda: last)
         assert past.view("instruction", (market.trade,), height=last, key=key) == expected[0]
         assert record_proof(past, past.reader(key), market.trade) == expected[1]
         first = market.run(*prune).values["first_height"]

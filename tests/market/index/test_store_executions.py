@@ -38,7 +38,7 @@ def test_a_stream_is_read_backwards_from_any_place(index):
     for at, position in enumerate(PLACES):
         chunks = index.streamed_before(b"a1", *position)
         assert [(height, entry[0]) for height, _, some in chunks for entry in reversed(some)] == PLACES[:at][::-1]
-    assert index.streamed_counts(b"a1", 2, 4) == [(b"a1", SIZES[3] + SIZES[4], 4)]
+    assert index.stream_sizes(b"a1", 2, 4) == [(b"a1", SIZES[3] + SIZES[4], 4)]
 
 
 def test_a_cursor_in_a_pruned_block_is_refused(index):

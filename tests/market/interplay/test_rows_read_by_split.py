@@ -13,7 +13,7 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.board import RequestQuotes, WithdrawPosting
 from p2pledger.primitives.market.contracts import Eligible, EndContract, SecureContract
 from p2pledger.primitives.market.credit import LimitKind, ReserveUnits, SetLimit
-from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, encoded
+from p2pledger.primitives.market.drafts import DeclineDraft, PostDraft, encode_operations
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel
@@ -21,7 +21,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.offers import WithdrawOffer
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.orders import RegulatoryPower
 from p2pledger.primitives.market.repos import AgreeRepoTerms, EndRepo, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind
@@ -107,12 +107,12 @@ def contract(world, asset):
 
 def draft(world, asset):
     operations = Transfer(BOB, ALICE, asset, 1), Transfer(ALICE, BOB, CASH, 1)
-    world.do(posted := PostDraft(ALICE, salt(), encoded(operations), LATER_MS), "alice")
+    world.do(posted := PostDraft(ALICE, salt(), encode_operations(operations), LATER_MS), "alice")
     return DeclineDraft(posted.id, BOB), "bob"
 
 
 def regulatory_order(world, asset):
-    world.do(freeze := by_authority(power=Power.FREEZE, account=ALICE, asset=asset), *REGULATORS)
+    world.do(freeze := by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=asset), *REGULATORS)
     return release(freeze), *REGULATORS
 
 

@@ -17,7 +17,7 @@ from p2pledger.market.features.repo import views as repo_views
 from p2pledger.market.overview.views import ARGUMENTS, VIEWS, NoView, view
 from p2pledger.market.reading import budget
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.responses.pages import joined
+from p2pledger.primitives.responses.pages import merge_pages
 from p2pledger.primitives.responses.views import unpack
 from tests.market.features.drafts.drafts import posting
 from tests.market.features.netting.house import house
@@ -118,7 +118,7 @@ def test_the_pages_of_a_view_are_its_whole_list(name, monkeypatch):
     assert 0 < len(lines_of(pages[0])) < len(lines_of(whole))
     assert tuple(line for page in pages for line in lines_of(page)) == lines_of(whole)
     for response in released.values():
-        assert joined(type(response), pages) == response
+        assert merge_pages(type(response), pages) == response
 
 
 def test_tasks_list_all_drafts_and_parked_tasks():

@@ -10,14 +10,14 @@ from functools import cache
 
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.transactions import Define, Issue, Open
-from p2pledger.primitives.market.calendars import Lateness
+from p2pledger.primitives.market.calendars import LateInstructionPolicy
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
-from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
+from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
 from p2pledger.primitives.market.trading import SetBook
-from p2pledger.primitives.names import AssetKind, account_opened, asset_id, asset_text
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, opened_account_id
 from p2pledger.primitives.policies import Policy
 from tests.market.market_world import DAY_MS, ROLES, START_MS, World, account, genesis
 from tests.market.small_market import key
@@ -79,7 +79,7 @@ MARKETS = ("GROSS", "NET", "CCP", "CASH")
 
 SIGNER = "csdc"
 _POLICY = Policy.of(key(SIGNER).public_key)
-OMNIBUS = account_opened(account("broker"), bytes(16), _POLICY.values())
+OMNIBUS = opened_account_id(account("broker"), bytes(16), _POLICY.values())
 ISSUER, CSDC, VENUE, PUBLISHER = map(account, ("issuer", "csdc", "sse", "auditor"))
 REGULATORS = account("regulator"), account("court")
 _TREASURY = {"share": 10**11, "successor": 10**14, "rights": 10**14, "cash": 2 * 10**18}
@@ -100,7 +100,7 @@ def _assets():
         yield from (Issue(ASSETS[name], account(party), 100 * LOT) for name in (*SECURITIES, "unrelated"))
         yield Issue(CASH, account(party), 10**15)
     yield Open(account("broker"), bytes(16), _POLICY)
-    yield RegisterAccount(OMNIBUS, account("broker"), CSDC, Tier.BROKER, AccountKind.OMNIBUS)
+    yield RegisterAccount(OMNIBUS, account("broker"), CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)
 
 
 def _markets():
@@ -108,7 +108,7 @@ def _markets():
         yield PublishValue(PUBLISHER, asset_text(ASSETS[name]), TODAY, str(PRICE_FEN / 100))
         yield SetVenue(CSDC, ASSETS[name], VENUE, True)
         yield book_of(name)
-    yield from (calendar(name, by="sse", weekend=(), late=Lateness.MOVE) for name in MARKETS)
+    yield from (calendar(name, by="sse", weekend=(), late=LateInstructionPolicy.MOVE) for name in MARKETS)
     yield SetFailRules(VENUE, "GROSS", CASH, (PUBLISHER,), greatest_age=100)
     yield from (AuthorisePenalties(account(party), "GROSS", CASH, 10**12) for party in TRADERS)
     prices = {"publishers": (PUBLISHER,), "greatest_age": 100}

@@ -2,7 +2,7 @@
 
 from dataclasses import replace
 
-from p2pledger.engine.ledger.parameters_in_force import settings
+from p2pledger.engine.ledger.parameters_in_force import parameters_by_name
 from p2pledger.engine.ledger.tables import Register
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.features.governance.rows import operator_at
@@ -30,7 +30,7 @@ def draw_governance(room, kind):
     if kind in (PortAccount, PortHolding):
         return _porting(room, kind)
     change = to.SetParameter("due_per_block", room.pick((0, 30, 40, 50)))
-    is_on = settings(room.books).get("accredited_issuers", 0)
+    is_on = parameters_by_name(room.books).get("accredited_issuers", 0)
     if room.stage.rules_version >= 5 and (is_on or change.value == 40):
         change = to.SetParameter("accredited_issuers", 1 - is_on)
     if kind is Decree:

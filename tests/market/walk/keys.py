@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from p2pledger.market.features.drafts.rules import DraftRow
 from p2pledger.market.features.recovery.rules import RecoveryRow
 from p2pledger.primitives.chain.transactions import Transfer, decode_operation
-from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import Operation
@@ -23,7 +23,7 @@ def draw_draft(room: Room, kind: type[Operation]) -> list[Operation]:
     if kind is PostDraft or not there:
         one = room.person()
         other = room.other(one)
-        legs = encoded([Transfer(one, other, CASH, 2), Transfer(other, one, CASH, 1)])
+        legs = encode_operations([Transfer(one, other, CASH, 2), Transfer(other, one, CASH, 1)])
         post = PostDraft(one, room.salt(), legs, room.now_ms + room.pick((-1, 5_000, 9 * DAY_MS, 9 * DAY_MS)))
         return [post, SignDraft(post.id, one)]
     row_key, row = room.pick([each for each in there if each[1].operations or room.one_in(4)] or there)

@@ -24,7 +24,7 @@ BEYOND = {
 }
 """Reasons of receipts that no walk can meet, and why."""
 
-RECEIPTS = tuple(reason for reason in Reason if reason.is_of_receipts)
+RECEIPTS = tuple(reason for reason in Reason if reason.is_receipt_code)
 _WANTED = tuple(reason.title for reason in RECEIPTS if reason not in BEYOND)
 _PAGED = (
     DueKind.COUNT_HOLDERS,

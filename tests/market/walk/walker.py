@@ -64,7 +64,9 @@ class Walker:
     def draw(self, kinds: Sequence[type[Operation]] = KINDS) -> list[Operation]:
         while True:
             drawn = self.room.drawn(self.room.pick(kinds))
-            if not self.stage.earlier_rules or all(each.needed_rules() <= self.stage.rules_version for each in drawn):
+            if not self.stage.earlier_rules or all(
+                each.min_rules_version() <= self.stage.rules_version for each in drawn
+            ):
                 return drawn
 
     def send(self, transactions: Sequence[Signed], time_ms: int) -> None:
@@ -234,8 +236,8 @@ def walk(seed: int, steps: int, *, is_fast: bool = False) -> Tally:
 @contextmanager
 def cached_rows() -> Iterator[None]:
     """Decode equal bytes of a row once. Rows are immutable, and rules, draws and checks all read the same ones."""
-    decoded, books.decoded_row = books.decoded_row, lru_cache(maxsize=20_000)(books.decoded_row)
+    decoded, books.decode_row = books.decode_row, lru_cache(maxsize=20_000)(books.decode_row)
     try:
         yield
     finally:
-        books.decoded_row = decoded
+        books.decode_row = decoded

@@ -18,7 +18,7 @@ from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.server import ServerConfig, write_node_directory
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
@@ -109,7 +109,7 @@ def walk(directory: Path, seed: int, transactions: int) -> Walked:
     room, key, disk = Room(stage, dice), NODE_KEYS[WATCHED].public_key, stage.network.disks[WATCHED]
     with (
         Store.open(directory, network_id=network_id, node_key=key, name="test", fresh=True) as store,
-        closing(Finals(directory, network_id, key)) as finals,
+        closing(FinalBlockReader(directory, network_id, key)) as finals,
         closing(Index(directory / INDEX_FOLDER, network_id)) as index,
     ):
         follower = Follower(walked.config, walked.genesis, finals, index)

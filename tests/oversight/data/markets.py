@@ -9,11 +9,11 @@ from pathlib import Path
 from p2pledger import sync
 from p2pledger.client.access.consortium import Consortium, MemberPlan
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.store import Index
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.names import account_named, account_opened
+from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 
 BOND, SHARE, CASH = "CND100000017@CSDC", "CNE100000007@CSDC", "CNY@ICBC"
@@ -33,7 +33,7 @@ def rebuild_index(node: Path) -> None:
     shutil.rmtree(node / INDEX_FOLDER, ignore_errors=True)
     genesis = load_genesis(node)
     with (
-        closing(Finals(node, genesis.network_id, load_keypair(node).public_key)) as finals,
+        closing(FinalBlockReader(node, genesis.network_id, load_keypair(node).public_key)) as finals,
         closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
     ):
         follower = Follower(load_config(node), genesis, finals, index)
@@ -55,7 +55,7 @@ def play(directory: Path) -> Path:
         def opened() -> str:
             salt = next(salts).to_bytes(16, "big")
             market.open(opener="CSDC", salt=salt.hex(), policy=f"1 of {key.hex()}").check()
-            return account_opened(account_named("CSDC"), salt, Policy.of(key).values()).hex()
+            return opened_account_id(genesis_account_id("CSDC"), salt, Policy.of(key).values()).hex()
 
         for name in (*PLAIN, *FORMULAS):
             account = opened()

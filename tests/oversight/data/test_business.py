@@ -12,7 +12,7 @@ import pytest
 
 from p2pledger.client.api.events import Moved, events_of
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.market.features.settlement.rows import InstructionRow
 from p2pledger.market.index.follower import Follower
 from p2pledger.market.index.migration import Migration
@@ -199,7 +199,7 @@ def test_a_released_index_follows_new_blocks_while_it_gets_its_causes_and_resume
         with pytest.raises(InvalidInput, match="does not yet record the business cause"):
             read(days, "postings", last=old, directory=node)
         with (
-            closing(Finals(node, genesis.network_id, NODE_KEY.public_key)) as finals,
+            closing(FinalBlockReader(node, genesis.network_id, NODE_KEY.public_key)) as finals,
             closing(Index(node / INDEX_FOLDER, genesis.network_id)) as index,
         ):
             Follower(load_config(node), genesis, finals, index).advance()

@@ -21,7 +21,7 @@ from tests.oversight.data.markets import node_of
 def test_an_index_that_is_behind_gives_no_earlier_block_for_a_later_one(market: Path, tmp_path: Path) -> None:
     node = shutil.copytree(node_of(market), tmp_path / "node")
     with closing(Past.beside(node)) as past:
-        final, time_ms = past.finals.newest(), past.index.time_at(11)
+        final, time_ms = past.finals.newest_height(), past.index.time_at(11)
         assert past.moment("day", 2**62, final=final).asked_ms < 2**64
         with closing(sqlite3.connect(past.index.path)) as file, file:
             file.execute("DELETE FROM blocks WHERE height > 10")

@@ -9,7 +9,7 @@ import pytest
 from p2pledger.engine.ledger.tables import Holding, Table
 from p2pledger.oversight.data.exceptions import Acknowledgement, ExceptionsList
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from tests.cli.commands import Command
 from tests.market.index.contents import falsify
 from tests.oversight.data.markets import BOND, FUND, node_of, rebuild_index
@@ -30,7 +30,7 @@ def test_each_rule_finds_its_case_and_acknowledgements_outlive_the_index(
 ) -> None:
     directory = shutil.copytree(market, tmp_path / "cluster")
     place, own = ("--directory", directory), tmp_path / "own.toml"
-    wrong = asset_id(BOND) + account_named("auditor"), 9, Holding(0, 5).encode()
+    wrong = asset_id(BOND) + genesis_account_id("auditor"), 9, Holding(0, 5).encode()
     falsify(node_of(directory) / "index", Table.HOLDINGS, wrong)
     own.write_text(OWN, "utf-16", newline="\r\n")
     done = p2pledger("audit", "check", "--rules", own, "--as", "auditor", "--json", *place)

@@ -16,7 +16,7 @@ from typing import Any
 from p2pledger import core
 from p2pledger.engine.directory.config import INDEX_FOLDER
 from p2pledger.engine.server import ServerConfig, write_node_directory
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.engine.storage.store import Store
 from p2pledger.market.features.netting.novation import side_id
 from p2pledger.market.index.follower import Follower
@@ -32,7 +32,7 @@ from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPa
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Instruct, Origin, SetHold, Settle
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, PostCover
-from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.orders import Order, RegulatoryPower
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.schema.forms import Operation
@@ -128,7 +128,7 @@ class TradingDays:
             account("regulator"),
             account("court"),
             number.to_bytes(16, "big"),
-            Power.FREEZE,
+            RegulatoryPower.FREEZE,
             account("broker"),
             catches_later=True,
             expires_ms=at(day, 12),
@@ -181,7 +181,7 @@ def trading_days(directory: Path, **parameters: int) -> Iterator[TradingDays]:
     write_node_directory(config, beginning, NODE_KEY, never_voted=True)
     with (
         Store.open(directory, network_id=network_id, node_key=public, name="test", fresh=True) as store,
-        closing(Finals(directory, network_id, public)) as finals,
+        closing(FinalBlockReader(directory, network_id, public)) as finals,
         closing(Index(directory / INDEX_FOLDER, network_id)) as index,
     ):
         world = World(beginning, checked=False, witnessed=False)

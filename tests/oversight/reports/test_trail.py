@@ -26,7 +26,7 @@ from p2pledger.oversight.reports.trail.proof import (
 from p2pledger.oversight.reports.trail.replay import trail
 from p2pledger.oversight.reports.trail.subject import find_subject
 from p2pledger.primitives.errors import PeerFault
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from tests.oversight.reports.conftest import BOND, JUDGMENT, SHARE, Market
 from tests.oversight.reports.trails import changes, rewritten
 
@@ -166,7 +166,7 @@ def test_a_transaction_cannot_be_forged(proof: bytes, code: str, forge: Callable
 def test_a_trail_cannot_be_passed_off_as_that_of_another(proof: bytes, account: str) -> None:
     _, *records = read_records(io.BytesIO(proof))
     with pytest.raises(PeerFault) as raised:
-        check_trail(rewritten([("trail", 1, "party", "broker-2", (account_named(account),), ()), *records]))
+        check_trail(rewritten([("trail", 1, "party", "broker-2", (genesis_account_id(account),), ()), *records]))
     assert raised.value.code == "wrong_subject"
 
 

@@ -14,7 +14,7 @@ from p2pledger.oversight.reports.trades import Trade, trades
 from p2pledger.oversight.reports.transaction_report import transaction_report
 from p2pledger.oversight.reports.transaction_supplement import Supplement, completed_report
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import asset_id, isin_is_valid
+from p2pledger.primitives.names import asset_id, is_valid_isin
 from tests.oversight.reports.conftest import BOND, LEI, SHARE, Market
 
 PERSON = "DE19650302ANNA#MEIER"
@@ -190,7 +190,7 @@ def test_both_sides_of_a_matched_trade_share_their_row(desk: Desk) -> None:
 
 @pytest.mark.slow
 def test_a_reference_with_the_check_digit_of_an_isin_has_its_row(desk: Desk) -> None:
-    [reference] = filter(isin_is_valid, (f"TR202603020{digit}" for digit in range(10)))
+    [reference] = filter(is_valid_isin, (f"TR202603020{digit}" for digit in range(10)))
     assert desk.completed(f"trade,exclude\n{reference},true", replace(desk.trade, reference=reference)) == []
 
 

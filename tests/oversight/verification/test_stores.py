@@ -64,7 +64,7 @@ def rewrite(cluster: Path, table: Table, change: Change) -> None:
             connection.execute(f"DELETE FROM {table.name} WHERE {key}", row[: table.key_width])
             columns = list(row[:-1])
             change(columns)
-            connection.execute(table.replace, table.seal(*columns))
+            connection.execute(table.replace, table.add_checksum(*columns))
     connection.close()
 
 

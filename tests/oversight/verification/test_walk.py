@@ -39,7 +39,7 @@ def versions_on_the_disk(network: SmallNetwork, directory: Path) -> list[int]:
 @pytest.mark.parametrize("engine", ["simplex", "poa"])
 def test_a_chain_that_changes_its_rules_is_sound(engine: str, tmp_path: Path) -> None:
     network = network_of(engine)
-    signed = ActivateRules.approved(network.genesis.network_id, 3, 3, NODE_KEYS[:3])
+    signed = ActivateRules.with_approvals(network.genesis.network_id, 3, 3, NODE_KEYS[:3])
     for number in range(4):
         network.step(number, RulesRead(signed))
     for _ in range(30):
@@ -54,7 +54,7 @@ def test_validators_that_change_the_rules_within_an_epoch_are_found_out(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     network = network_of("simplex")
-    monkeypatch.setattr(node_rules, "rules_after", lambda *_, **__: 3)
+    monkeypatch.setattr(node_rules, "rules_version_after", lambda *_, **__: 3)
     network.submit(0, network.transfer())
     network.run(1_000)
     with pytest.raises(PeerFault, match="rules version 3 is not in force"):

@@ -12,7 +12,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.calendars import SetCalendar
 from p2pledger.primitives.market.instructions import (
     INSTRUCTION_OPERATIONS,
-    MOST_LEGS,
+    MAX_LEGS,
     AddLegs,
     Instruct,
     Leg,
@@ -75,11 +75,11 @@ def test_identifiers_depend_on_maker_salt_and_kind() -> None:
 def test_a_thousand_legs_fit_two_transactions_and_the_maximum_fits_four() -> None:
     def size_bytes(count: int) -> int:
         part = tuple(Leg(ALICE, BOB, BOND, 2**64 - 1) for _ in range(count))
-        body = Transaction(bytes(8), 2**63, bytes(16), ALICE, (AddLegs(bytes(32), ALICE, MOST_LEGS, part),), 2**63)
+        body = Transaction(bytes(8), 2**63, bytes(16), ALICE, (AddLegs(bytes(32), ALICE, MAX_LEGS, part),), 2**63)
         signed = body.sign([Keypair.from_seed(bytes([number] * 32)) for number in range(16)])
         assert SignedTransaction.decode(signed).transaction == body
         return len(signed)
 
-    assert MOST_LEGS >= 1_000
+    assert MAX_LEGS >= 1_000
     assert size_bytes(512) <= Parameters().max_transaction_bytes
-    assert -(-MOST_LEGS // 512) == 4
+    assert -(-MAX_LEGS // 512) == 4

@@ -6,11 +6,11 @@ from p2pledger.primitives.chain.transactions import SignedTransaction, Transacti
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Describe,
-    Nature,
+    HoldingNature,
     SetHolderRules,
-    cfi_is_valid,
-    currency_is_valid,
-    mic_is_valid,
+    is_valid_cfi,
+    is_valid_currency,
+    is_valid_mic,
 )
 from p2pledger.primitives.names import asset_id
 from tests.market.small_market import key
@@ -21,20 +21,20 @@ BOND = asset_id("DE0005140008@CSDC")
 
 @pytest.mark.parametrize("cfi", ["DBFTFB", "ESVUFR", "FFICSX", "MMXXXX"])
 def test_valid_cfi_codes(cfi: str) -> None:
-    assert cfi_is_valid(cfi)
+    assert is_valid_cfi(cfi)
 
 
 @pytest.mark.parametrize("cfi", ["", "DBFTF", "dbftfb", "XBFTFB", "DBFTFB\n", "DBF1FB"])
 def test_invalid_cfi_codes(cfi: str) -> None:
-    assert not cfi_is_valid(cfi)
+    assert not is_valid_cfi(cfi)
 
 
 def test_mic_and_currency() -> None:
-    assert mic_is_valid("XSHG")
-    assert mic_is_valid("3579")
-    assert not any(map(mic_is_valid, ("", "XSH", "xshg", "XSHGX")))
-    assert currency_is_valid("CNY")
-    assert not any(map(currency_is_valid, ("", "CN", "cny", "CNYX", "CN1")))
+    assert is_valid_mic("XSHG")
+    assert is_valid_mic("3579")
+    assert not any(map(is_valid_mic, ("", "XSH", "xshg", "XSHGX")))
+    assert is_valid_currency("CNY")
+    assert not any(map(is_valid_currency, ("", "CN", "cny", "CNYX", "CN1")))
 
 
 def test_instrument_operation_codes_lie_between_the_party_codes() -> None:
@@ -44,7 +44,7 @@ def test_instrument_operation_codes_lie_between_the_party_codes() -> None:
 @pytest.mark.parametrize(
     "operation",
     [
-        Describe(A, BOND, Nature.MIRROR, "DBFTFB", "XSHG", "BD26", "CNY", 10, 20_000, 21_000, "DE", (A, A)),
+        Describe(A, BOND, HoldingNature.MIRROR, "DBFTFB", "XSHG", "BD26", "CNY", 10, 20_000, 21_000, "DE", (A, A)),
         SetHolderRules(A, BOND, ("qualified",), ("sanctioned",), ("CN", "DE"), 200, 250_000),
     ],
     ids=lambda operation: type(operation).__name__,

@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from p2pledger.primitives.market.lookalikes import LATIN, name_is_clean, skeleton, skeleton_key
+from p2pledger.primitives.market.lookalikes import LATIN_CONFUSABLES, is_valid_name, skeleton, skeleton_key
 
 PROTOCOL = Path(__file__).resolve().parents[3] / "docs/reference/protocol/instruments.md"
 
@@ -53,7 +53,7 @@ def test_different_kinds_of_names_do_not_collide() -> None:
 
 @pytest.mark.parametrize("text", ["ICBC", "Société Générale", "中国银行", "Газпром", "7-Eleven", "ESG & Co. (Ltd.)"])
 def test_names_of_all_scripts_are_clean(text: str) -> None:
-    assert name_is_clean(text)
+    assert is_valid_name(text)
 
 
 @pytest.mark.parametrize(
@@ -88,7 +88,7 @@ def test_names_of_all_scripts_are_clean(text: str) -> None:
     ],
 )
 def test_invisible_or_unreadable_names_are_refused(text: str) -> None:
-    assert not name_is_clean(text)
+    assert not is_valid_name(text)
 
 
 def test_the_protocol_prints_the_table() -> None:
@@ -98,7 +98,7 @@ def test_the_protocol_prints_the_table() -> None:
         for letter, codes in re.findall(r"^([a-z0-9])  ([0-9A-F ]+)$", section, re.MULTILINE)
         for code in codes.split()
     }
-    assert printed == dict(LATIN)
+    assert printed == dict(LATIN_CONFUSABLES)
 
 
 def test_skeletons_are_stable() -> None:

@@ -8,16 +8,16 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.parties import (
     PARTY_OPERATIONS,
     AccountKind,
-    Effect,
+    CustodyTier,
     IssueClaim,
+    PermissionEffect,
     RegisterAccount,
     RegisterParty,
     Role,
     RoleNumber,
     SetPermission,
-    Tier,
-    country_is_valid,
-    lei_is_valid,
+    is_valid_country,
+    is_valid_lei,
 )
 from tests.market.small_market import key
 
@@ -34,7 +34,7 @@ A, B = bytes(31) + b"a", bytes(31) + b"b"
     ],
 )
 def test_published_leis_are_valid(lei: str) -> None:
-    assert lei_is_valid(lei)
+    assert is_valid_lei(lei)
 
 
 @pytest.mark.parametrize(
@@ -42,28 +42,28 @@ def test_published_leis_are_valid(lei: str) -> None:
     ["", "5493001KJTIIGC8Y1R13", "5493001KJTIIGC8Y1R1", "5493001kjtiigc8y1r12", "5493001KJTIIGC8Y1R12 ", "٥" * 20],
 )
 def test_invalid_leis_are_refused(lei: str) -> None:
-    assert not lei_is_valid(lei)
+    assert not is_valid_lei(lei)
 
 
 @pytest.mark.parametrize(("given", "never"), [("02", "99"), ("97", "00"), ("98", "01")])
 def test_check_digits_are_02_to_98(given: str, never: str) -> None:
     """Of two pairs that leave the same remainder only one is ever given."""
     bodies = (f"NEVERGIVEN{number:08}" for number in range(1_000))
-    body = next(body for body in bodies if lei_is_valid(body + given))
-    assert not lei_is_valid(body + never)
-    assert lei_is_valid(body + never, strict=False)
+    body = next(body for body in bodies if is_valid_lei(body + given))
+    assert not is_valid_lei(body + never)
+    assert is_valid_lei(body + never, strict=False)
 
 
 def test_every_single_digit_or_letter_substitution_is_detected() -> None:
     lei = "7LTWFZYICNSX8D621K86"
     for at, right in enumerate(lei):
         for other in "0123456789" if right.isdigit() else "ABCDEFGHIJKLMNOPQRSTUVWXYZ":
-            assert lei_is_valid(lei[:at] + other + lei[at + 1 :]) is (other == right)
+            assert is_valid_lei(lei[:at] + other + lei[at + 1 :]) is (other == right)
 
 
 def test_countries_are_two_capital_letters() -> None:
-    assert country_is_valid("CN")
-    assert not any(map(country_is_valid, ("", "C", "cn", "CHN", "C1", "CN\n")))
+    assert is_valid_country("CN")
+    assert not any(map(is_valid_country, ("", "C", "cn", "CHN", "C1", "CN\n")))
 
 
 def test_roles_are_those_of_the_genesis() -> None:
@@ -77,8 +77,10 @@ def test_the_codes_leave_room_for_instruments_between_them() -> None:
 
 OPERATIONS = (
     RegisterParty(A, B, "Fund", "5493001KJTIIGC8Y1R12", "DE", (RoleNumber.BROKER, RoleNumber.INVESTOR)),
-    RegisterAccount(A, B, A, Tier.BROKER, AccountKind.OMNIBUS, B),
-    SetPermission(A, "no big transfers", Effect.DENY, RoleNumber.ANYBODY, b"", (1, 50), "DB", b"CSDC", 1_000, 5, 9),
+    RegisterAccount(A, B, A, CustodyTier.BROKER, AccountKind.OMNIBUS, B),
+    SetPermission(
+        A, "no big transfers", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (1, 50), "DB", b"CSDC", 1_000, 5, 9
+    ),
     IssueClaim(A, B, "qualified", "", 7),
 )
 

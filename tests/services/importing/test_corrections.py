@@ -16,7 +16,7 @@ from p2pledger import KeyFile
 from p2pledger.cli.app import app
 from p2pledger.client.api.client import Client, Refused
 from p2pledger.client.light.client import LightClient
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.importing import Counts, Format, Report, import_market_sync
 from tests.services.importing.files import with_part
 from tests.services.importing.imports import ANN, BO, BOND, HEADERS, MARKET, TODAY, Desk, places, started, trade
@@ -203,7 +203,7 @@ def sign_everything(desk: Desk) -> None:
     """Each broker signs whatever waits for it, as the import advises."""
     with desk.ledger() as ledger:
         for who in (TWO, ONE):
-            account = account_named(who)
+            account = genesis_account_id(who)
             for line in ledger.portal.call(ledger.inner.client.posted_drafts, account).statement.lines:
                 if line.status == "open" and account in line.missing:
                     with suppress(Refused):  # The other side's draft of the same step came first.

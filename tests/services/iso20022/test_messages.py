@@ -16,7 +16,7 @@ from p2pledger.client.access.consortium import Consortium
 from p2pledger.market.features.settlement.reasons import MEANINGS
 from p2pledger.market.index.past import Past
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_named, account_opened
+from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.iso20022 import inbox
 from p2pledger.services.iso20022.outgoing import Recipient, status_advice
@@ -169,7 +169,10 @@ def test_parts_are_allowed_and_confirmed(office: Office, cluster: Cluster) -> No
 
 def test_cash_accounts_sub_accounts_and_frozen_units(office: Office, cluster: Cluster) -> None:
     ledger, key = cluster.ledger(), Consortium.load(office.directory).keypair("broker-4").public_key
-    do, account = ledger.market, account_opened(account_named("broker-4"), bytes(16), Policy.of(key).values()).hex()
+    do, account = (
+        ledger.market,
+        opened_account_id(genesis_account_id("broker-4"), bytes(16), Policy.of(key).values()).hex(),
+    )
     do.open(opener="broker-4", salt="00" * 16, policy=f"1 of {key.hex()}").check()
     do.register_account(account=account, owner="broker-4", custodian="CSDC", tier="broker", kind="segregated").check()
     ledger.transfer("broker-4", account, CASH, 6_000).check()

@@ -5,7 +5,7 @@ import pytest
 from p2pledger.client.confidential.wallet import Wallet
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.market.changes import ActivateRules
-from p2pledger.primitives.market.confidential import collected_id, pool_account
+from p2pledger.primitives.market.confidential import pool_account, pool_income_id
 from p2pledger.primitives.names import asset_id
 from tests.client.confidential.desk import BOND, CNY, A, B, open_desk
 from tests.services.keeper.income import announce, cash, enact, eventually, issue, logged
@@ -44,7 +44,7 @@ async def test_coupons_from_before_and_after_the_upgrade_are_each_paid_once(capl
             for outcome in await Wallet(client, pool, keys, keeper=desk.account("CSDC")).withdraw(asset_id(CNY)):
                 outcome.check()
             payment = {"by": "CSDC", "asset": BOND, "money": CNY, "amount": "66", "target": B}
-            (await ledger.market.pay_pool_income(action=collected_id(asset_id(CNY)).hex(), **payment)).check()
+            (await ledger.market.pay_pool_income(action=pool_income_id(asset_id(CNY)).hex(), **payment)).check()
         else:
             await ledger.lodge_tickets(B, CNY)
         caplog.clear()

@@ -12,8 +12,8 @@ from p2pledger.client.api.ledger import Ledger
 from p2pledger.client.confidential import messages
 from p2pledger.client.confidential.channel import Channel, open_channel
 from p2pledger.client.confidential.messages import Consent, consent_message, read_body
-from p2pledger.client.confidential.notes import Contents, new_ticket, seal
-from p2pledger.client.confidential.oversight import RegisterEntry, seizures
+from p2pledger.client.confidential.notes import NoteContents, new_ticket, seal
+from p2pledger.client.confidential.oversight import RegisterEntry, build_seizure_orders
 from p2pledger.client.confidential.reading import all_pools
 from p2pledger.primitives.chain.transactions import SetPolicy, Transfer
 from p2pledger.primitives.errors import InvalidInput, PeerFault
@@ -95,7 +95,7 @@ async def test_a_register_that_was_read_under_a_wrong_clock_notices_a_freeze(tmp
 async def test_the_keeper_signs_nothing_but_a_consented_leg(monkeypatch):
     async with open_desk(BOND) as desk:
         (await desk.ledger.enter_pool(A, BOND, 100)).check()
-        ask, requests = Channel.ask, []
+        ask, requests = Channel.send_request, []
 
         async def capture(channel, request, kind):
             if isinstance(request, messages.Settle):
@@ -104,7 +104,7 @@ async def test_the_keeper_signs_nothing_but_a_consented_leg(monkeypatch):
             return await ask(channel, request, kind)
 
         with monkeypatch.context() as patch:
-            patch.setattr(Channel, "ask", capture)
+            patch.setattr(Channel, "send_request", capture)
             await code_of(desk.ledger.leave_pool(A, BOND, 40))
         [good], keypair, keeper = requests, desk.cluster.consortium.keypair, desk.account("CSDC")
         transaction = read_body(good.body)
@@ -118,7 +118,7 @@ async def test_the_keeper_signs_nothing_but_a_consented_leg(monkeypatch):
                 async with open_channel(
                     genesis, address, policy, desk.account(party), key or keypair(party)
                 ) as channel:
-                    return (await channel.ask(request, messages.Result)).outcome
+                    return (await channel.send_request(request, messages.Result)).outcome
 
             return await code_of(send())
 
@@ -185,11 +185,11 @@ def test_payers_can_neither_take_the_tickets_for_income_nor_see_each_others(tmp_
 def test_a_clawback_does_not_free_the_rest_of_a_frozen_note():
     key, ticket = viewing_key("regulator"), new_ticket(bytes(32), bytes(32))
     keys = pool_keys(key, viewing_key("keeper"))
-    line = NoteLine(bytes(32), seal(Contents.new(ticket, 9), keys), b"", keys, 1, 1, (bytes(32),))
+    line = NoteLine(bytes(32), seal(NoteContents.new(ticket, 9), keys), b"", keys, 1, 1, (bytes(32),))
     terms = asset_id(BOND), [RegisterEntry(line, key, ticket, 9)]
-    assert [order.spared for order in seizures(*terms, 9, (bytes(32),) * 2, bytes(32), bytes(32))] == [0]
+    assert [order.spared for order in build_seizure_orders(*terms, 9, (bytes(32),) * 2, bytes(32), bytes(32))] == [0]
     with pytest.raises(InvalidInput, match="part of a frozen note"):
-        seizures(*terms, 8, (bytes(32),) * 2, bytes(32), bytes(32))
+        build_seizure_orders(*terms, 8, (bytes(32),) * 2, bytes(32), bytes(32))
 
 
 @pytest.mark.slow

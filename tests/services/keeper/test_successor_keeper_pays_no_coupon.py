@@ -9,7 +9,7 @@ import pytest
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember, NameSuccessor
-from p2pledger.primitives.market.confidential import PayPoolIncome, collected_id
+from p2pledger.primitives.market.confidential import PayPoolIncome, pool_income_id
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.services.keeper.signing import Keeper
@@ -76,7 +76,7 @@ async def test_an_owner_of_unreadable_notes_delays_nobody_and_is_paid_once(caplo
         await desk.stop("CSDC", loses_files=True)
         if by_hand:
             payment = {"by": "CSDC", "asset": BOND, "money": CNY, "amount": "33", "target": B}
-            (await desk.ledger.market.pay_pool_income(action=collected_id(asset_id(CNY)).hex(), **payment)).check()
+            (await desk.ledger.market.pay_pool_income(action=pool_income_id(asset_id(CNY)).hex(), **payment)).check()
         await desk.own(B).withdraw_notes(B, BOND)
         await desk.start("CSDC")
         await logged(caplog, "is paid to 2 holders")

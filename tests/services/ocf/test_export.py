@@ -19,7 +19,7 @@ from p2pledger.primitives.market.cap_table import (
     VestRecord,
 )
 from p2pledger.primitives.market.orders import StopMarket
-from p2pledger.primitives.market.vesting import monthly
+from p2pledger.primitives.market.vesting import monthly_conditions
 from p2pledger.primitives.text.dates import day_text
 from tests.market.features.cap_table.company import (
     ALICE,
@@ -62,7 +62,7 @@ def made_on_the_ledger(*, is_merged=False):
     unplanned = replace(GRANT, months=0, cliff_months=0)
     world.do(replace(unplanned, grant="EC-2", conditions=MILESTONES, start_day=TODAY - 20), "issuer")
     world.do(replace(unplanned, grant="EC-3", price=0, money=b"", kind=GrantKind.RSU, expiry_day=TODAY + 2), "issuer")
-    world.do(replace(unplanned, grant="EC-4", conditions=monthly(48, 0, 1)), "issuer")
+    world.do(replace(unplanned, grant="EC-4", conditions=monthly_conditions(48, 0, 1)), "issuer")
     world.do([Transfer(ALICE, BOB, SHARE, 3)] * 9 + [Transfer(BOB, CAROL, SHARE, 10)], "alice", "bob")
     world.pass_days(1)
     world.do([ExerciseOptions(SHARE, "EC-1", 100), ExerciseOptions(SHARE, "EC-3", 7)], "bob")

@@ -22,7 +22,7 @@ from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.changes import ForceVotes, LinkLedger, UnlinkLedger
 from p2pledger.primitives.market.cross_ledger import TradeVote
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.relay import relayer as relayer_module
 from p2pledger.services.relay.descriptions import Description
 
@@ -89,7 +89,9 @@ async def test_a_member_relays_between_closed_networks_with_fees():
     async with linked_clusters(relay=False, profile="public", engine="simplex", **SMALL) as pair:
         linked = pair.ledgers
         for ledger in linked.ledgers.values():
-            closing = await decision(ledger.client, [account_named("CCDC"), account_named("CSDC")], closed=True)
+            closing = await decision(
+                ledger.client, [genesis_account_id("CCDC"), genesis_account_id("CSDC")], closed=True
+            )
             (await ledger.client.transact(closing, *await ledger.signing(closing))).check()
         outsider = LinkedLedgers({on: await cluster.ledger("broker-8") for on, cluster in pair.clusters.items()})
         async with relaying(outsider):
@@ -140,7 +142,7 @@ async def test_nobody_earmarks_over_a_link_with_other_validators_or_too_short_a_
         link = LinkLedger(name="securities", **(await linked.describe("securities")).link_fields())
 
         async def renew(change: LinkLedger) -> None:
-            [voter] = [account_named(seat.name) for seat in cash.client.genesis.validators]
+            [voter] = [genesis_account_id(seat.name) for seat in cash.client.genesis.validators]
             proposal = Propose(voter, os.urandom(16), "Renew", (Option("yes", (change.encode(),)),))
             for operations in ([proposal], [CastVote(voter, proposal.id, (1,))]):
                 (await cash.client.transact(operations, *await cash.signing(operations))).check()
@@ -220,7 +222,7 @@ async def test_nobody_pays_for_an_earmark_that_a_forced_vote_has_returned():
         (await linked.earmark(terms, "securities")).check()
         with pytest.raises(TimedOut, match="Ask the other deliverers"):
             await linked.wait(terms, timeout_s=1)
-        cash, voter = pair.clusters["cash"].genesis.hash, account_named("CCDC")
+        cash, voter = pair.clusters["cash"].genesis.hash, genesis_account_id("CCDC")
         changes = UnlinkLedger(cash).encode(), ForceVotes(cash, TradeVote.REFUSED, (terms.id,)).encode()
         proposal = Propose(voter, bytes(16), "Give up", (Option("yes", changes),))
         for operations in [proposal], [CastVote(voter, proposal.id, (1,))]:

@@ -57,5 +57,8 @@ class Mint:
 
     def named(self, result):
         """Return the offences by seat, after checking the evidence as the ledger does."""
-        assert all(each.first.is_by(each.mintette) and each.second.is_by(each.mintette) for each in result.evidence)
+        assert all(
+            each.first.is_signed_by(each.mintette) and each.second.is_signed_by(each.mintette)
+            for each in result.evidence
+        )
         return {[each.public_key for each in self.keys].index(one.mintette): one.offence for one in result.evidence}

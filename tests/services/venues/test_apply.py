@@ -12,7 +12,7 @@ from p2pledger import sync
 from p2pledger.cli.app import app
 from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.primitives.market.trading import book_id
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.venues.apply import apply_venues
 from tests.services.venues.files import BOND, CASH, DEFAULTS, SHARE, directory_of, run, venue
 
@@ -129,7 +129,7 @@ def test_edits_show_as_differences_and_extras_stay_unless_pruned(cluster, tmp_pa
     found = changes(run(tmp_path, text, cluster.directory, prune=True))
     assert found == [(kind, subject, "done", change) for kind, subject, change in extras]
     assert changes(run(tmp_path, text, cluster.directory, prune=True)) == []
-    book = book_id(account_named("VENUE-B"), "SMPL")
+    book = book_id(genesis_account_id("VENUE-B"), "SMPL")
     assert ask(cluster, "book", book).statement.line.reference_price == "20.00"
 
 

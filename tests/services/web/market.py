@@ -9,7 +9,7 @@ from p2pledger import sync
 from p2pledger.client.access.consortium import MemberPlan, load_genesis
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.primitives.market.changes import SetParameter
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.iso20022.inbox import Inbox
 
 BOND = "CND100000017@CSDC"
@@ -118,5 +118,5 @@ def play(cluster: sync.Cluster) -> None:
     with closing(Inbox(cluster.directory, load_genesis(cluster.directory).network_id)) as inbox:
         for name in ("MSG-1", "MSG-2"):
             number = inbox.receive(name.encode(), f"/incoming/{name}.xml").number
-            inbox.mark_failed(number, name, account_named("broker-2"), "DSEC", f"there is no security {MARKUP}")
+            inbox.mark_failed(number, name, genesis_account_id("broker-2"), "DSEC", f"there is no security {MARKUP}")
     cluster.advance(timedelta(days=1))

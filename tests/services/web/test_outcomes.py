@@ -21,10 +21,10 @@ from p2pledger.client.api import ledger_base
 from p2pledger.client.api.client import Client, Submission
 from p2pledger.client.api.drafts import Draft
 from p2pledger.cluster.index_folder import folder_of
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import account_named, account_opened
+from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.services.web import answers, freshness, node_session
@@ -218,7 +218,9 @@ def test_a_draft_pays_the_present_owner_of_a_name_without_reading_all_parties(
 ) -> None:
     ledger, key = cluster.ledger("CSDC"), keypair(cluster, "CSDC").public_key
     salts = [os.urandom(16) for _ in range(2)]
-    first, second = (account_opened(account_named("CSDC"), salt, Policy.of(key).values()).hex() for salt in salts)
+    first, second = (
+        opened_account_id(genesis_account_id("CSDC"), salt, Policy.of(key).values()).hex() for salt in salts
+    )
     for salt in salts:
         ledger.market.open(opener="CSDC", salt=salt.hex(), policy=f"1 of {key.hex()}").check()
     fields = {"source": "broker-1", "target": "Erin", "asset": CNY, "amount": "5"}
@@ -227,7 +229,7 @@ def test_a_draft_pays_the_present_owner_of_a_name_without_reading_all_parties(
 
     def paid() -> str:
         with monkeypatch.context() as patch:
-            patch.delattr(ledger_base, "named_accounts")
+            patch.delattr(ledger_base, "fetch_accounts_by_name")
             path = f"/api/v1/drafts/{web.post('drafts', body, **token)['id']}/file"
         return Draft.decode(web.ask(path)[1]).transaction.operations[0].target.hex()
 
@@ -267,7 +269,8 @@ def test_a_repeat_after_a_restart_of_the_node_gets_the_first_outcome() -> None:
 def test_a_read_at_a_date_time_or_height_shows_an_outcome_that_is_not_on_disk_yet(
     cluster: Cluster, web: Web, monkeypatch
 ) -> None:
-    monkeypatch.setattr(Finals, "newest_durable", lambda finals: 0)  # A node stores a final block after reporting it.
+    # A node stores a final block after reporting it.
+    monkeypatch.setattr(FinalBlockReader, "newest_durable_height", lambda finals: 0)
     tomorrow = (datetime.now(UTC) + timedelta(days=1)).date()
     for at in (tomorrow, f"{tomorrow}T00:00:00Z", "{}") * 2:
         height = web.post("transactions", *payments(cluster, 1))["height"]

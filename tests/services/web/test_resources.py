@@ -5,7 +5,7 @@ from urllib.parse import quote
 
 import pytest
 
-from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.names import opened_account_id
 from p2pledger.services.web.app import RESOURCES
 from p2pledger.services.web.openapi import described
 from p2pledger.sync import Cluster
@@ -77,7 +77,7 @@ def test_a_long_chinese_name_registers_and_is_found_by_its_part(cluster: Cluster
     opening = ledger.draft("open", opener="CSDC", policy=f"1 of {keypair(cluster, 'CSDC').public_key.hex()}")
     ledger.submit(ledger.sign(opening)).check()
     [opened] = opening.transaction.operations
-    account = account_opened(opened.opener, opened.salt, opened.policy.values()).hex()
+    account = opened_account_id(opened.opener, opened.salt, opened.policy.values()).hex()
     done = ledger.market.register_party(
         sponsor="CSDC", party=account, name=FUND, lei="", country="CN", roles=["investor"]
     )

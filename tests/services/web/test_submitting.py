@@ -11,7 +11,7 @@ from p2pledger.client.api.drafts import Draft
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.engine.ledger.finality import check_finality
 from p2pledger.market.proofs.holding_proof import check_holding
-from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encoded
+from p2pledger.primitives.market.drafts import PostDraft, SignDraft, encode_operations
 from p2pledger.services.web import draft_store
 from p2pledger.sync import Cluster
 from tests.services.web.clients import signed
@@ -93,7 +93,7 @@ def test_the_ledger_says_who_has_to_sign_and_not_the_file(cluster: Cluster, web:
 def test_a_signature_for_a_posted_draft_shows_its_operations(cluster: Cluster, web: Web) -> None:
     trade, token = trade_of(cluster, "broker-5"), bearer(web, keypair(cluster, "broker-5"))
     body = trade.transaction
-    post = PostDraft(body.fee_payer, body.salt, encoded(body.operations), 1)
+    post = PostDraft(body.fee_payer, body.salt, encode_operations(body.operations), 1)
     body = replace(body, operations=(SignDraft(post.id, post.by),))
     assert web.post("drafts", Draft(body, trade.asked).encode(), status=400, **token)["code"] == "unseen_draft"
     told = web.post("drafts", Draft(body, trade.asked, posted=[post]).encode(), **token)

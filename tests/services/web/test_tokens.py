@@ -16,7 +16,7 @@ from p2pledger.cli.oversight import reports
 from p2pledger.cli.usage import narrowed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.names import account_named, account_opened
+from p2pledger.primitives.names import genesis_account_id, opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.services.web.app import RESOURCES
 from p2pledger.services.web.tokens import LONGEST_MS, Token, read_token
@@ -160,7 +160,9 @@ def test_the_operators_session_with_the_node_tells_a_reader_no_more_than_its_own
     """Erin keeps her own account at CCDC, and two others at CSDC."""
     ledger, key, day = cluster.ledger("CSDC"), keypair(cluster, "CSDC").public_key, datetime.now(UTC).date()
     salts = [bytes([number]) * 16 for number in range(3)]
-    erin, second, empty = (account_opened(account_named("CSDC"), salt, Policy.of(key).values()) for salt in salts)
+    erin, second, empty = (
+        opened_account_id(genesis_account_id("CSDC"), salt, Policy.of(key).values()) for salt in salts
+    )
     for salt in salts:
         ledger.market.open(opener="CSDC", salt=salt.hex(), policy=f"1 of {key.hex()}").check()
     ledger.market.register_party(sponsor="CSDC", party=erin.hex(), name="Erin", country="CN", roles="investor").check()

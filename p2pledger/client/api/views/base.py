@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Generic, TypeVar
 
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.queries import NodeQueries
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
@@ -32,9 +32,9 @@ class Viewed(Generic[_T]):
 
 
 class Views(NodeQueries):
-    """The base of each subject's views. ``make generate`` adds the methods of its subclasses to ``Questions``."""
+    """The base of each subject's views. ``make generate`` adds the methods of its subclasses to ``Queries``."""
 
-    @checked
+    @checks_arguments
     async def view(self, kind: type[_T], name: str, *arguments: Value) -> Viewed[_T]:
         """Return the response of the view ``name``, decoded as ``kind``. Raises RequestFailed with the node's code.
 
@@ -45,5 +45,5 @@ class Views(NodeQueries):
         return Viewed(answer.height, answer.state_root, unpack(kind, answer.statement))
 
     async def _view_answer(self, name: str, arguments: tuple[Value, ...]) -> ViewAnswer:
-        async with self._viewing:
-            return await self._reply(ViewAnswer, "view", name, arguments)
+        async with self._view_lock:
+            return await self._query_and_decode(ViewAnswer, "view", name, arguments)

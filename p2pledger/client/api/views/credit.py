@@ -6,9 +6,9 @@ import struct
 from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
-from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, Limits
+from p2pledger.primitives.responses.credit import MAX_CHECKS, ChecksAnswer, Limits
 from p2pledger.primitives.schema.field_types import Account, AssetName
 
 
@@ -26,19 +26,19 @@ class CreditViews(Views):
             fits = {len(venue), *map(len, accounts)} == {32} and set(map(len, assets)) == {16} and len(assets) == count
         except (TypeError, struct.error):
             fits = False
-        if not fits or count > MOST_CHECKS:
+        if not fits or count > MAX_CHECKS:
             raise RequestFailed(
                 "check_trades cannot use these arguments",
-                why=f"it takes a venue and three columns of the same length, 1 to {MOST_CHECKS}",
+                why=f"it takes a venue and three columns of the same length, 1 to {MAX_CHECKS}",
                 hint="Accounts have 32 bytes and assets 16; amounts are integers from 0 to 2^64 - 1",
                 code="bad_arguments",
             )
-        answer = await self._reply(ChecksAnswer, "check", venue, *columns)
+        answer = await self._query_and_decode(ChecksAnswer, "check", venue, *columns)
         if (len(answer.verdicts), len(answer.amounts)) != (count, 8 * count):
-            raise self._broken(f"the node's answer to {count} checks has the wrong number of results")
+            raise self._protocol_error(f"the node's answer to {count} checks has the wrong number of results")
         return answer
 
-    @checked
+    @checks_arguments
     async def limits(self, party: Account = b"", *, after: bytes = b"") -> Viewed[Limits]:
         """Return a page of up to 1,000 limits and committed positions: all, or those a party has or has granted."""
         return await self.view(Limits, "limits", party, after)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from p2pledger.client.api.views.base import Viewed, Views
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.chain.capacity import Capacity
 from p2pledger.primitives.responses.evidence import EvidenceList
 from p2pledger.primitives.responses.governance import Proposals, ProposalStatement, Rulebook
@@ -14,12 +14,12 @@ class GovernanceViews(Views):
         """Return the block limits, the parameters that a vote may change, and the state of elastic capacity."""
         return await self.view(Capacity, "capacity")
 
-    @checked
+    @checks_arguments
     async def proposals(self, *, after: int = 0) -> Viewed[Proposals]:
         """Return a page of up to 1,000 proposals and decrees whose numbers are above ``after``."""
         return await self.view(Proposals, "proposals", after)
 
-    @checked
+    @checks_arguments
     async def proposal(self, number: int = 0, *, identifier: bytes = b"") -> Viewed[ProposalStatement]:
         """Return one proposal with its options and votes, by its number or by its identifier."""
         return await self.view(ProposalStatement, "proposal", number, identifier)
@@ -28,7 +28,7 @@ class GovernanceViews(Views):
         """Return all rules in force."""
         return await self.view(Rulebook, "rulebook")
 
-    @checked
+    @checks_arguments
     async def evidence(self, *, after: bytes = b"") -> Viewed[EvidenceList]:
         """Return the validators that were reported for signing twice: a page of up to 1,000."""
         return await self.view(EvidenceList, "evidence", after)

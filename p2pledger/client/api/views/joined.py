@@ -6,7 +6,7 @@ from dataclasses import replace
 from typing import Any, Final, TypeVar, cast
 
 from p2pledger.client.api.views.base import Viewed, Views
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.errors import PeerFault
@@ -21,7 +21,7 @@ from p2pledger.primitives.responses.pages import (
     LossesPage,
     PositionsPage,
     TasksPage,
-    joined,
+    merge_pages,
 )
 from p2pledger.primitives.responses.views import (
     Actions,
@@ -36,13 +36,13 @@ from p2pledger.primitives.responses.views import (
 from p2pledger.primitives.schema.field_types import Account, AssetName, Reference
 
 _T = TypeVar("_T")
-_CUT_LISTS: Final = ("actions", "breaks", "contracts", "income")
-"""The views that cut their list off after ``_CUT_LINES`` lines, as released, instead of refusing a long one."""
-_CUT_LINES: Final = 1_000
+_TRUNCATED_VIEWS: Final = ("actions", "breaks", "contracts", "income")
+"""The views that cut their list off after ``_TRUNCATION_LIMIT`` lines, as released, instead of refusing a long one."""
+_TRUNCATION_LIMIT: Final = 1_000
 
 
 class JoinedViews(Views):
-    async def _joined(self, kind: type[_T], page: type[Any], name: str, *arguments: Value) -> Viewed[_T]:
+    async def _fetch_whole_view(self, kind: type[_T], page: type[Any], name: str, *arguments: Value) -> Viewed[_T]:
         """Return a view's whole list, from one reply if it fits and else from all pages.
 
         The height is that of the last page.
@@ -51,7 +51,7 @@ class JoinedViews(Views):
         try:
             ask = self._contracts(name, *arguments) if kind is Contracts else self.view(kind, name, *arguments)
             first = cast("Viewed[Any]", await ask)
-            if name not in _CUT_LISTS or len(first.statement.lines) < _CUT_LINES:
+            if name not in _TRUNCATED_VIEWS or len(first.statement.lines) < _TRUNCATION_LIMIT:
                 return first
         except RequestFailed as refusal:
             if refusal.code != "too_large":
@@ -69,57 +69,57 @@ class JoinedViews(Views):
             after = answer.statement.next
             answer = await self.view(page, f"{name}_page", *arguments, after)
             pages.append(answer.statement)
-        return replace(answer, statement=joined(kind, pages))
+        return replace(answer, statement=merge_pages(kind, pages))
 
-    @checked
+    @checks_arguments
     async def positions(self, subject: Account) -> Viewed[Positions]:
         """Return the holdings of an account, or of all of a party's, by bucket, with the regulatory orders on them."""
-        return await self._joined(Positions, PositionsPage, "positions", subject)
+        return await self._fetch_whole_view(Positions, PositionsPage, "positions", subject)
 
-    @checked
+    @checks_arguments
     async def investor(self, reader: Account, party: Account) -> Viewed[Investor]:
         """Return an investor's holdings in all registers. ``reader`` is an entitled account of this client."""
-        return await self._joined(Investor, InvestorPage, "investor", reader, party)
+        return await self._fetch_whole_view(Investor, InvestorPage, "investor", reader, party)
 
-    @checked
+    @checks_arguments
     async def beneficiaries(self, reader: Account, account: Account, asset: AssetName) -> Viewed[Beneficiaries]:
         """Return the beneficiaries of an omnibus holding, for entitled readers."""
-        return await self._joined(Beneficiaries, BeneficiariesPage, "look_through", reader, account, asset)
+        return await self._fetch_whole_view(Beneficiaries, BeneficiariesPage, "look_through", reader, account, asset)
 
-    @checked
+    @checks_arguments
     async def tasks(self, party: Account) -> Viewed[Tasks]:
         """Return a party's pending affirmations, holds and payments, with their deadlines."""
-        return await self._joined(Tasks, TasksPage, "tasks", party)
+        return await self._fetch_whole_view(Tasks, TasksPage, "tasks", party)
 
-    @checked
+    @checks_arguments
     async def breaks(self, asset: AssetName = b"", *, with_closed: bool = False) -> Viewed[Breaks]:
         """Return the mirrors (one or all) that disagree with their external registers.
 
         ``with_closed`` adds resolved breaks.
         """
-        return await self._joined(Breaks, BreaksPage, "breaks", asset, with_closed)
+        return await self._fetch_whole_view(Breaks, BreaksPage, "breaks", asset, with_closed)
 
-    @checked
+    @checks_arguments
     async def actions(self, asset: AssetName) -> Viewed[Actions]:
         """Return an asset's corporate actions, with their payments, dates and next step."""
-        return await self._joined(Actions, ActionsPage, "actions", asset)
+        return await self._fetch_whole_view(Actions, ActionsPage, "actions", asset)
 
-    @checked
+    @checks_arguments
     async def income(self, party: Account) -> Viewed[Income]:
         """Return a party's entitlements from corporate actions that are announced but not yet paid."""
-        return await self._joined(Income, IncomePage, "income", party)
+        return await self._fetch_whole_view(Income, IncomePage, "income", party)
 
-    @checked
+    @checks_arguments
     async def losses(self, market: str, member: Account) -> Viewed[Losses]:
         """Return the claims on a defaulted member, and the amounts that its cover paid."""
-        return await self._joined(Losses, LossesPage, "losses", market, member)
+        return await self._fetch_whole_view(Losses, LossesPage, "losses", market, member)
 
-    @checked
+    @checks_arguments
     async def contracts(self, party: Account) -> Viewed[Contracts]:
         """Return the contracts of a party's accounts that have not ended, the next to be due first."""
-        return await self._joined(Contracts, ContractsPage, "contracts", party)
+        return await self._fetch_whole_view(Contracts, ContractsPage, "contracts", party)
 
-    @checked
+    @checks_arguments
     async def contract(self, contract: Reference) -> Viewed[Contracts]:
         """Return one contract, ended or not."""
         return await self._contracts("contract", contract)

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from p2pledger.client.api.views.base import Viewed, Views
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, NettingMarket
 
 
 class NettingViews(Views):
-    @checked
+    @checks_arguments
     async def netting(self, market: str) -> Viewed[NettingMarket]:
         """Return the netting terms of a market, its newest 200 cycles, and its members with their caps and cover."""
         return await self.view(NettingMarket, "netting", market)
 
-    @checked
+    @checks_arguments
     async def cycle_nets(
         self, market: str, cycle: int = 0, *, party: bytes = b"", after: bytes = b""
     ) -> Viewed[CycleNets]:
@@ -23,7 +23,7 @@ class NettingViews(Views):
         """
         return await self.view(CycleNets, "cycle_nets", market, cycle, party, after)
 
-    @checked
+    @checks_arguments
     async def cycle_legs(
         self, market: str, cycle: int = 0, *, removed: bool = False, after: bytes = b"", party: bytes = b""
     ) -> Viewed[CycleLegs]:

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from p2pledger.client.api.views.base import Viewed, Views
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.responses.reorganisations import Outturns, ReorganisationStatus
 from p2pledger.primitives.schema.field_types import Account, Reference
 
 
 class ReorganisationViews(Views):
-    @checked
+    @checks_arguments
     async def reorganisation(self, action: Reference) -> Viewed[ReorganisationStatus]:
         """Return a split, merger, tender or other reorganisation: its options, elections, funding and progress."""
         return await self.view(ReorganisationStatus, "reorganisation", action)
 
-    @checked
+    @checks_arguments
     async def outturns(self, party: Account, *, after: bytes = b"") -> Viewed[Outturns]:
         """Return a party's elections and expected proceeds from announced reorganisations, in pages of up to 1,000."""
         return await self.view(Outturns, "outturns", party, after)

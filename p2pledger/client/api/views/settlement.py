@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from p2pledger.client.api.views.base import Viewed, Views
-from p2pledger.engine.rpc.arguments import checked
+from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.responses.escrow import HashLock
 from p2pledger.primitives.responses.fails import FailRules, Penalties
 from p2pledger.primitives.responses.faults import ParkedTasks
@@ -28,31 +28,31 @@ from p2pledger.primitives.schema.field_types import Account, AssetName, Referenc
 
 
 class SettlementViews(Views):
-    @checked
+    @checks_arguments
     async def instruction(self, identifier: Reference) -> Viewed[InstructionStatement]:
         """Return one instruction with its statuses, codes, times and legs."""
         return await self.view(InstructionStatement, "instruction", identifier)
 
-    @checked
+    @checks_arguments
     async def instructions(
         self, party: Account = b"", *, after: bytes = b"", limit: int = 100
     ) -> Viewed[InstructionList]:
         """Return the instructions of a party (32 bytes), or all, ordered by identifier."""
         return await self.view(InstructionList, "instructions", party, after, limit)
 
-    @checked
+    @checks_arguments
     async def instruction_reasons(self, identifier: Reference) -> Viewed[InstructionReasons]:
         """Return one instruction, with each side's reason for its status and any shortfalls."""
         return await self.view(InstructionReasons, "instruction_reasons", identifier)
 
-    @checked
+    @checks_arguments
     async def instruction_list(
         self, party: Account = b"", *, by: Account = b"", reference: str = "", after: bytes = b"", limit: int = 100
     ) -> Viewed[ReasonList]:
         """Return instructions with the reasons for their status, optionally filtered by party, author and reference."""
         return await self.view(ReasonList, "instruction_list", party, by, reference, after, limit)
 
-    @checked
+    @checks_arguments
     async def forecast(self, identifier: Reference) -> Viewed[Forecast]:
         """Predict the result of settling an instruction when it is due.
 
@@ -64,17 +64,17 @@ class SettlementViews(Views):
         """Return the issued, attested and circulating money. Mirrors are listed but not counted."""
         return await self.view(MoneySupply, "money_supply")
 
-    @checked
+    @checks_arguments
     async def venue_report(self, venue: Account, *, after: bytes = b"", limit: int = 100) -> Viewed[VenueReport]:
         """Return the outcomes of a venue's instructions: totals and one page of lines."""
         return await self.view(VenueReport, "venue_report", venue, after, limit)
 
-    @checked
+    @checks_arguments
     async def orders(self, *, after: bytes = b"") -> Viewed[OrderList]:
         """Return regulatory orders by identifier, in pages of up to 1,000."""
         return await self.view(OrderList, "orders", after)
 
-    @checked
+    @checks_arguments
     async def order_records(self, *, after: bytes = b"", party: bytes = b"") -> Viewed[OrderRecords]:
         """Return a page of regulatory orders with their releases.
 
@@ -84,17 +84,17 @@ class SettlementViews(Views):
             return await self.view(OrderRecords, "party_orders", party, after)
         return await self.view(OrderRecords, "order_records", after)
 
-    @checked
+    @checks_arguments
     async def settled(self, height: int, *, skip: int = 0) -> Viewed[Settled]:
         """Return a block's movements by instructions, escrows, payments and crossings, in pages of up to 1,000."""
         return await self.view(Settled, "settled", height, skip)
 
-    @checked
+    @checks_arguments
     async def fail_rules(self, calendar: str) -> Viewed[FailRules]:
         """Return a market's rules for settlement fails: penalties, retries and buy-ins."""
         return await self.view(FailRules, "fail_rules", calendar)
 
-    @checked
+    @checks_arguments
     async def penalties(self, party: Account, *, after: bytes = b"") -> Viewed[Penalties]:
         """Return a page of up to 1,000 penalties that a party pays or receives.
 
@@ -102,27 +102,27 @@ class SettlementViews(Views):
         """
         return await self.view(Penalties, "penalties", party, after)
 
-    @checked
+    @checks_arguments
     async def parked_tasks(self, party: Account, *, after: bytes = b"") -> Viewed[ParkedTasks]:
         """Return a page of the party's scheduled tasks that are parked after a fault. An operator gets all of them."""
         return await self.view(ParkedTasks, "parked_tasks", party, after)
 
-    @checked
+    @checks_arguments
     async def obligations(self, party: Account, *, after: bytes = b"") -> Viewed[Obligations]:
         """Return the open debts of a party, then the debts to it, in pages of up to 1,000."""
         return await self.view(Obligations, "obligations", party, after)
 
-    @checked
+    @checks_arguments
     async def hash_lock(self, escrow: Reference) -> Viewed[HashLock]:
         """Return the status of a hash-locked escrow, and its secret once that is revealed."""
         return await self.view(HashLock, "hash_lock", escrow)
 
-    @checked
+    @checks_arguments
     async def shortages(self, operations: Sequence[bytes]) -> Viewed[Shortages]:
         """Return the shortfalls that these operations (canonical arrays) would meet in one transaction now."""
         return await self.view(Shortages, "shortages", tuple(operations))
 
-    @checked
+    @checks_arguments
     async def explain(self, who: Account, operation: int, asset: AssetName = b"", amount: int = 0) -> Viewed[Decision]:
         """Return whether an account's party may perform the operation with this code, and the rule that decides it."""
         return await self.view(Decision, "explain", who, operation, asset, amount)

@@ -79,11 +79,15 @@ starts from one block that all its honest validators hold as final, like a netwo
 
 from typing import TYPE_CHECKING
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger._compat.imports import moved_names
 from p2pledger.engine.consensus.simplex.engine import Simplex
-from p2pledger.engine.consensus.simplex.recovered import Recovered
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState as RecoveredState
 
-__all__ = ["Recovered", "Simplex"]
+__all__ = ["Simplex"]
 
 if not TYPE_CHECKING:
     __getattr__ = moved_names(__name__)
+
+
+add_released_names(__name__)

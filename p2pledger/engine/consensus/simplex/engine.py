@@ -11,16 +11,17 @@ from collections.abc import Sequence
 from operator import itemgetter
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
     Broadcast,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
     CertificateWanted,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Effect,
     Engine,
@@ -42,15 +43,15 @@ from p2pledger.engine.consensus.engine import (
     WorkChanged,
 )
 from p2pledger.engine.consensus.simplex.next_epoch import EarlyMessages
-from p2pledger.engine.consensus.simplex.recovered import Recovered
-from p2pledger.engine.consensus.simplex.rounds import Round, Rounds, Views
-from p2pledger.engine.consensus.simplex.timeouts import Pace
+from p2pledger.engine.consensus.simplex.recovered import RecoveredState
+from p2pledger.engine.consensus.simplex.rounds import Round, Rounds, ViewRange
+from p2pledger.engine.consensus.simplex.timeouts import ViewTimeouts
 from p2pledger.engine.consensus.simplex.tree import Tree
-from p2pledger.engine.consensus.tally import certificate_fault, valid_votes
-from p2pledger.primitives.chain.activation import may_exist
+from p2pledger.engine.consensus.tally import find_certificate_fault, verify_votes
+from p2pledger.primitives.chain.activation import is_possible_version
 from p2pledger.primitives.chain.blocks import Block, Header
 from p2pledger.primitives.chain.records import CertificateRecord, Record, VoteRecord, must_be_durable
-from p2pledger.primitives.chain.validators import Validators, faulty_of
+from p2pledger.primitives.chain.validators import Validators, max_faulty_weight
 from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.errors import SignerFailed
 from p2pledger.primitives.faults import NO_FAULTS, Faults
@@ -60,14 +61,14 @@ from p2pledger.primitives.keys import Keypair
 __all__ = ["Simplex"]
 
 _RESENT_FINALISE_VOTES: Final = 4
-_ANSWERED_CERTIFICATES: Final = 64
-_ASKED_VIEWS: Final = 64
+_MAX_CERTIFICATES_PER_ANSWER: Final = 64
+_MAX_REQUESTED_VIEWS: Final = 64
 _FALLBACK_VIEWS: Final = 256
 """[D] The number of views without collectors after a resend.
 
 With few validators, one cut link would fail a collector in every rotation.
 """
-_COLLECTED_IN: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
+_COLLECTOR_VIEW_OFFSETS: Final = {VoteKind.NOTARISE: (1,), VoteKind.NULLIFY: (), VoteKind.FINALISE: (1, 2)}
 """[D] For each kind of vote, which leaders collect it: 1 means the next view's leader, and 2 the one after."""
 
 
@@ -75,11 +76,11 @@ class Simplex(Engine):
     """A consensus engine for the validators of one epoch.
 
     Without a validator's ``keypair``, or with ``may_vote=False``, it is an observer, which follows certificates and
-    blocks and signs nothing. ``recovered`` is its initial state (``Recovered.at_genesis`` the first time).
+    blocks and signs nothing. ``recovered`` is its initial state (``RecoveredState.at_genesis`` the first time).
     ``last_height`` is the height with which the epoch ends; None for one that never does. ``previous`` is the
-    certificate that ended the epoch before, for peers that are still in it (``succeed`` passes it on). ``quorum`` and
-    ``faults`` exist for tests only: they replace the quorum of the validators, or break a rule, to prove that the
-    simulator's checkers notice the consequences.
+    certificate that ended the epoch before, for peers that are still in it (``next_epoch_engine`` passes it on).
+    ``quorum`` and ``faults`` exist for tests only: they replace the quorum of the validators, or break a rule, to prove
+    that the simulator's checkers notice the consequences.
     """
 
     def __init__(
@@ -88,7 +89,7 @@ class Simplex(Engine):
         network_id: bytes,
         validators: Validators,
         keypair: Keypair | None,
-        recovered: Recovered,
+        recovered: RecoveredState,
         view_timeout_ms: int,
         view_timeout_cap_ms: int,
         last_height: int | None = None,
@@ -103,22 +104,22 @@ class Simplex(Engine):
         self._last_height = last_height
         self._keypair = keypair
         self._may_vote = may_vote
-        signer = None if keypair is None or not may_vote else validators.signer_of(keypair.public_key)
+        signer = None if keypair is None or not may_vote else validators.signer_index(keypair.public_key)
         self._signer: int | None = signer
         self._seat = signer
-        self._withholds = False
+        self._withholds_votes = False
         self._own_key = b"" if keypair is None else keypair.public_key
         self._quorum_override = quorum
         self._faults = faults
         self._quorum = validators.quorum if quorum is None else quorum
-        self._faulty = faulty_of(validators.total_weight)
-        self._window = 2 * len(validators) + 64
-        self._timeouts_ms = view_timeout_ms, view_timeout_cap_ms
+        self._max_faulty_weight = max_faulty_weight(validators.total_weight)
+        self._view_window = 2 * len(validators) + 64
+        self._configured_timeouts_ms = view_timeout_ms, view_timeout_cap_ms
 
         self._now_ms = 0
         self._out: list[Effect] = []
         self._records: list[Record] = []
-        self._ahead: list[Effect] = []
+        self._effects_before_persist: list[Effect] = []
         """The effects that precede this step's ``Persist``."""
         self.counters: Counter[str] = Counter()
         """Counts of ignored inputs, by reason."""
@@ -129,36 +130,36 @@ class Simplex(Engine):
         self._rounds = Rounds(network_id, validators, recovered.final.view)
         self._final_certificate: Certificate | None = None
         """The newest finalisation. It is ahead of the tree's final block while blocks are missing."""
-        self._unlinked: dict[int, Certificate] = {}
+        self._unlinked_certificates: dict[int, Certificate] = {}
         self._to_finalise: list[int] = []
         """The views that were notarised since ``_finalise`` last ran."""
 
         # The neighbouring epochs.
         self._ended = False
-        self._closing: tuple[Block, ...] = ()
-        self._previous = previous
-        self._later = recovered.after(recovered.final, self._epoch + 1)
-        self._early = EarlyMessages(2 * len(validators) + 64)
-        self._waiting: list[Input] = []
+        self._closing_blocks: tuple[Block, ...] = ()
+        self._previous_epoch_certificate = previous
+        self._later_epoch_records = recovered.from_epoch(recovered.final, self._epoch + 1)
+        self._early_messages = EarlyMessages(2 * len(validators) + 64)
+        self._buffered_inputs: list[Input] = []
         """The messages that the previous epoch's engine buffered. They are processed at the start."""
 
         # The current view and its clocks.
-        self._pace = Pace(view_timeout_ms, view_timeout_cap_ms)
+        self._timeouts = ViewTimeouts(view_timeout_ms, view_timeout_cap_ms)
         self._view = recovered.final.view + 1
         self._entered_ms = 0
-        self._moved_ms = 0
+        self._last_progress_ms = 0
         self._work_since_ms: int | None = None
         self._node_has_work = False
-        self._unshared: list[tuple[int, Certificate]] = []
+        self._certificates_to_forward: list[tuple[int, Certificate]] = []
         """The certificates to forward, each with its due time, in time order."""
         self._resends = 0
         self._resend_at_ms: int | None = None
         self._timer_at_ms: int | None = None
-        self._certificates_wanted: Views | None = None
-        self._certificates_asked: tuple[int, int] | None = None
+        self._certificates_wanted: ViewRange | None = None
+        self._last_certificate_request: tuple[int, int] | None = None
         """The view and the time at which certificates were last asked for."""
-        self._blocks_asked: set[bytes] = set()
-        self._helped_ms: dict[bytes, int] = {}
+        self._requested_blocks: set[bytes] = set()
+        self._catch_up_sent_ms: dict[bytes, int] = {}
         self._collectors: frozenset[bytes] = frozenset()
         self._announces = self._overlaps = False
         self._collects_from_view = 0
@@ -188,7 +189,7 @@ class Simplex(Engine):
         return self._validators
 
     @property
-    def votes(self) -> bool:
+    def is_voting(self) -> bool:
         """Whether this engine votes (False: it observes)."""
         return self._signer is not None
 
@@ -205,12 +206,15 @@ class Simplex(Engine):
 
     @property
     def has_ended(self) -> bool:
-        """Whether the epoch's last block is final. This engine then stops voting, and ``succeed`` creates the next."""
+        """Whether the epoch's last block is final.
+
+        This engine then stops voting, and ``next_epoch_engine`` creates the next.
+        """
         return self._ended
 
     def newest_certificates(self) -> tuple[Certificate, ...]:
         """Return the certificates that bring a lagging peer to this view. Send them once when a peer connects."""
-        newest = self._previous if self._final_certificate is None else self._final_certificate
+        newest = self._previous_epoch_certificate if self._final_certificate is None else self._final_certificate
         found = [] if newest is None else [newest]
         if not self._ended:
             found.extend(self._rounds.certificates(self._view - 1))
@@ -218,10 +222,10 @@ class Simplex(Engine):
 
     def set_timeouts(self, view_timeout_ms: int, view_timeout_cap_ms: int) -> None:
         """Change the timeouts from the next step on. Validators may do so at different times: safety needs no clock."""
-        if (view_timeout_ms, view_timeout_cap_ms) != self._timeouts_ms:
-            self._timeouts_ms = view_timeout_ms, view_timeout_cap_ms
-            silent, self._pace = self._pace.silent, Pace(*self._timeouts_ms)
-            self._pace.silent = silent
+        if (view_timeout_ms, view_timeout_cap_ms) != self._configured_timeouts_ms:
+            self._configured_timeouts_ms = view_timeout_ms, view_timeout_cap_ms
+            silent, self._timeouts = self._timeouts.silent_leaders, ViewTimeouts(*self._configured_timeouts_ms)
+            self._timeouts.silent_leaders = silent
 
     def set_collectors(self, keys: frozenset[bytes], *, announces: bool, overlaps: bool) -> None:
         """[D] Set the validators that may collect this node's votes. By default there are none: votes go to everybody.
@@ -233,12 +237,12 @@ class Simplex(Engine):
 
     def withhold_votes(self) -> None:
         """[D] Observe until ``release_votes``, also in later epochs."""
-        self._signer, self._withholds = None, True
+        self._signer, self._withholds_votes = None, True
 
     def release_votes(self) -> None:
         """Resume voting from the next step on. This includes finalise votes for the views notarised meanwhile."""
-        self._signer, self._withholds = self._seat, False
-        recent = range(max(self._rounds.final_view + 1, self._view - self._window), self._view)
+        self._signer, self._withholds_votes = self._seat, False
+        recent = range(max(self._rounds.final_view + 1, self._view - self._view_window), self._view)
         self._to_finalise = [view for view in recent if self._rounds.certificate(view, VoteKind.NOTARISE)]
 
     def collector(self, view: int) -> bytes | None:
@@ -247,10 +251,10 @@ class Simplex(Engine):
             return None
         leader = self._validators.leader(view)
         key = self._validators.members[leader].key
-        return key if key in self._collectors and leader not in self._pace.silent else None
+        return key if key in self._collectors and leader not in self._timeouts.silent_leaders else None
 
     @property
-    def proposed(self) -> Block | None:
+    def proposed_block(self) -> Block | None:
         """The block that was proposed in the current view."""
         held = self._rounds.get(self._view)
         return None if held is None or held.proposal is None else held.proposal.block
@@ -258,14 +262,14 @@ class Simplex(Engine):
     @property
     def is_ordering(self) -> bool:
         """Whether a block is being agreed on, so that the other validators have work too."""
-        return self._rounds.unfinished or self.proposed is not None
+        return self._rounds.has_unfinalised_block or self.proposed_block is not None
 
     @property
-    def lacks_blocks(self) -> bool:
+    def has_missing_blocks(self) -> bool:
         """Whether a certified block, or one of its ancestors, has yet to arrive."""
-        return not self._ended and bool(self._unlinked or self._tree.missing)
+        return not self._ended and bool(self._unlinked_certificates or self._tree.missing)
 
-    def succeed(self, validators: Validators, last_height: int | None) -> Simplex:
+    def next_epoch_engine(self, validators: Validators, last_height: int | None) -> Simplex:
         """Return the next epoch's engine, not yet started, with the data that this engine has kept for it.
 
         That data is this node's recovered votes, early messages, whether the node has work, and the certificate
@@ -278,50 +282,52 @@ class Simplex(Engine):
             network_id=self._network_id,
             validators=validators,
             keypair=self._keypair,
-            recovered=self._later.after(self.final, validators.epoch),
-            view_timeout_ms=self._timeouts_ms[0],
-            view_timeout_cap_ms=self._timeouts_ms[1],
+            recovered=self._later_epoch_records.from_epoch(self.final, validators.epoch),
+            view_timeout_ms=self._configured_timeouts_ms[0],
+            view_timeout_cap_ms=self._configured_timeouts_ms[1],
             last_height=last_height,
             previous=final if final is not None and final.view >= self.final.view else None,
             may_vote=self._may_vote,
             quorum=self._quorum_override,
             faults=self._faults,
         )
-        if self._withholds:
+        if self._withholds_votes:
             successor.withhold_votes()
         successor._node_has_work = self._node_has_work
-        seats = (validators.signer_of(self._validators.members[signer].key) for signer in self._pace.silent)
-        successor._pace.silent = {seat for seat in seats if seat is not None}
+        seats = (
+            validators.signer_index(self._validators.members[signer].key) for signer in self._timeouts.silent_leaders
+        )
+        successor._timeouts.silent_leaders = {seat for seat in seats if seat is not None}
         successor.set_collectors(self._collectors, announces=self._announces, overlaps=self._overlaps)
-        successor._waiting = self._early.take()
+        successor._buffered_inputs = self._early_messages.drain()
         return successor
 
     # --- the two doors ----------------------------------------------------------------------------------------------
 
     def start(self, now_ms: int) -> Sequence[Effect]:
         """Deliver the linked blocks, request missing ones, and resend the messages from before a restart."""
-        self._now_ms = self._entered_ms = self._moved_ms = now_ms
+        self._now_ms = self._entered_ms = self._last_progress_ms = now_ms
         # A validator that is a quorum by itself replaces lost certificates. The newest supersedes most others.
         own = [vote for kind in VoteKind for vote in self._rounds.own_votes(kind)]
         for vote in sorted(own, key=lambda vote: -vote.view):
-            self._count(vote.view, vote.kind, vote.block)
+            self._try_build_certificate(vote.view, vote.kind, vote.block)
         if self._has_work():
             self._resend()
-        if self._previous is not None:
+        if self._previous_epoch_certificate is not None:
             # Those who were in the old epoch to the end have it themselves.
-            self._share_later(self._previous, is_collected=bool(self._collectors))
-        waiting, self._waiting = self._waiting, []
+            self._schedule_forwarding(self._previous_epoch_certificate, is_collected=bool(self._collectors))
+        waiting, self._buffered_inputs = self._buffered_inputs, []
         for event in waiting:
-            self._take(event)
-        return self._finish()
+            self._dispatch(event)
+        return self._finish_step()
 
     def step(self, event: Input, now_ms: int) -> Sequence[Effect]:
         """Process one input at the given time. Execute the effects in order; at most one of them is a ``Persist``."""
         self._now_ms = max(now_ms, self._now_ms)
-        self._take(event)
-        return self._finish()
+        self._dispatch(event)
+        return self._finish_step()
 
-    def _take(self, event: Input) -> None:
+    def _dispatch(self, event: Input) -> None:
         if isinstance(event, VoteArrived):
             if self._is_of_this_epoch(event, event.vote.epoch):
                 self._on_vote(event.sender, event.vote)
@@ -334,14 +340,14 @@ class Simplex(Engine):
         elif isinstance(event, CertificateWanted):
             self._on_certificate_wanted(event)
         elif isinstance(event, WorkChanged):
-            self._on_work(event.has_work)
+            self._on_work_changed(event.has_work)
         elif self._ended:
             self.counters["epoch_over"] += 1
         elif isinstance(event, BlockArrived):
             self._on_block(event.block)
-        elif isinstance(event, Checked):
+        elif isinstance(event, BlockChecked):
             self._on_checked(event)
-        elif isinstance(event, Built):
+        elif isinstance(event, BlockBuilt):
             self._on_built(event)
         elif isinstance(event, FinalReached):
             self._on_final_reached(event.block)
@@ -350,24 +356,28 @@ class Simplex(Engine):
         else:
             raise TypeError(f"the Simplex engine has no handler for event {event!r}")
 
-    def _finish(self) -> tuple[Effect, ...]:
+    def _finish_step(self) -> tuple[Effect, ...]:
         """End a step: apply all rules that are due, set the timer, and put its records ahead of its messages."""
         while not self._ended and (
-            self._end() or self._link() or self._finalise() or self._propose() or self._notarise()
+            self._try_end_epoch()
+            or self._link_certified_blocks()
+            or self._finalise()
+            or self._propose()
+            or self._notarise()
         ):
             pass
         if not self._ended:
-            self._ask_for_what_is_missing()
+            self._request_missing_certificates()
         self._set_timer()
-        ahead, effects, records = self._ahead, self._out, self._records
-        self._ahead, self._out, self._records = [], [], []
+        ahead, effects, records = self._effects_before_persist, self._out, self._records
+        self._effects_before_persist, self._out, self._records = [], [], []
         # One group of records, ahead of the other messages: earlier than needed does no harm, and it is one
         # write to the disk instead of several.
         return (*ahead, Persist(tuple(records)), *effects) if records else (*ahead, *effects)
 
     # --- restart ----------------------------------------------------------------------------------------------------
 
-    def _recover(self, recovered: Recovered) -> None:
+    def _recover(self, recovered: RecoveredState) -> None:
         """Restore this node's votes and certificates, and enter the view after the highest certificate.
 
         It may have voted in later views, if a damaged disk has lost certificates. Those votes still bind it. It does
@@ -383,15 +393,15 @@ class Simplex(Engine):
                     final_view = certificate.view
                 if certificate.block == recovered.final.id:
                     self._tree.final_proof = certificate
-        self._rounds.supersede(final_view)
+        self._rounds.drop_up_to(final_view)
         for certificate in certificates:
             self._view = max(self._view, certificate.view + 1)
             if certificate.view > final_view and certificate.kind is not VoteKind.FINALISE:
-                held_round = self._rounds.at(certificate.view)
+                held_round = self._rounds.get_or_create(certificate.view)
                 held_round.certificates[certificate.kind] = certificate
-                held_round.tally.learn(certificate)
+                held_round.tally.add_certificate(certificate)
                 if certificate.kind is VoteKind.NOTARISE:
-                    self._unlinked[certificate.view] = certificate
+                    self._unlinked_certificates[certificate.view] = certificate
                     self._to_finalise.append(certificate.view)
                     self._rounds.top_notarised = max(self._rounds.top_notarised, certificate.view)
         for vote in recovered.votes:
@@ -399,7 +409,7 @@ class Simplex(Engine):
                 continue
             if self._signer is not None and vote.signer != self._signer:
                 continue
-            held_round = self._rounds.at(vote.view)
+            held_round = self._rounds.get_or_create(vote.view)
             held_round.own[vote.kind] = vote
             if self._signer is not None:
                 held_round.tally.add(self._own_key, vote, checked=True)
@@ -407,10 +417,10 @@ class Simplex(Engine):
             if vote.kind is VoteKind.NOTARISE and block_voted_for is not None:
                 if block_voted_for.header.proposer == self._own_key:
                     held_round.proposal = Proposal(block_voted_for, vote)
-        if self._previous is None and self._epoch > 0:
+        if self._previous_epoch_certificate is None and self._epoch > 0:
             before = [certificate for certificate in recovered.certificates if certificate.epoch == self._epoch - 1]
             final = [certificate for certificate in before if certificate.kind is VoteKind.FINALISE]
-            self._previous = max(final, key=lambda certificate: certificate.view, default=None)
+            self._previous_epoch_certificate = max(final, key=lambda certificate: certificate.view, default=None)
 
     # --- epochs -----------------------------------------------------------------------------------------------------
 
@@ -420,58 +430,58 @@ class Simplex(Engine):
             return True
         self.counters["other_epoch"] += 1
         if epoch == self._epoch + 1 and self._last_height is not None:
-            if self._early.keep(event):
+            if self._early_messages.add(event):
                 self.counters["early"] += 1
         elif isinstance(event, CertificateArrived) and self._is_newest(event.certificate):
             pass  # It is as far as this node.
         elif epoch <= self._epoch:
             # Whoever speaks of an epoch that is over is behind: what ended it leads on.
-            ended_it = self._previous if epoch == self._epoch - 1 else None
-            self._help(event.sender, *(() if ended_it is None else (ended_it,)))
+            ended_it = self._previous_epoch_certificate if epoch == self._epoch - 1 else None
+            self._send_catch_up(event.sender, *(() if ended_it is None else (ended_it,)))
         return False
 
-    def _is_closing(self, height: int) -> bool:
+    def _is_past_epoch_end(self, height: int) -> bool:
         """Return whether blocks of this height are closing blocks, which only serve to finalise the epoch's last
         block.
         """
         return self._last_height is not None and height > self._last_height
 
-    def _end(self) -> bool:
+    def _try_end_epoch(self) -> bool:
         """[D] End the epoch if its last block is final. Nothing more is signed in it."""
         if self._last_height is None or self.final.height < self._last_height:
             return False
         self._ended = True
-        self._out.append(EpochEnded(self.final, self._closing))
+        self._out.append(EpochEnded(self.final, self._closing_blocks))
         return True
 
     # --- inputs -----------------------------------------------------------------------------------------------------
 
     def _on_vote(self, sender: bytes, vote: Vote) -> None:
-        self._hear(sender, vote.signer)
+        self._mark_alive(sender, vote.signer)
         if not 0 <= vote.signer < len(self._validators):
             self._out.append(Offence(sender, "unknown_signer"))
             return
-        if vote.view <= self._rounds.final_view or vote.view < self._view - self._window:
+        if vote.view <= self._rounds.final_view or vote.view < self._view - self._view_window:
             self.counters["past_view"] += 1
-            self._help(sender)
+            self._send_catch_up(sender)
             return
-        if vote.view > self._view + self._window:
+        if vote.view > self._view + self._view_window:
             self.counters["far_view"] += 1
             return
-        held = self._rounds.at(vote.view)
-        if held.tally.holds(vote):
+        held = self._rounds.get_or_create(vote.view)
+        if held.tally.has_vote(vote):
             # Somebody says it again: it may be stuck behind.
             if vote.view < self._view:
-                self._help(sender)
+                self._send_catch_up(sender)
             return
         self._out.extend(held.tally.add(sender, vote))
         if vote.view == self._view and self._resends:
             # Others are back and in this view: no reason to go on whispering.
             self._resends, self._resend_at_ms = 0, None
-        self._count(vote.view, vote.kind, vote.block)
+        self._try_build_certificate(vote.view, vote.kind, vote.block)
 
     def _on_proposal(self, sender: bytes, proposal: Proposal) -> None:
-        self._hear(sender, proposal.vote.signer)
+        self._mark_alive(sender, proposal.vote.signer)
         vote, header = proposal.vote, proposal.block.header
         if header.epoch != self._epoch:
             self.counters["other_epoch"] += 1
@@ -480,13 +490,13 @@ class Simplex(Engine):
             # Too late to vote for; but it may be a notarised block that is missing here.
             self._on_block(proposal.block)
             return
-        if vote.view > self._view + self._window:
+        if vote.view > self._view + self._view_window:
             self.counters["far_view"] += 1
             return
-        held = self._rounds.at(vote.view)
+        held = self._rounds.get_or_create(vote.view)
         again = self._faults.accept_equivocation
         if held.proposal is not None and (
-            held.proposal.vote == vote or (held.tally.has_accused(vote.signer) and not again)
+            held.proposal.vote == vote or (held.tally.has_equivocated(vote.signer) and not again)
         ):
             return
         if vote.kind is not VoteKind.NOTARISE or vote.block != header.id or vote.view != header.view:
@@ -496,11 +506,11 @@ class Simplex(Engine):
             self._out.append(Offence(sender, "not_leader"))
             return
         # The one vote that is checked at once: everything that follows is done on the leader's word.
-        if not valid_votes(self._network_id, self._validators, [vote])[0]:
+        if not verify_votes(self._network_id, self._validators, [vote])[0]:
             self._out.append(Offence(sender, "bad_signature"))
             return
         self._out.extend(held.tally.add(sender, vote, checked=True))
-        if not self._constants_right(header):
+        if not self._has_valid_constants(header):
             self._out.append(Offence(self._validators.members[vote.signer].key, "bad_header"))
         elif held.proposal is None or again:
             if held.proposal is not None:
@@ -508,27 +518,27 @@ class Simplex(Engine):
                 held.own.pop(VoteKind.NOTARISE, None)
             held.proposal = proposal
             self._tree.add(proposal.block)
-        self._count(vote.view, vote.kind, vote.block)
+        self._try_build_certificate(vote.view, vote.kind, vote.block)
 
     def _on_certificate(self, sender: bytes, certificate: Certificate) -> None:
-        self._hear(sender)
+        self._mark_alive(sender)
         view, kind = certificate.view, certificate.kind
-        rival = self._rival(certificate)
+        rival = self._conflicting_certificate(certificate)
         if rival is None:
             if view <= self._rounds.final_view:
                 self.counters["superseded_certificate"] += 1
                 if not self._is_newest(certificate):
-                    self._help(sender)
+                    self._send_catch_up(sender)
                 return
             held = self._rounds.get(view)
             if held is not None and kind in held.certificates:
                 # Known. A peer that still thinks this is the newest one is behind.
                 if view < self._view - 1:
-                    self._help(sender)
+                    self._send_catch_up(sender)
                 return
         known = self._rounds.get(view)
         tally = None if known is None else known.tally
-        fault = certificate_fault(
+        fault = find_certificate_fault(
             certificate, self._network_id, self._validators, self._quorum, known=tally, faults=self._faults
         )
         if fault is not None:
@@ -536,9 +546,9 @@ class Simplex(Engine):
         elif rival is not None:
             self._out.append(Contradiction(rival, certificate))
         else:
-            self._accept(certificate, sender)
+            self._accept_certificate(certificate, sender)
 
-    def _rival(self, certificate: Certificate) -> Certificate | None:
+    def _conflicting_certificate(self, certificate: Certificate) -> Certificate | None:
         """Return a held certificate that conflicts with this one.
 
         If both are valid, more than f validators are faulty.
@@ -561,15 +571,15 @@ class Simplex(Engine):
 
     def _on_certificate_wanted(self, wanted: CertificateWanted) -> None:
         """[D] Send a peer the certificates that it lacks. The finalisation goes first, as it may supersede the rest."""
-        self._hear(wanted.sender)
+        self._mark_alive(wanted.sender)
         answer: list[Certificate] = []
-        if self._previous is not None and wanted.from_view <= self._previous.view:
-            answer.append(self._previous)
+        if self._previous_epoch_certificate is not None and wanted.from_view <= self._previous_epoch_certificate.view:
+            answer.append(self._previous_epoch_certificate)
         if self._final_certificate is not None and wanted.from_view <= self._rounds.final_view:
             answer.append(self._final_certificate)
         last = min(wanted.to_view, self._view)
         for view in range(max(wanted.from_view, self._rounds.final_view + 1), last + 1):
-            if len(answer) >= _ANSWERED_CERTIFICATES:
+            if len(answer) >= _MAX_CERTIFICATES_PER_ANSWER:
                 break
             answer.extend(self._rounds.certificates(view))
         answer.extend(newest for newest in self.newest_certificates() if newest not in answer)
@@ -581,11 +591,11 @@ class Simplex(Engine):
             self.counters["unasked_block"] += 1
             return
         del self._tree.missing[block.id]
-        self._blocks_asked.discard(block.id)
+        self._requested_blocks.discard(block.id)
         self._tree.add(block)
         self._store(block)
 
-    def _on_checked(self, checked: Checked) -> None:
+    def _on_checked(self, checked: BlockChecked) -> None:
         held = self._rounds.get(checked.view)
         if held is None or held.proposal is None or held.proposal.block.id != checked.block or not held.check_asked:
             self.counters["stale_check"] += 1
@@ -593,7 +603,7 @@ class Simplex(Engine):
         if held.verdict is None:
             held.verdict = checked.ok
 
-    def _on_built(self, built: Built) -> None:
+    def _on_built(self, built: BlockBuilt) -> None:
         """[P1] Turn the node's block into the proposal. Its vote is persisted before it is sent."""
         held = self._rounds.get(built.view)
         if built.view != self._view or held is None or held.build_asked is None:
@@ -611,32 +621,32 @@ class Simplex(Engine):
         if parent is None:
             # Something else became final meanwhile: the next conclusion asks for a block on that.
             return
-        assert self._constants_right(header), "the node built a block with foreign constants"
-        assert self._follows(header, parent), "the node built a block that does not follow its parent"
-        assert not (self._is_closing(header.height) and built.block.digests), "the node filled a closing block"
+        assert self._has_valid_constants(header), "the node built a block with foreign constants"
+        assert self._is_valid_child(header, parent), "the node built a block that does not follow its parent"
+        assert not (self._is_past_epoch_end(header.height) and built.block.digests), "the node filled a closing block"
         self._tree.add(built.block)
         self._store(built.block)
-        vote = self._sign(held, VoteKind.NOTARISE, self._view, built.block.id)
+        vote = self._sign_vote(held, VoteKind.NOTARISE, self._view, built.block.id)
         if vote is None:
             held.build_asked = asked  # No other block is asked for in this view: the signer may have signed this one.
             return
         held.proposal = Proposal(built.block, vote)
         held.verdict = True
         self._out.append(Broadcast(held.proposal))
-        self._count(self._view, VoteKind.NOTARISE, built.block.id)
+        self._try_build_certificate(self._view, VoteKind.NOTARISE, built.block.id)
 
     def _on_final_reached(self, ref: BlockRef) -> None:
         """[D] Advance to a final block that the node got by syncing. Earlier blocks are neither fetched nor kept."""
         if ref.view <= self.final.view:
             return
-        self._tree.advance(ref, None)
+        self._tree.advance_final(ref, None)
         if ref.view > self._rounds.final_view:
-            self._rounds.supersede(ref.view)
+            self._rounds.drop_up_to(ref.view)
         self._drop_unlinked(ref.view)
         if self._view <= ref.view:
-            self._enter(ref.view + 1)
+            self._enter_view(ref.view + 1)
 
-    def _on_work(self, has_work: bool) -> None:
+    def _on_work_changed(self, has_work: bool) -> None:
         self._node_has_work = has_work
         held = self._rounds.get(self._view)
         if has_work and held is not None:
@@ -644,8 +654,8 @@ class Simplex(Engine):
 
     def _on_timer(self) -> None:
         self._timer_at_ms = None
-        self._share()
-        self._pace.end_roll_call(self._now_ms)
+        self._forward_due_certificates()
+        self._timeouts.end_liveness_check(self._now_ms)
         deadline_ms = self._view_deadline_ms()
         if deadline_ms is not None and self._now_ms >= deadline_ms:
             self._nullify()
@@ -655,12 +665,12 @@ class Simplex(Engine):
             if not self._overlaps:
                 self._collects_from_view = self._view + _FALLBACK_VIEWS
             self._resend()
-            self._certificates_asked = None
-            self._blocks_asked.clear()
+            self._last_certificate_request = None
+            self._requested_blocks.clear()
 
     # --- certificates -----------------------------------------------------------------------------------------------
 
-    def _count(self, view: int, kind: VoteKind, block: bytes) -> None:
+    def _try_build_certificate(self, view: int, kind: VoteKind, block: bytes) -> None:
         """Build and accept a certificate if the votes for this kind and block have reached a quorum."""
         held = self._rounds.get(view)
         if held is None or kind in held.certificates:
@@ -669,85 +679,87 @@ class Simplex(Engine):
         self._out.extend(found)
         if certificate is None:
             return
-        rival = self._rival(certificate)
+        rival = self._conflicting_certificate(certificate)
         if rival is not None:
             self._out.append(Contradiction(rival, certificate))
         else:
-            self._accept(certificate)
+            self._accept_certificate(certificate)
 
-    def _accept(self, certificate: Certificate, sender: bytes = b"") -> None:
+    def _accept_certificate(self, certificate: Certificate, sender: bytes = b"") -> None:
         """[P4] Store a valid certificate, forward it, and advance the view. No ``sender``: it was built here."""
         view, kind = certificate.view, certificate.kind
-        self._moved_ms = self._now_ms
+        self._last_progress_ms = self._now_ms
         if self._overlaps and view >= self._view and self._work_since_ms is not None:
-            self._pace.view_ended(self._now_ms - self._view_began_ms())
+            self._timeouts.on_view_ended(self._now_ms - self._view_began_ms())
         self._records.append(
             CertificateRecord(int(kind), certificate.epoch, view, certificate.block, certificate.encode())
         )
         known = self._rounds.get(view)
         if known is not None:
-            self._out.extend(known.tally.learn(certificate))
+            self._out.extend(known.tally.add_certificate(certificate))
         is_collected = sender in self._collectors
         if self._announces and not sender:
-            if self._signer in [self._validators.leader(view + later) for later in _COLLECTED_IN[kind]]:
+            if self._signer in [self._validators.leader(view + later) for later in _COLLECTOR_VIEW_OFFSETS[kind]]:
                 is_collected = True
                 # It need not wait for the disk, unless it may hold a vote that was signed in this step.
-                (self._out if must_be_durable(self._records) else self._ahead).append(Broadcast(certificate))
+                (self._out if must_be_durable(self._records) else self._effects_before_persist).append(
+                    Broadcast(certificate)
+                )
         if kind is VoteKind.FINALISE:
             # [P5] All before it is superseded. Back to the base timeout.
-            self._share_later(certificate, is_collected=is_collected)
+            self._schedule_forwarding(certificate, is_collected=is_collected)
             self._final_certificate = certificate
-            self._rounds.supersede(view)
-            self._pace.finalised()
+            self._rounds.drop_up_to(view)
+            self._timeouts.on_finalised()
             self._drop_unlinked(view)
         else:
-            held = self._rounds.at(view)
+            held = self._rounds.get_or_create(view)
             held.certificates[kind] = certificate
             if known is None:
-                held.tally.learn(certificate)
+                held.tally.add_certificate(certificate)
             if view >= self._view and kind is VoteKind.NULLIFY:
-                self._pass_on(certificate)
+                self._forward_certificate(certificate)
             if kind is VoteKind.NOTARISE:
-                self._share_later(certificate, is_collected=is_collected)
-                self._unlinked[view] = certificate
+                self._schedule_forwarding(certificate, is_collected=is_collected)
+                self._unlinked_certificates[view] = certificate
                 self._to_finalise.append(view)
                 self._rounds.top_notarised = max(self._rounds.top_notarised, view)
                 if view == self._view and VoteKind.NULLIFY in held.own:
                     # [D] Otherwise a slow network notarises every view just too late, and finalises none.
-                    self._pace.lengthen()
+                    self._timeouts.double_timeout()
             elif view == self._view:
                 leader = self._validators.leader(view)
-                peers = set(range(len(self._validators))) - {self._seat, self._validators.signer_of(sender)}
-                self._pace.nullified(leader, own=leader == self._seat, peers=peers, now_ms=self._now_ms)
+                peers = set(range(len(self._validators))) - {self._seat, self._validators.signer_index(sender)}
+                self._timeouts.on_nullified(leader, own=leader == self._seat, peers=peers, now_ms=self._now_ms)
         if view >= self._view:
-            self._enter(view + 1)
+            self._enter_view(view + 1)
         # No timer for what this one has made needless: what is not among the newest never is again, for the view and
         # the final view only grow. While blocks are made, the timer moves on with each of them and never fires.
         newest = self.newest_certificates()
-        self._unshared = [entry for entry in self._unshared if entry[1] in newest]
+        self._certificates_to_forward = [entry for entry in self._certificates_to_forward if entry[1] in newest]
 
     def _drop_unlinked(self, view: int) -> None:
-        for old in [old for old in self._unlinked if old <= view]:
-            del self._unlinked[old]
+        for old in [old for old in self._unlinked_certificates if old <= view]:
+            del self._unlinked_certificates[old]
 
-    def _share_later(self, certificate: Certificate, *, is_collected: bool) -> None:
+    def _schedule_forwarding(self, certificate: Certificate, *, is_collected: bool) -> None:
         """[D] Schedule a certificate to be forwarded after a delay.
 
         The paper forwards it at once, but usually all validators already have it. If a collector has broadcast it, the
         delay must outlast a slow view, or each view would take n * n messages again.
         """
-        delay_ms = self._pace.interval_ms if is_collected else self._pace.share_ms
-        insort(self._unshared, (self._now_ms + delay_ms, certificate), key=itemgetter(0))
+        delay_ms = self._timeouts.interval_ms if is_collected else self._timeouts.forward_delay_ms
+        insort(self._certificates_to_forward, (self._now_ms + delay_ms, certificate), key=itemgetter(0))
 
-    def _share(self) -> None:
+    def _forward_due_certificates(self) -> None:
         """[D] Forward the scheduled certificates that are due, unless newer ones have superseded them."""
-        due = [certificate for at_ms, certificate in self._unshared if at_ms <= self._now_ms]
-        self._unshared = [entry for entry in self._unshared if entry[0] > self._now_ms]
+        due = [certificate for at_ms, certificate in self._certificates_to_forward if at_ms <= self._now_ms]
+        self._certificates_to_forward = [entry for entry in self._certificates_to_forward if entry[0] > self._now_ms]
         for certificate in due:
             if certificate in self.newest_certificates():
-                self._pass_on(certificate)
+                self._forward_certificate(certificate)
 
-    def _pass_on(self, certificate: Certificate) -> None:
+    def _forward_certificate(self, certificate: Certificate) -> None:
         """[D] Broadcast a certificate, unless this validator's voting is suspended.
 
         Its peers would otherwise take it to be alive, and wait for a full timeout in each view that it leads.
@@ -755,17 +767,17 @@ class Simplex(Engine):
         if self._signer == self._seat:
             self._out.append(Broadcast(certificate))
 
-    def _enter(self, view: int) -> None:
+    def _enter_view(self, view: int) -> None:
         self._view = view
         self._entered_ms = self._now_ms
         self._resends = 0
         self._resend_at_ms = None
-        self._helped_ms.clear()
-        self._rounds.forget_votes_below(view - self._window)
+        self._catch_up_sent_ms.clear()
+        self._rounds.forget_votes_below(view - self._view_window)
 
     # --- conclusions ------------------------------------------------------------------------------------------------
 
-    def _link(self) -> bool:
+    def _link_certified_blocks(self) -> bool:
         """[P5] Report notarised blocks to the node, parents first, and then the final one.
 
         Record the missing blocks.
@@ -773,25 +785,25 @@ class Simplex(Engine):
         tree, final = self._tree, self._final_certificate
         tree.missing.clear()
         if final is not None and final.view > tree.final.view:
-            if self._connect(final):
+            if self._link_block(final):
                 ref = tree.linked[final.block]
-                if self._is_closing(ref.height):
+                if self._is_past_epoch_end(ref.height):
                     # [D] It has done what it was for: its ancestor that ends the epoch is final.
-                    below = {name for name, other in tree.linked.items() if not self._is_closing(other.height)}
-                    self._closing = tree.path(final.block, below)
-                    ref = tree.linked[self._closing[0].header.parent]
-                tree.advance(ref, final)
+                    below = {name for name, other in tree.linked.items() if not self._is_past_epoch_end(other.height)}
+                    self._closing_blocks = tree.path(final.block, below)
+                    ref = tree.linked[self._closing_blocks[0].header.parent]
+                tree.advance_final(ref, final)
                 self._out.append(Finalised(ref, final))
                 return True
-        for view in sorted(self._unlinked):
-            if self._connect(self._unlinked[view]):
-                del self._unlinked[view]
+        for view in sorted(self._unlinked_certificates):
+            if self._link_block(self._unlinked_certificates[view]):
+                del self._unlinked_certificates[view]
                 return True
         return False
 
-    def _connect(self, certificate: Certificate) -> bool:
+    def _link_block(self, certificate: Certificate) -> bool:
         """Report a certified block and its unlinked ancestors to the node, if all of them are held."""
-        link = self._tree.connect(certificate)
+        link = self._tree.link_block(certificate)
         if link.leaves_out_final:
             self._out.append(Contradiction(self._tree.final_proof, certificate))
         for block in link.path:
@@ -816,20 +828,20 @@ class Simplex(Engine):
                 continue
             if VoteKind.FINALISE not in held.own and VoteKind.NULLIFY not in held.own and not held.nullify_asked:
                 block = held.certificates[VoteKind.NOTARISE].block
-                if vote := self._sign(held, VoteKind.FINALISE, view, block):
-                    self._cast(vote)
-                    self._count(view, VoteKind.FINALISE, block)
+                if vote := self._sign_vote(held, VoteKind.FINALISE, view, block):
+                    self._cast_vote(vote)
+                    self._try_build_certificate(view, VoteKind.FINALISE, block)
         return True
 
     def _nullify(self) -> None:
         """[P2] Vote to nullify a view that has timed out, unless this validator has voted to finalise it."""
-        held = self._rounds.at(self._view)
+        held = self._rounds.get_or_create(self._view)
         if VoteKind.NULLIFY in held.own or VoteKind.FINALISE in held.own:
             return
         held.nullify_asked = True
-        if vote := self._sign(held, VoteKind.NULLIFY, self._view, ZERO_HASH):
+        if vote := self._sign_vote(held, VoteKind.NULLIFY, self._view, ZERO_HASH):
             self._out.append(Broadcast(vote))
-            self._count(vote.view, VoteKind.NULLIFY, ZERO_HASH)
+            self._try_build_certificate(vote.view, VoteKind.NULLIFY, ZERO_HASH)
 
     def _propose(self) -> bool:
         """[P1] Ask the node for a block, if this validator leads the view and there is work.
@@ -839,25 +851,30 @@ class Simplex(Engine):
         """
         if self._signer is None or self.leader != self._signer or not self._has_work():
             return False
-        held = self._rounds.at(self._view)
+        held = self._rounds.get_or_create(self._view)
         if held.build_asked is not None or VoteKind.NOTARISE in held.own or VoteKind.NULLIFY in held.own:
             return False
         due = self._now_ms >= self._build_at_ms()
         if not due and (not self._node_has_work or held.build_declined_ms is not None):
             return False
-        if not due and self._rounds.unfinished and not self._overlaps and self.collector(self._view) is not None:
+        if (
+            not due
+            and self._rounds.has_unfinalised_block
+            and not self._overlaps
+            and self.collector(self._view) is not None
+        ):
             # [D] The finalise votes are on their way here, and their certificate can leave with the proposal.
             return False
-        needed = due and (self._rounds.unfinished or not self._node_has_work)
+        needed = due and (self._rounds.has_unfinalised_block or not self._node_has_work)
         parent = self._best_parent(self._view)
         if parent is None:
             return False
-        closing = self._is_closing(parent.height + 1)
+        closing = self._is_past_epoch_end(parent.height + 1)
         if closing and not due:
             # [D] Most probably the boundary block becomes final without it.
             return False
         held.build_asked = parent.id
-        self._out.append(Build(self._view, parent, needed, closing=closing))
+        self._out.append(BuildBlock(self._view, parent, needed, closing=closing))
         return True
 
     def _notarise(self) -> bool:
@@ -871,23 +888,23 @@ class Simplex(Engine):
         parent = self._parent_of_proposal(self._view, block.header.parent)
         if parent is None:
             return False
-        if not self._follows(block.header, parent) or (self._is_closing(block.height) and block.digests):
+        if not self._is_valid_child(block.header, parent) or (self._is_past_epoch_end(block.height) and block.digests):
             held.verdict = False
             self._out.append(Offence(block.header.proposer, "bad_header"))
             return True
         if not held.check_asked:
             held.check_asked = True
-            self._out.append(Check(block))
+            self._out.append(CheckBlock(block))
             return True
         if held.verdict is None:
             return False
         self._store(block)
-        if vote := self._sign(held, VoteKind.NOTARISE, self._view, block.id):
-            self._cast(vote)
-            self._count(self._view, VoteKind.NOTARISE, block.id)
+        if vote := self._sign_vote(held, VoteKind.NOTARISE, self._view, block.id):
+            self._cast_vote(vote)
+            self._try_build_certificate(self._view, VoteKind.NOTARISE, block.id)
         return True
 
-    def _cast(self, vote: Vote) -> None:
+    def _cast_vote(self, vote: Vote) -> None:
         """[D] Send a vote to its collector, or to everybody. If no certificate follows, ``_resend`` broadcasts it."""
         collector = self.collector(vote.view + (2 if self._overlaps and vote.kind is VoteKind.FINALISE else 1))
         self._out.append(Broadcast(vote) if collector is None else Send(collector, vote))
@@ -896,7 +913,7 @@ class Simplex(Engine):
 
     def _best_parent(self, view: int) -> BlockRef | None:
         """[P1] Return the parent for this node's proposal in ``view``, and request any certificates that it lacks."""
-        parent, in_doubt = self._rounds.best_parent(view, self._base(), self._tree.linked)
+        parent, in_doubt = self._rounds.best_parent(view, self._newest_finalised_id(), self._tree.linked)
         if in_doubt is not None:
             self._want_certificates(*in_doubt)
         return None if parent is None else self._tree.linked[parent]
@@ -905,26 +922,26 @@ class Simplex(Engine):
         """[P3] Return a proposal's parent if it is linked, and its notarisation and the gap's
         nullifications are held.
         """
-        right, in_doubt = self._rounds.is_parent(view, parent, self._base())
+        right, in_doubt = self._rounds.check_parent(view, parent, self._newest_finalised_id())
         if in_doubt is not None:
             self._want_certificates(*in_doubt)
         return self._tree.linked.get(parent) if right else None
 
-    def _base(self) -> bytes:
+    def _newest_finalised_id(self) -> bytes:
         """Return the id of the newest finalised block, even if that block has not been reported to the node yet."""
         return self.final.id if self._final_certificate is None else self._final_certificate.block
 
-    def _constants_right(self, header: Header) -> bool:
+    def _has_valid_constants(self, header: Header) -> bool:
         return (
             header.network_id == self._network_id
             and header.epoch == self._epoch
             and header.validators_hash == self._validators.hash
-            and may_exist(header.protocol_version)
+            and is_possible_version(header.protocol_version)
             and header.proposer == self._validators.members[self._validators.leader(header.view)].key
         )
 
     @staticmethod
-    def _follows(header: Header, parent: BlockRef) -> bool:
+    def _is_valid_child(header: Header, parent: BlockRef) -> bool:
         return (
             header.parent == parent.id
             and header.height == parent.height + 1
@@ -935,23 +952,23 @@ class Simplex(Engine):
     # --- asking, helping, resending ---------------------------------------------------------------------------------
 
     def _want_certificates(self, from_view: int, to_view: int) -> None:
-        self._certificates_wanted = (from_view, min(to_view, from_view + _ASKED_VIEWS - 1))
+        self._certificates_wanted = (from_view, min(to_view, from_view + _MAX_REQUESTED_VIEWS - 1))
 
-    def _ask_for_what_is_missing(self) -> None:
+    def _request_missing_certificates(self) -> None:
         """[D] Request missing certificates: immediately once in a view, and again with each resend."""
         wanted, self._certificates_wanted = self._certificates_wanted, None
         if wanted is not None:
-            asked = self._certificates_asked
-            if asked is None or (asked[0] != self._view and self._now_ms >= asked[1] + self._pace.interval_ms):
-                self._certificates_asked = (self._view, self._now_ms)
+            asked = self._last_certificate_request
+            if asked is None or (asked[0] != self._view and self._now_ms >= asked[1] + self._timeouts.interval_ms):
+                self._last_certificate_request = (self._view, self._now_ms)
                 self._out.append(WantCertificates(*wanted))
         if not self._tree.missing:
-            self._blocks_asked.clear()
+            self._requested_blocks.clear()
             return
-        self._blocks_asked.intersection_update(self._tree.missing)
+        self._requested_blocks.intersection_update(self._tree.missing)
         for name, certificate in self._tree.missing.items():
-            if name not in self._blocks_asked:
-                self._blocks_asked.add(name)
+            if name not in self._requested_blocks:
+                self._requested_blocks.add(name)
                 keys = [self._validators.members[signer].key for signer in certificate.signers]
                 self._out.append(WantBlock(name, tuple(key for key in keys if key != self._own_key)))
 
@@ -964,19 +981,19 @@ class Simplex(Engine):
         said = certificate.kind, certificate.view, certificate.block
         return any((own.kind, own.view, own.block) == said for own in self.newest_certificates())
 
-    def _help(self, sender: bytes, *first: Certificate) -> None:
+    def _send_catch_up(self, sender: bytes, *first: Certificate) -> None:
         """[D] Send the newest certificates, at a bounded rate, to a peer whose message is for a past view.
 
         Not while this node itself has just moved: the peer's message then crossed our own certificate on the way.
         """
-        if self._now_ms < self._moved_ms + self._pace.interval_ms:
+        if self._now_ms < self._last_progress_ms + self._timeouts.interval_ms:
             return
-        helped_ms = self._helped_ms.get(sender)
-        if helped_ms is not None and self._now_ms < helped_ms + self._pace.interval_ms:
+        helped_ms = self._catch_up_sent_ms.get(sender)
+        if helped_ms is not None and self._now_ms < helped_ms + self._timeouts.interval_ms:
             return
-        if len(self._helped_ms) >= 1_024:
-            self._helped_ms.clear()
-        self._helped_ms[sender] = self._now_ms
+        if len(self._catch_up_sent_ms) >= 1_024:
+            self._catch_up_sent_ms.clear()
+        self._catch_up_sent_ms[sender] = self._now_ms
         newest = [certificate for certificate in self.newest_certificates() if certificate not in first]
         self._out.extend(Send(sender, certificate) for certificate in (*first, *newest))
 
@@ -1010,20 +1027,20 @@ class Simplex(Engine):
         if not only_votes:
             self._out.extend(Broadcast(certificate) for certificate in self.newest_certificates())
 
-    def _hear(self, sender: bytes, author: int | None = None) -> None:
+    def _mark_alive(self, sender: bytes, author: int | None = None) -> None:
         """[D] Mark a validator as alive on any message, so that its views get the normal timeout again.
 
         A relayed vote counts for its ``author``. That is not verified, since a lie costs only a timeout.
         """
-        signer = self._validators.signer_of(sender)
+        signer = self._validators.signer_index(sender)
         if (alive := author if signer is None else signer) is not None:
-            self._pace.heard(alive)
+            self._timeouts.mark_alive(alive)
 
     # --- clocks -----------------------------------------------------------------------------------------------------
 
     def _has_work(self) -> bool:
         """Return whether the node has work, a block is pending, or more than f validators want to leave the view."""
-        if self._node_has_work or self._rounds.unfinished:
+        if self._node_has_work or self._rounds.has_unfinalised_block:
             return True
         held = self._rounds.get(self._view)
         if held is None:
@@ -1034,9 +1051,9 @@ class Simplex(Engine):
         own = 0
         if self._signer is not None and VoteKind.NULLIFY in held.own:
             own = self._validators.members[self._signer].weight
-        weight, found = held.tally.checked_weight(VoteKind.NULLIFY, ZERO_HASH, self._faulty + 1 + own)
+        weight, found = held.tally.verified_weight(VoteKind.NULLIFY, ZERO_HASH, self._max_faulty_weight + 1 + own)
         self._out.extend(found)
-        return weight - own > self._faulty
+        return weight - own > self._max_faulty_weight
 
     def _view_began_ms(self) -> int:
         """Return when the view's timer started: on entering the view, or when work arrived if that was later."""
@@ -1049,8 +1066,8 @@ class Simplex(Engine):
         held = self._rounds.get(self._view)
         if held is not None and (VoteKind.NULLIFY in held.own or VoteKind.FINALISE in held.own):
             return None
-        pace = self._pace
-        if (pace.silent and self.leader in pace.silent) or (held is not None and held.verdict is False):
+        pace = self._timeouts
+        if (pace.silent_leaders and self.leader in pace.silent_leaders) or (held is not None and held.verdict is False):
             # Nothing to wait for: the leader is dead, or what it proposed can never be voted for.
             return self._view_began_ms() + pace.quick_timeout_ms
         return self._view_began_ms() + pace.timeout_ms
@@ -1058,10 +1075,10 @@ class Simplex(Engine):
     def _build_at_ms(self) -> int:
         """Return the time at which the leader proposes a block even if that block is empty."""
         held, below = self._rounds.get(self._view), self._rounds.get(self._view - 1)
-        grace_ms = self._pace.grace_ms
+        grace_ms = self._timeouts.grace_ms
         if held is not None and held.build_declined_ms is not None:
             return held.build_declined_ms + grace_ms
-        if below is not None and VoteKind.NOTARISE not in below.certificates and self._rounds.unfinished:
+        if below is not None and VoteKind.NOTARISE not in below.certificates and self._rounds.has_unfinalised_block:
             # A nullified view lies between: the finalise votes of the parent have had their time.
             return self._view_began_ms()
         return self._view_began_ms() + grace_ms
@@ -1083,15 +1100,15 @@ class Simplex(Engine):
             self._resend_at_ms = None
             self._resends = 0
         elif self._resend_at_ms is None:
-            self._resend_at_ms = self._now_ms + self._pace.resend_pause_ms(self._resends)
+            self._resend_at_ms = self._now_ms + self._timeouts.resend_pause_ms(self._resends)
         times: list[int] = []
         if self._resend_at_ms is not None:
             times.append(self._resend_at_ms)
         deadline_ms = self._view_deadline_ms()
         if deadline_ms is not None:
             times.append(deadline_ms)
-        if self._unshared:
-            times.append(self._unshared[0][0])
+        if self._certificates_to_forward:
+            times.append(self._certificates_to_forward[0][0])
         if work and self._signer is not None and self.leader == self._signer:
             build_at_ms = self._build_at_ms()
             if build_at_ms > self._now_ms:
@@ -1106,7 +1123,7 @@ class Simplex(Engine):
     def _store(self, block: Block) -> None:
         self._records.extend(self._tree.record_of(block))
 
-    def _sign(self, held: Round, kind: VoteKind, view: int, block: bytes) -> Vote | None:
+    def _sign_vote(self, held: Round, kind: VoteKind, view: int, block: bytes) -> Vote | None:
         """Sign, persist and count a vote of this node. This enforces the three safety rules of Simplex.
 
         None if an external signer fails. The engine then observes until ``release_votes``.
@@ -1126,3 +1143,6 @@ class Simplex(Engine):
         self._records.append(VoteRecord(vote.epoch, view, int(kind), block, vote.encode()))
         self._out.extend(held.tally.add(self._own_key, vote, checked=True))
         return vote
+
+
+add_released_names(__name__)

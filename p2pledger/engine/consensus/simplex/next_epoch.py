@@ -9,51 +9,55 @@ from __future__ import annotations
 
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import CertificateArrived, Input, ProposalArrived, VoteArrived
 
 __all__ = ["EarlyMessages"]
 
-_VIEWS_OF_VOTES: Final = 4
+_MAX_VOTE_VIEWS: Final = 4
 
-Early = ProposalArrived | CertificateArrived | VoteArrived
+EarlyMessage = ProposalArrived | CertificateArrived | VoteArrived
 
 
 class EarlyMessages:
     """The buffered messages of the next epoch: at most 14 from each of at most ``senders`` peers."""
 
-    __slots__ = ("_held", "_senders")
+    __slots__ = ("_by_sender", "_max_senders")
 
     def __init__(self, senders: int) -> None:
-        self._senders = senders
-        self._held: dict[bytes, dict[tuple[int, ...], Early]] = {}
+        self._max_senders = senders
+        self._by_sender: dict[bytes, dict[tuple[int, ...], EarlyMessage]] = {}
 
     def __len__(self) -> int:
-        return sum(len(held) for held in self._held.values())
+        return sum(len(held) for held in self._by_sender.values())
 
-    def keep(self, event: Early) -> bool:
+    def add(self, event: EarlyMessage) -> bool:
         """Buffer a message. Return False if there is no room for its sender, or a newer one of its kind is held."""
-        held = self._held.get(event.sender)
+        held = self._by_sender.get(event.sender)
         if held is None:
-            if len(self._held) >= self._senders:
+            if len(self._by_sender) >= self._max_senders:
                 return False
-            held = self._held[event.sender] = {}
-        sort, view = _sort_of(event)
+            held = self._by_sender[event.sender] = {}
+        sort, view = _buffer_key_and_view(event)
         known = held.get(sort)
-        if known is not None and _sort_of(known)[1] > view:
+        if known is not None and _buffer_key_and_view(known)[1] > view:
             return False
         held[sort] = event
         return True
 
-    def take(self) -> list[Input]:
+    def drain(self) -> list[Input]:
         """Remove and return all messages, certificates and proposals first."""
-        found = [(sort, event) for held in self._held.values() for sort, event in held.items()]
-        self._held = {}
-        return [event for _, event in sorted(found, key=lambda entry: (entry[0], _sort_of(entry[1])[1]))]
+        found = [(sort, event) for held in self._by_sender.values() for sort, event in held.items()]
+        self._by_sender = {}
+        return [event for _, event in sorted(found, key=lambda entry: (entry[0], _buffer_key_and_view(entry[1])[1]))]
 
 
-def _sort_of(event: Early) -> tuple[tuple[int, ...], int]:
+def _buffer_key_and_view(event: EarlyMessage) -> tuple[tuple[int, ...], int]:
     if isinstance(event, CertificateArrived):
         return (0,), event.certificate.view
     if isinstance(event, ProposalArrived):
         return (1,), event.proposal.vote.view
-    return (2, int(event.vote.kind), event.vote.view % _VIEWS_OF_VOTES), event.vote.view
+    return (2, int(event.vote.kind), event.vote.view % _MAX_VOTE_VIEWS), event.vote.view
+
+
+add_released_names(__name__)

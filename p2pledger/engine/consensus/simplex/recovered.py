@@ -5,18 +5,19 @@ from __future__ import annotations
 from collections.abc import Iterable
 from dataclasses import dataclass
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.votes import Certificate, Vote
 
-__all__ = ["Recovered"]
+__all__: list[str] = []
 
 _VOTE_KINDS = (1, 2, 3)
 
 
 @dataclass(frozen=True, slots=True)
-class Recovered:
+class RecoveredState:
     """The engine's initial state: the last final block, and the records stored after it.
 
     ``votes`` are this validator's own. They must be complete for all views above the final block's, of this epoch and
@@ -29,12 +30,12 @@ class Recovered:
     blocks: tuple[Block, ...] = ()
 
     @classmethod
-    def at_genesis(cls, genesis: Block) -> Recovered:
+    def at_genesis(cls, genesis: Block) -> RecoveredState:
         """Return the state for a network's first start."""
         return cls(BlockRef.of(genesis.header))
 
     @classmethod
-    def of(cls, final: BlockRef, records: Iterable[Record]) -> Recovered:
+    def from_records(cls, final: BlockRef, records: Iterable[Record]) -> RecoveredState:
         """Build the state from the records of earlier ``Persist`` effects, in any order. Other records are ignored."""
         votes: list[Vote] = []
         certificates: list[Certificate] = []
@@ -48,11 +49,14 @@ class Recovered:
                 blocks.append(Block.decode(record.data))
         return cls(final, tuple(votes), tuple(certificates), tuple(blocks))
 
-    def after(self, final: BlockRef, epoch: int) -> Recovered:
+    def from_epoch(self, final: BlockRef, epoch: int) -> RecoveredState:
         """Return the recovered records of ``epoch`` and later epochs, for the engine that starts from ``final``."""
-        return Recovered(
+        return RecoveredState(
             final,
             tuple(vote for vote in self.votes if vote.epoch >= epoch),
             tuple(certificate for certificate in self.certificates if certificate.epoch >= epoch),
             tuple(block for block in self.blocks if block.header.epoch >= epoch),
         )
+
+
+add_released_names(__name__)

@@ -5,7 +5,7 @@
     finalised    notarised    nullified    nullified    notarised    votes, a proposal, the timer
 
 A block may extend a parent if the parent is notarised and every view between the two is nullified: ``best_parent``
-finds one for this node's block, and ``is_parent`` validates another leader's. Both also return the views whose
+finds one for this node's block, and ``check_parent`` validates another leader's. Both also return the views whose
 certificates are missing here and may exist elsewhere.
 """
 
@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Container
 from dataclasses import dataclass, field
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import Proposal
 from p2pledger.engine.consensus.tally import Tally
 from p2pledger.primitives.chain.validators import Validators
@@ -21,7 +22,7 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 
 __all__ = ["Round", "Rounds"]
 
-Views = tuple[int, int]
+ViewRange = tuple[int, int]
 """A range of views: its first and its last."""
 
 
@@ -62,7 +63,7 @@ class Rounds:
     def get(self, view: int) -> Round | None:
         return self._rounds.get(view)
 
-    def at(self, view: int) -> Round:
+    def get_or_create(self, view: int) -> Round:
         """Return a view's round, creating it if needed."""
         held = self._rounds.get(view)
         if held is None:
@@ -83,11 +84,11 @@ class Rounds:
         return [self._rounds[view].own[kind] for view in sorted(self._rounds) if kind in self._rounds[view].own]
 
     @property
-    def unfinished(self) -> bool:
+    def has_unfinalised_block(self) -> bool:
         """Whether a notarised block is not final yet."""
         return self.top_notarised > self.final_view
 
-    def supersede(self, view: int) -> None:
+    def drop_up_to(self, view: int) -> None:
         """Drop the rounds up to this view, which has a final block."""
         self.final_view = view
         self.top_notarised = max(self.top_notarised, view)
@@ -100,7 +101,7 @@ class Rounds:
             if old < view:
                 held.tally.clear()
 
-    def best_parent(self, view: int, base: bytes, linked: Container[bytes]) -> tuple[bytes | None, Views | None]:
+    def best_parent(self, view: int, base: bytes, linked: Container[bytes]) -> tuple[bytes | None, ViewRange | None]:
         """[P1] Return the parent for a proposal in ``view``, or None, and the views whose certificates are missing.
 
         The parent is the highest notarised block in ``linked`` above which every view is nullified. ``base`` is the
@@ -120,7 +121,7 @@ class Rounds:
                 return (base if base in linked else None), None
         return None, (missing[-1], missing[0]) if missing else None
 
-    def is_parent(self, view: int, parent: bytes, base: bytes) -> tuple[bool, Views | None]:
+    def check_parent(self, view: int, parent: bytes, base: bytes) -> tuple[bool, ViewRange | None]:
         """[P3] Whether a block of ``view`` may extend ``parent``, which must be notarised, with the views between
         nullified.
 
@@ -139,3 +140,6 @@ class Rounds:
         if parent == base:
             return True, None
         return False, (self.final_view + 1, view - 1) if view - 1 > self.final_view else None
+
+
+add_released_names(__name__)

@@ -16,26 +16,28 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Final
 
-__all__ = ["Pace"]
+from p2pledger._compat.aliases import add_released_names
 
-_QUICK_TIMEOUT_LEAST_MS: Final = 50
+__all__: list[str] = []
+
+_MIN_QUICK_TIMEOUT_MS: Final = 50
 _MAX_STRETCH: Final = 4
 
 
-class Pace:
-    """The timeouts in milliseconds. ``silent`` has the signer indexes of the leaders that are presumed dead."""
+class ViewTimeouts:
+    """The timeouts in milliseconds. ``silent_leaders`` has the signer indexes of the leaders that are presumed dead."""
 
     __slots__ = (
+        "_awaited_signers",
         "_base_ms",
         "_cap_ms",
         "_last_view_ms",
-        "_roll_call_ends_ms",
+        "_liveness_deadline_ms",
         "_stretched_ms",
         "_timeouts_in_a_row",
-        "_unheard",
+        "forward_delay_ms",
         "interval_ms",
-        "share_ms",
-        "silent",
+        "silent_leaders",
         "timeout_ms",
     )
 
@@ -43,20 +45,20 @@ class Pace:
         self._base_ms = self._stretched_ms = base_ms
         self._cap_ms = cap_ms
         self._timeouts_in_a_row = self._last_view_ms = 0
-        self.timeout_ms = self._doubled_ms()
+        self.timeout_ms = self._backed_off_timeout_ms()
         """The view timeout: [P2] 3 Delta in the Simplex paper, [D] doubled for each view that timed out, to a cap."""
         self.interval_ms = max(1, base_ms // 2)
         """The minimum time between two catch-up replies to one peer, and before the first resend."""
-        self.share_ms = max(1, base_ms // 20)
+        self.forward_delay_ms = max(1, base_ms // 20)
         """The delay before forwarding a certificate that the other validators have probably built themselves."""
-        self.silent: set[int] = set()
-        self._unheard: set[int] = set()
-        self._roll_call_ends_ms = 0
+        self.silent_leaders: set[int] = set()
+        self._awaited_signers: set[int] = set()
+        self._liveness_deadline_ms = 0
 
     @property
     def quick_timeout_ms(self) -> int:
         """The short timeout for a view whose leader is dead or whose proposal is invalid."""
-        return min(self.timeout_ms, max(_QUICK_TIMEOUT_LEAST_MS, self.timeout_ms // 10))
+        return min(self.timeout_ms, max(_MIN_QUICK_TIMEOUT_MS, self.timeout_ms // 10))
 
     @property
     def grace_ms(self) -> int:
@@ -67,7 +69,7 @@ class Pace:
         """Return the pause before a resend. It grows up to a quarter of the maximum timeout."""
         return min(self.interval_ms << min(resends, 32), max(self.interval_ms, self._cap_ms // 4))
 
-    def view_ended(self, duration_ms: int) -> None:
+    def on_view_ended(self, duration_ms: int) -> None:
         """[D] Stretch all timers while views are slow, and let them shrink again gradually.
 
         An expired timer causes n * n messages. With many validators these slow down the next view, whose timers would
@@ -77,36 +79,39 @@ class Pace:
         duration_ms, self._last_view_ms = min(duration_ms, self._last_view_ms), duration_ms
         longest_ms = min(_MAX_STRETCH * self._base_ms, self._cap_ms)
         self._stretched_ms = max(self._base_ms, min(5 * duration_ms, longest_ms), self._stretched_ms * 7 // 8)
-        self.timeout_ms = self._doubled_ms()
+        self.timeout_ms = self._backed_off_timeout_ms()
         self.interval_ms = max(1, self._stretched_ms // 2)
-        self.share_ms = max(1, self._stretched_ms // 8)
+        self.forward_delay_ms = max(1, self._stretched_ms // 8)
 
-    def finalised(self) -> None:
+    def on_finalised(self) -> None:
         self._timeouts_in_a_row = 0
-        self.timeout_ms = self._doubled_ms()
+        self.timeout_ms = self._backed_off_timeout_ms()
 
-    def lengthen(self) -> None:
+    def double_timeout(self) -> None:
         """[D] Double the timeout, until the next finalisation."""
         self._timeouts_in_a_row += 1
-        self.timeout_ms = self._doubled_ms()
+        self.timeout_ms = self._backed_off_timeout_ms()
 
-    def nullified(self, leader: int, *, own: bool, peers: Iterable[int] = (), now_ms: int = 0) -> None:
+    def on_nullified(self, leader: int, *, own: bool, peers: Iterable[int] = (), now_ms: int = 0) -> None:
         """[D] Lengthen the next views and begin a roll call of ``peers``, unless a dead leader cut this view short."""
-        if leader not in self.silent:
-            self._unheard, self._roll_call_ends_ms = set(peers), now_ms + max(self._base_ms, self.grace_ms)
-            self.lengthen()
+        if leader not in self.silent_leaders:
+            self._awaited_signers, self._liveness_deadline_ms = set(peers), now_ms + max(self._base_ms, self.grace_ms)
+            self.double_timeout()
         if not own:
-            self.silent.add(leader)
+            self.silent_leaders.add(leader)
 
-    def heard(self, signer: int) -> None:
-        self.silent.discard(signer)
-        self._unheard.discard(signer)
+    def mark_alive(self, signer: int) -> None:
+        self.silent_leaders.discard(signer)
+        self._awaited_signers.discard(signer)
 
-    def end_roll_call(self, now_ms: int) -> None:
+    def end_liveness_check(self, now_ms: int) -> None:
         """[D] Once the deadline after a nullified view has passed, mark the validators not heard since as dead."""
-        if now_ms >= self._roll_call_ends_ms:
-            self.silent |= self._unheard
-            self._unheard.clear()
+        if now_ms >= self._liveness_deadline_ms:
+            self.silent_leaders |= self._awaited_signers
+            self._awaited_signers.clear()
 
-    def _doubled_ms(self) -> int:
+    def _backed_off_timeout_ms(self) -> int:
         return min(max(self._base_ms << min(self._timeouts_in_a_row, 32), self._stretched_ms), self._cap_ms)
+
+
+add_released_names(__name__)

@@ -9,16 +9,17 @@ from __future__ import annotations
 from collections.abc import Container, Iterable
 from dataclasses import dataclass
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.consensus.engine import BlockRef
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord
 from p2pledger.primitives.chain.votes import Certificate
 
-__all__ = ["Link", "Tree"]
+__all__ = ["Tree"]
 
 
 @dataclass(frozen=True, slots=True)
-class Link:
+class LinkResult:
     """The result of linking a certified block to the blocks that are already linked."""
 
     path: tuple[Block, ...] = ()
@@ -31,7 +32,16 @@ class Link:
 class Tree:
     """The known blocks. ``final`` is the last one reported as final, and ``final_proof`` its certificate, if known."""
 
-    __slots__ = ("_blocks", "_deepest", "_foreign", "_stored", "final", "final_proof", "linked", "missing")
+    __slots__ = (
+        "_blocks",
+        "_conflicting_ids",
+        "_lowest_known_ancestors",
+        "_stored",
+        "final",
+        "final_proof",
+        "linked",
+        "missing",
+    )
 
     def __init__(self, final: BlockRef, blocks: Iterable[Block]) -> None:
         self.final = final
@@ -41,8 +51,8 @@ class Tree:
         """The missing blocks, each with the certificate that requires it."""
         self._blocks: dict[bytes, Block] = {}
         self._stored: set[bytes] = set()
-        self._deepest: dict[bytes, bytes] = {}
-        self._foreign: set[bytes] = set()
+        self._lowest_known_ancestors: dict[bytes, bytes] = {}
+        self._conflicting_ids: set[bytes] = set()
         for block in blocks:
             self._stored.add(block.id)
             if block.header.view > final.view:
@@ -62,30 +72,30 @@ class Tree:
         header = block.header
         return (BlockRecord(block.id, header.height, header.view, header.parent, block.encode()),)
 
-    def connect(self, certificate: Certificate) -> Link:
+    def link_block(self, certificate: Certificate) -> LinkResult:
         """Link a certified block and its unlinked ancestors to the tree. If one is absent, record it as missing.
 
-        ``_deepest`` remembers the lowest known ancestor, so that fetching a long chain block by block costs one step
-        for each block.
+        ``_lowest_known_ancestors`` remembers the lowest known ancestor, so that fetching a long chain block by block
+        costs one step for each block.
         """
-        if certificate.block in self._foreign:
-            return Link(complete=False)
-        name = self._deepest.get(certificate.block, certificate.block)
+        if certificate.block in self._conflicting_ids:
+            return LinkResult(complete=False)
+        name = self._lowest_known_ancestors.get(certificate.block, certificate.block)
         while name not in self.linked:
             block = self._blocks.get(name)
             if block is None:
-                self._deepest[certificate.block] = name
+                self._lowest_known_ancestors[certificate.block] = name
                 self.missing.setdefault(name, certificate)
-                return Link(complete=False)
+                return LinkResult(complete=False)
             if block.header.height <= self.final.height:
-                self._foreign.add(certificate.block)
-                return Link(complete=False, leaves_out_final=True)
+                self._conflicting_ids.add(certificate.block)
+                return LinkResult(complete=False, leaves_out_final=True)
             name = block.header.parent
-        self._deepest.pop(certificate.block, None)
+        self._lowest_known_ancestors.pop(certificate.block, None)
         path = self.path(certificate.block, self.linked)
         for block in path:
             self.linked[block.id] = BlockRef.of(block.header)
-        return Link(path)
+        return LinkResult(path)
 
     def path(self, name: bytes, stop: Container[bytes]) -> tuple[Block, ...]:
         """Return the block with the id ``name`` and its ancestors, oldest first, after the nearest one in ``stop``."""
@@ -95,11 +105,14 @@ class Tree:
             name = path[-1].header.parent
         return tuple(reversed(path))
 
-    def advance(self, final: BlockRef, proof: Certificate | None) -> None:
+    def advance_final(self, final: BlockRef, proof: Certificate | None) -> None:
         """Advance the final block, and drop all other blocks of its view or earlier ones."""
         self.final, self.final_proof = final, proof
         self.linked = {name: ref for name, ref in self.linked.items() if ref.view > final.view}
         self.linked[final.id] = final
         self._blocks = {name: block for name, block in self._blocks.items() if block.header.view > final.view}
         self._stored.intersection_update(self._blocks)
-        self._deepest.clear()
+        self._lowest_known_ancestors.clear()
+
+
+add_released_names(__name__)

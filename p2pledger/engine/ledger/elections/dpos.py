@@ -51,9 +51,10 @@ from itertools import islice
 from typing import Final
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, Readable, is_reported, read_row
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.books import Books, Readable, has_evidence_against, read_row
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.elections.ranking import candidates, is_ranking, rank_next
+from p2pledger.engine.ledger.elections.ranking import candidates, is_ranking_in_progress, rank_next_keys
 from p2pledger.engine.ledger.tables import Table, engine_key
 from p2pledger.primitives.chain.blocks import MAX_PROOF_BYTES, Header
 from p2pledger.primitives.chain.genesis import Genesis
@@ -63,13 +64,13 @@ from p2pledger.primitives.codec import Fields, decode, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import COMMITMENT_TAG, SEED_TAG, tagged_hash
 
-__all__ = ["Delegate", "Schedule", "found", "last_epoch", "open_block", "replaceable", "shuffled", "suspended"]
+__all__ = ["Delegate", "Schedule", "last_epoch", "open_block"]
 
-_NEWEST: Final = engine_key(1)
-_SERVING: Final = engine_key(2)
-_COMMITMENTS: Final = engine_key(3)
-_REVEALED: Final = engine_key(4)
-_LAST_EPOCH: Final = engine_key(5)
+_NEWEST_BLOCK_KEY: Final = engine_key(1)
+_DELEGATES_KEY: Final = engine_key(2)
+_COMMITMENTS_KEY: Final = engine_key(3)
+_REVEALED_KEY: Final = engine_key(4)
+_LAST_EPOCH_KEY: Final = engine_key(5)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,23 +88,23 @@ class Delegate:
         return self.withheld > 0 or 2 * self.missed > self.made + self.missed
 
 
-def replaceable(count: int) -> int:
+def max_replacements(count: int) -> int:
     """Return how many delegates may be replaced in one epoch: as many as a quorum can spare, but at least one."""
     return max(1, (count - 1) // 3)
 
 
-def suspended(records: Sequence[Delegate]) -> tuple[bytes, ...]:
+def suspended_keys(records: Sequence[Delegate]) -> tuple[bytes, ...]:
     """Return the keys that rank last in the election after an epoch with these records, the worst first."""
     faulty = sorted(
         (delegate for delegate in records if delegate.is_faulty),
         key=lambda delegate: (-delegate.withheld, -delegate.missed, delegate.key),
     )
-    return tuple(delegate.key for delegate in faulty[: replaceable(len(records))])
+    return tuple(delegate.key for delegate in faulty[: max_replacements(len(records))])
 
 
-def shuffled(keys: Sequence[bytes], seed: bytes, round_number: int) -> tuple[bytes, ...]:
+def shuffle_keys(keys: Sequence[bytes], seed: bytes, round_number: int) -> tuple[bytes, ...]:
     """Return the keys shuffled for a round, deterministically from the seed. Every order is equally likely."""
-    order, words = list(keys), _words(seed + round_number.to_bytes(8, "big"))
+    order, words = list(keys), _random_words(seed + round_number.to_bytes(8, "big"))
     for last in range(len(order) - 1, 0, -1):
         choices = last + 1
         fair = 2**64 - 2**64 % choices
@@ -113,7 +114,7 @@ def shuffled(keys: Sequence[bytes], seed: bytes, round_number: int) -> tuple[byt
     return tuple(order)
 
 
-def _words(start: bytes) -> Iterator[int]:
+def _random_words(start: bytes) -> Iterator[int]:
     """Yield an endless stream of 64-bit numbers, four from each hash."""
     counter = 0
     while True:
@@ -144,10 +145,10 @@ class Schedule:
 
     @classmethod
     def read(cls, state: Readable, parameters: Parameters) -> Schedule:
-        slot, seed = read_row(state, Table.ENGINE, _NEWEST, 2)
-        epoch, serving = read_row(state, Table.ENGINE, _SERVING, 2)
-        (commitments,) = read_row(state, Table.ENGINE, _COMMITMENTS, 1)
-        (revealed,) = read_row(state, Table.ENGINE, _REVEALED, 1)
+        slot, seed = read_row(state, Table.ENGINE, _NEWEST_BLOCK_KEY, 2)
+        epoch, serving = read_row(state, Table.ENGINE, _DELEGATES_KEY, 2)
+        (commitments,) = read_row(state, Table.ENGINE, _COMMITMENTS_KEY, 1)
+        (revealed,) = read_row(state, Table.ENGINE, _REVEALED_KEY, 1)
         delegates = tuple(Delegate(*entry) for entry in serving)
         return cls(slot, seed, epoch, delegates, commitments, revealed, parameters, state)
 
@@ -164,25 +165,25 @@ class Schedule:
     def epoch_of(self, slot: int) -> int:
         return slot // self.parameters.delegates // self.parameters.epoch_rounds
 
-    def serving(self, slot: int) -> tuple[bytes, ...]:
+    def delegates_at(self, slot: int) -> tuple[bytes, ...]:
         """Return the ordered keys of the delegates in a slot's epoch, assuming that the next block is in that slot."""
         epoch = self.epoch_of(slot)
         if epoch <= self.epoch:
             return tuple(delegate.key for delegate in self.delegates)
         if not self._elected:  # The same for all later epochs: no block in between changes the votes or the record.
-            self._elected.extend(_elected(self._state, self.ended(), self.parameters.delegates))
+            self._elected.extend(_elect_delegates(self._state, self.records_at_epoch_end(), self.parameters.delegates))
         return tuple(self._elected)
 
-    def ended(self) -> tuple[Delegate, ...]:
+    def records_at_epoch_end(self) -> tuple[Delegate, ...]:
         """Return the delegates' records for this epoch, with all its remaining slots counted as missed."""
         end = (self.epoch + 1) * self.parameters.epoch_rounds * self.parameters.delegates
-        return self._with_silence(end, is_over=True)
+        return self._records_with_missed_slots(end, is_over=True)
 
-    def before_block(self, slot: int) -> tuple[Delegate, ...]:
+    def records_before_slot(self, slot: int) -> tuple[Delegate, ...]:
         """Return this epoch's records as they would be before a block in this slot."""
-        return self._with_silence(slot, is_over=slot // self.parameters.delegates > self.round)
+        return self._records_with_missed_slots(slot, is_over=slot // self.parameters.delegates > self.round)
 
-    def _with_silence(self, end: int, *, is_over: bool) -> tuple[Delegate, ...]:
+    def _records_with_missed_slots(self, end: int, *, is_over: bool) -> tuple[Delegate, ...]:
         """Return the delegates' records, counting the slots after the newest block and before ``end`` as missed.
 
         With ``is_over`` the current round has ended, so secrets that were due in it count as withheld.
@@ -196,18 +197,18 @@ class Schedule:
                 records[owner] = replace(records[owner], withheld=records[owner].withheld + 1)
         return tuple(records.values())
 
-    def order(self, round_number: int) -> tuple[bytes, ...]:
+    def producer_order(self, round_number: int) -> tuple[bytes, ...]:
         """Return the delegates' keys in their production order for a round, which is the current or a later one."""
         if round_number not in self._orders:
-            keys = self.serving(round_number * self.parameters.delegates)
+            keys = self.delegates_at(round_number * self.parameters.delegates)
             seed = self.seed if round_number <= self.round else self.next_seed
-            self._orders[round_number] = shuffled(keys, seed, round_number)
+            self._orders[round_number] = shuffle_keys(keys, seed, round_number)
         return self._orders[round_number]
 
     def producer(self, slot: int) -> bytes:
         """Return the key of the delegate who owns a slot. The slot must be in the newest block's round or later."""
         round_number, place = divmod(slot, self.parameters.delegates)
-        order = self.order(round_number)
+        order = self.producer_order(round_number)
         return order[place % len(order)]
 
     def reveal_due(self, key: bytes, slot: int) -> bytes | None:
@@ -221,17 +222,17 @@ class Schedule:
 
 def last_epoch(state: Readable) -> tuple[int, tuple[Delegate, ...]]:
     """Return the last completed epoch, and its delegates' records."""
-    epoch, records = read_row(state, Table.ENGINE, _LAST_EPOCH, 2)
+    epoch, records = read_row(state, Table.ENGINE, _LAST_EPOCH_KEY, 2)
     return epoch, tuple(Delegate(*entry) for entry in records)
 
 
-def found(branch: core.Branch, genesis: Genesis) -> None:
-    keys = _elected(branch, (), genesis.parameters.delegates)
-    branch.put(Table.ENGINE, _NEWEST, encode((1, 0, tagged_hash(SEED_TAG, genesis.hash))))
-    branch.put(Table.ENGINE, _COMMITMENTS, encode((1, ())))
-    branch.put(Table.ENGINE, _REVEALED, encode((1, ())))
-    _put_records(branch, _SERVING, 0, tuple(Delegate(key) for key in keys))
-    _put_records(branch, _LAST_EPOCH, 0, ())
+def write_genesis_rows(branch: core.Branch, genesis: Genesis) -> None:
+    keys = _elect_delegates(branch, (), genesis.parameters.delegates)
+    branch.put(Table.ENGINE, _NEWEST_BLOCK_KEY, encode((1, 0, tagged_hash(SEED_TAG, genesis.hash))))
+    branch.put(Table.ENGINE, _COMMITMENTS_KEY, encode((1, ())))
+    branch.put(Table.ENGINE, _REVEALED_KEY, encode((1, ())))
+    _put_records(branch, _DELEGATES_KEY, 0, tuple(Delegate(key) for key in keys))
+    _put_records(branch, _LAST_EPOCH_KEY, 0, ())
 
 
 def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
@@ -261,14 +262,14 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
 
     # An epoch that is over: its record is kept, and others may serve.
     if epoch > before.epoch:
-        _put_records(branch, _LAST_EPOCH, before.epoch, before.ended())
-        records = {owner: Delegate(owner) for owner in before.serving(slot)}
+        _put_records(branch, _LAST_EPOCH_KEY, before.epoch, before.records_at_epoch_end())
+        records = {owner: Delegate(owner) for owner in before.delegates_at(slot)}
         first = epoch * spec.parameters.epoch_rounds * spec.parameters.delegates
         for gap in range(first, slot):
             owner = before.producer(gap)
             records[owner] = replace(records[owner], missed=records[owner].missed + 1)
     else:
-        records = {delegate.key: delegate for delegate in before.before_block(slot)}
+        records = {delegate.key: delegate for delegate in before.records_before_slot(slot)}
 
     # This block.
     records[key] = replace(records[key], made=records[key].made + 1)
@@ -277,30 +278,30 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
         commitments.remove((round_number - 2, key, due))
     if not any((made_in, owner) == (round_number, key) for made_in, owner, _ in commitments):
         commitments.append((round_number, key, commitment))
-    branch.put(Table.ENGINE, _NEWEST, encode((1, slot, seed)))
-    branch.put(Table.ENGINE, _COMMITMENTS, encode((1, sorted(commitments))))
-    branch.put(Table.ENGINE, _REVEALED, encode((1, sorted(revealed.items()))))
-    _put_records(branch, _SERVING, epoch, tuple(records.values()))
+    branch.put(Table.ENGINE, _NEWEST_BLOCK_KEY, encode((1, slot, seed)))
+    branch.put(Table.ENGINE, _COMMITMENTS_KEY, encode((1, sorted(commitments))))
+    branch.put(Table.ENGINE, _REVEALED_KEY, encode((1, sorted(revealed.items()))))
+    _put_records(branch, _DELEGATES_KEY, epoch, tuple(records.values()))
     if Gate.RANKED_STAKES.applies(header.protocol_version):
         books = Books(branch)
-        rank_next(books)
+        rank_next_keys(books)
         books.post(branch)
 
 
-def _elected(state: Readable, records: Sequence[Delegate], count: int) -> tuple[bytes, ...]:
+def _elect_delegates(state: Readable, records: Sequence[Delegate], count: int) -> tuple[bytes, ...]:
     """Return the ordered keys of the next epoch's delegates, given the records of the last epoch."""
-    last = set(suspended(records))
+    last = set(suspended_keys(records))
     books = Books(state)
-    if records and is_ranking(books):
-        kept = [delegate.key for delegate in records if not is_reported(state, delegate.key)]
+    if records and is_ranking_in_progress(books):
+        kept = [delegate.key for delegate in records if not has_evidence_against(state, delegate.key)]
         return tuple(sorted(kept or (delegate.key for delegate in records)))
     best = sorted(islice(candidates(books), count + len(last)), key=lambda key: key in last)[:count]
     if not records or not best:
         return tuple(sorted(best)) or tuple(sorted(delegate.key for delegate in records))
 
     # No more may come or go than a quorum of those before can spare; who is on record goes in any case.
-    most = replaceable(len(records))
-    serving = [delegate.key for delegate in records if not is_reported(state, delegate.key)]
+    most = max_replacements(len(records))
+    serving = [delegate.key for delegate in records if not has_evidence_against(state, delegate.key)]
     outvoted = sorted(set(serving).difference(best), key=lambda key: (key in last, -books.staked(key).amount, key))
     spared = max(0, len(outvoted) - max(0, most - (len(records) - len(serving))))
     staying = set(serving).difference(outvoted[spared:])
@@ -311,3 +312,6 @@ def _elected(state: Readable, records: Sequence[Delegate], count: int) -> tuple[
 def _put_records(branch: core.Branch, number: bytes, epoch: int, records: Sequence[Delegate]) -> None:
     rows = [(entry.key, entry.made, entry.missed, entry.withheld) for entry in sorted(records, key=lambda one: one.key)]
     branch.put(Table.ENGINE, number, encode((1, epoch, rows)))
+
+
+add_released_names(__name__)

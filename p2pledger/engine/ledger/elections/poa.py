@@ -6,7 +6,7 @@ If all validators are reported, none is excluded, since the network would otherw
 
 from __future__ import annotations
 
-from p2pledger.engine.ledger.books import Readable, is_reported, validators_in_force
+from p2pledger.engine.ledger.books import Readable, has_evidence_against, validators_in_force
 from p2pledger.primitives.chain.validators import Validators
 
 __all__ = ["authorities"]
@@ -15,5 +15,5 @@ __all__ = ["authorities"]
 def authorities(state: Readable) -> Validators:
     """Return the authorities that may build on this state, in rotation order."""
     seated = validators_in_force(state, 0)
-    left = tuple(seat for seat in seated.members if not is_reported(state, seat.key))
+    left = tuple(seat for seat in seated.members if not has_evidence_against(state, seat.key))
     return Validators(0, left) if left else seated

@@ -28,7 +28,7 @@ leaving: after a mere outage, that would help an isolated minority to finalise. 
 neither goes below the difficulty at which all stake, at that age, makes blocks ``MAX_SLOWDOWN`` times too slowly.
 
 ENGINE row 1 = ``[1, [[slot, difficulty (32)], ...]]``, as under pow; difficulties are big-endian numbers, at most
-2^256 - 1. ENGINE row 2 = ``[1, [modifier (32), ...]]``: the last ``modifier_depth``, oldest first.
+2^256 - 1. ENGINE row 2 = ``[1, [stake_modifier (32), ...]]``: the last ``modifier_depth``, oldest first.
 """
 
 from __future__ import annotations
@@ -37,6 +37,7 @@ from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books, Readable, read_row
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.lwma import next_difficulty
@@ -50,28 +51,17 @@ from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.hashing import KERNEL_TAG, MODIFIER_TAG, tagged_hash
 
-__all__ = [
-    "SLOTS_PER_BLOCK",
-    "base_target",
-    "coin_age",
-    "found",
-    "kernel",
-    "modifier",
-    "open_block",
-    "stake_of",
-    "stakes_of",
-    "wins",
-]
+__all__ = ["SLOTS_PER_BLOCK", "base_target", "coin_age", "open_block", "stake_of", "stakes_of"]
 
 _MAX_SLOTS: Final = MAX_SLOWDOWN * SLOTS_PER_BLOCK
-_WINDOW: Final = engine_key(1)
-_MODIFIERS: Final = engine_key(2)
-_LARGEST: Final = (1 << 256) - 1
-_PAGE: Final = 1_000
+_WINDOW_KEY: Final = engine_key(1)
+_MODIFIERS_KEY: Final = engine_key(2)
+_U256_MAX: Final = (1 << 256) - 1
+_PAGE_ROWS: Final = 1_000
 _Window: TypeAlias = tuple[tuple[int, int], ...]
 
 
-def kernel(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
+def kernel_hash(modifier: bytes, stake_id: bytes, slot: int) -> bytes:
     """Return a stake's lottery draw for a slot, as a hash of 32 bytes."""
     return tagged_hash(KERNEL_TAG, modifier + stake_id + slot.to_bytes(8, "big"))
 
@@ -81,20 +71,20 @@ def coin_age(stake: Stake, height: int, cap: int) -> int:
     return stake.amount * min(max(0, height - stake.since_height), cap)
 
 
-def wins(kernel: bytes, base_target: int, coin_age: int) -> bool:
+def kernel_wins(kernel: bytes, base_target: int, coin_age: int) -> bool:
     """Return whether a draw wins its slot. A stake without coin-age never wins."""
-    return coin_age > 0 and int.from_bytes(kernel, "big") <= min(base_target * coin_age, _LARGEST)
+    return coin_age > 0 and int.from_bytes(kernel, "big") <= min(base_target * coin_age, _U256_MAX)
 
 
 def base_target(state: Readable, parameters: Parameters) -> int:
     """Return the next block's target per unit of coin-age: the greatest draw that wins with a coin-age of 1."""
     size = parameters.difficulty_window
-    return (1 << 256) // _difficulty(_window(state, size), size) - 1
+    return (1 << 256) // _difficulty(_read_window(state, size), size) - 1
 
 
-def modifier(state: Readable) -> bytes:
+def stake_modifier(state: Readable) -> bytes:
     """Return the stake modifier, which seeds the lottery draws for the next block."""
-    return _modifiers(state)[0]
+    return _read_modifiers(state)[0]
 
 
 def stake_of(state: Readable, stake_id: bytes) -> Stake | None:
@@ -109,17 +99,17 @@ def stakes_of(state: Readable, key: bytes) -> tuple[tuple[bytes, Stake], ...]:
     found: list[tuple[bytes, Stake]] = []
     after: bytes | None = None
     while len(found) < wanted:
-        page = state.scan(Table.STAKES, after=after, limit=_PAGE)
+        page = state.scan(Table.STAKES, after=after, limit=_PAGE_ROWS)
         assert page, "the state is broken: STAKED counts stakes that are not there"
         found += [(identifier, stake) for identifier, data in page if (stake := Stake.decode(data)).key == key]
         after = page[-1][0]
     return tuple(found)
 
 
-def found(branch: core.Branch, genesis: Genesis) -> None:
+def write_genesis_rows(branch: core.Branch, genesis: Genesis) -> None:
     difficulty = SLOTS_PER_BLOCK * sum(stake.amount for stake in genesis.stakes)
-    branch.put(Table.ENGINE, _WINDOW, encode((1, ((0, difficulty.to_bytes(32, "big")),))))
-    branch.put(Table.ENGINE, _MODIFIERS, encode((1, (tagged_hash(MODIFIER_TAG, genesis.hash),))))
+    branch.put(Table.ENGINE, _WINDOW_KEY, encode((1, ((0, difficulty.to_bytes(32, "big")),))))
+    branch.put(Table.ENGINE, _MODIFIERS_KEY, encode((1, (tagged_hash(MODIFIER_TAG, genesis.hash),))))
 
 
 def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
@@ -138,10 +128,10 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
             code="wrong_proposer",
         )
     size = parameters.difficulty_window
-    branch.put(Table.ENGINE, _WINDOW, _encoded(_extended(_window(branch, size), header.view, size)))
-    modifiers = _modifiers(branch)
-    newest = tagged_hash(MODIFIER_TAG, modifiers[-1] + kernel(modifiers[0], stake_id, header.view))
-    branch.put(Table.ENGINE, _MODIFIERS, encode((1, (*modifiers, newest)[-parameters.modifier_depth :])))
+    branch.put(Table.ENGINE, _WINDOW_KEY, _encode_window(_extend_window(_read_window(branch, size), header.view, size)))
+    modifiers = _read_modifiers(branch)
+    newest = tagged_hash(MODIFIER_TAG, modifiers[-1] + kernel_hash(modifiers[0], stake_id, header.view))
+    branch.put(Table.ENGINE, _MODIFIERS_KEY, encode((1, (*modifiers, newest)[-parameters.modifier_depth :])))
     since_height = stake.since_height if spec.faults.keep_coin_age else header.height
     again = Stake(stake.account, stake.amount, since_height, stake.key)
     branch.put(Table.STAKES, stake_id, again.encode())
@@ -150,17 +140,17 @@ def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
 
 
 def _difficulty(window: _Window, size: int) -> int:
-    return min(_LARGEST, next_difficulty(window, SLOTS_PER_BLOCK, size))
+    return min(_U256_MAX, next_difficulty(window, SLOTS_PER_BLOCK, size))
 
 
-def _extended(window: _Window, slot: int, size: int) -> _Window:
+def _extend_window(window: _Window, slot: int, size: int) -> _Window:
     return (*window, (slot, _difficulty(window, size)))[-size - 1 :]
 
 
-def _window(state: Readable, size: int) -> _Window:
+def _read_window(state: Readable, size: int) -> _Window:
     """Return the newest blocks' slots and difficulties, scaled down if the last one was late or withdrew coin-age."""
-    (entries,) = read_row(state, Table.ENGINE, _WINDOW, 1)
-    window, total = _numbers(entries), stake_total(Books(state))
+    (entries,) = read_row(state, Table.ENGINE, _WINDOW_KEY, 1)
+    window, total = _decode_window(entries), stake_total(Books(state))
     if total is None or not total.is_complete:
         return window
     is_leaving = MAX_SLOWDOWN * (total.average - total.amount) > total.amount
@@ -175,14 +165,17 @@ def _window(state: Readable, size: int) -> _Window:
     return tuple((slot, difficulty * after // before) for slot, difficulty in window)
 
 
-def _numbers(entries: Iterable[tuple[int, bytes]]) -> _Window:
+def _decode_window(entries: Iterable[tuple[int, bytes]]) -> _Window:
     return tuple((slot, int.from_bytes(difficulty, "big")) for slot, difficulty in entries)
 
 
-def _encoded(window: _Window) -> bytes:
+def _encode_window(window: _Window) -> bytes:
     return encode((1, [(slot, difficulty.to_bytes(32, "big")) for slot, difficulty in window]))
 
 
-def _modifiers(state: Readable) -> tuple[bytes, ...]:
-    (modifiers,) = read_row(state, Table.ENGINE, _MODIFIERS, 1)
+def _read_modifiers(state: Readable) -> tuple[bytes, ...]:
+    (modifiers,) = read_row(state, Table.ENGINE, _MODIFIERS_KEY, 1)
     return tuple(modifiers)
+
+
+add_released_names(__name__)

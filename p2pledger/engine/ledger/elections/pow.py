@@ -17,6 +17,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger import core
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Readable, read_row
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.elections.lwma import next_difficulty
@@ -26,9 +27,9 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.codec import U64_MAX, encode
 
-__all__ = ["difficulty_of_next", "found", "next_target", "open_block", "target_of"]
+__all__ = ["difficulty_of_next", "next_target", "open_block", "target_of"]
 
-_WINDOW: Final = engine_key(1)
+_WINDOW_KEY: Final = engine_key(1)
 
 
 def target_of(difficulty: int) -> int:
@@ -38,7 +39,7 @@ def target_of(difficulty: int) -> int:
 
 def difficulty_of_next(state: Readable, parameters: Parameters) -> int:
     """Return the next block's difficulty: the number of hashes that it takes on average, from 1 to 2^64 - 1."""
-    difficulty = next_difficulty(_window(state), parameters.slot_ms, parameters.difficulty_window)
+    difficulty = next_difficulty(_read_window(state), parameters.slot_ms, parameters.difficulty_window)
     return min(difficulty, U64_MAX)
 
 
@@ -47,16 +48,19 @@ def next_target(state: Readable, parameters: Parameters) -> int:
     return target_of(difficulty_of_next(state, parameters))
 
 
-def found(branch: core.Branch, genesis: Genesis) -> None:
-    branch.put(Table.ENGINE, _WINDOW, encode((1, ((genesis.time_ms, genesis.parameters.initial_difficulty),))))
+def write_genesis_rows(branch: core.Branch, genesis: Genesis) -> None:
+    branch.put(Table.ENGINE, _WINDOW_KEY, encode((1, ((genesis.time_ms, genesis.parameters.initial_difficulty),))))
 
 
 def open_block(branch: core.Branch, header: Header, spec: Chainspec) -> None:
     block = (header.time_ms, difficulty_of_next(branch, spec.parameters))
-    window = (*_window(branch), block)[-spec.parameters.difficulty_window - 1 :]
-    branch.put(Table.ENGINE, _WINDOW, encode((1, window)))
+    window = (*_read_window(branch), block)[-spec.parameters.difficulty_window - 1 :]
+    branch.put(Table.ENGINE, _WINDOW_KEY, encode((1, window)))
 
 
-def _window(state: Readable) -> tuple[tuple[int, int], ...]:
-    (window,) = read_row(state, Table.ENGINE, _WINDOW, 1)
+def _read_window(state: Readable) -> tuple[tuple[int, int], ...]:
+    (window,) = read_row(state, Table.ENGINE, _WINDOW_KEY, 1)
     return tuple((time_ms, difficulty) for time_ms, difficulty in window)
+
+
+add_released_names(__name__)

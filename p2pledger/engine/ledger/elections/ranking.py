@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.tables import PartRow, Staked, Table
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 
-KEY_PAGE: Final = 1_024
+KEYS_PER_PAGE: Final = 1_024
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +42,7 @@ class Ranking(PartRow):
     is_complete: bool = False
 
 
-_RANKING: Final = Ranking.key()
+_PROGRESS_KEY: Final = Ranking.key()
 
 
 def _rank_key(key: bytes, amount: int) -> bytes:
@@ -54,40 +54,40 @@ def rerank(books: Books, key: bytes, before: int) -> None:
 
     ``before`` is the key's earlier stake.
     """
-    if books.row(Ranking, _RANKING) is not None:
-        _rank(books, key, before)
-        rank_next(books, 1)
+    if books.row(Ranking, _PROGRESS_KEY) is not None:
+        _update_rank(books, key, before)
+        rank_next_keys(books, 1)
 
 
-def _rank(books: Books, key: bytes, before: int) -> None:
+def _update_rank(books: Books, key: bytes, before: int) -> None:
     books.put(Ranked, _rank_key(key, before), None)
-    if (amount := books.staked(key).amount) and not books.is_reported(key):
+    if (amount := books.staked(key).amount) and not books.has_evidence_against(key):
         books.put(Ranked, _rank_key(key, amount), Ranked())
 
 
-def rank_next(books: Books, count: int = 0) -> None:
+def rank_next_keys(books: Books, count: int = 0) -> None:
     """Rank the next ``count`` keys, by default a page, unless the ranking is complete."""
-    count = count or KEY_PAGE
-    row = books.row(Ranking, _RANKING) or Ranking()
+    count = count or KEYS_PER_PAGE
+    row = books.row(Ranking, _PROGRESS_KEY) or Ranking()
     if row.is_complete:
         return
     page = list(islice(books.rows(Staked, after=row.after or None), count))
-    books.put(Ranking, _RANKING, Ranking(page[-1][0]) if len(page) == count else Ranking(is_complete=True))
+    books.put(Ranking, _PROGRESS_KEY, Ranking(page[-1][0]) if len(page) == count else Ranking(is_complete=True))
     for key, staked in page:
-        _rank(books, key, staked.amount)
+        _update_rank(books, key, staked.amount)
 
 
-def is_ranking(books: Books) -> bool:
+def is_ranking_in_progress(books: Books) -> bool:
     """Return whether the ranking is begun and not complete."""
-    return (row := books.row(Ranking, _RANKING)) is not None and not row.is_complete
+    return (row := books.row(Ranking, _PROGRESS_KEY)) is not None and not row.is_complete
 
 
 def candidates(books: Books) -> Iterator[bytes]:
     """Yield the keys that have a stake and no evidence against them, by descending stake and then by key."""
-    if (books.row(Ranking, _RANKING) or Ranking()).is_complete:
+    if (books.row(Ranking, _PROGRESS_KEY) or Ranking()).is_complete:
         return (key[9:41] for key, _ in books.rows(Ranked))
     stakes = sorted((-row.amount, key) for key, row in books.rows(Staked))
-    return (key for _, key in stakes if not books.is_reported(key))
+    return (key for _, key in stakes if not books.has_evidence_against(key))
 
 
 def check_ranking(version: Readable) -> list[str]:
@@ -97,10 +97,12 @@ def check_ranking(version: Readable) -> list[str]:
     """
     books = Books(version)
     expected = set()
-    if books.row(Ranking, _RANKING) is not None:
-        while not (books.row(Ranking, _RANKING) or Ranking()).is_complete:
-            rank_next(books)
-        expected = {_rank_key(key, row.amount) for key, row in books.rows(Staked) if not books.is_reported(key)}
+    if books.row(Ranking, _PROGRESS_KEY) is not None:
+        while not (books.row(Ranking, _PROGRESS_KEY) or Ranking()).is_complete:
+            rank_next_keys(books)
+        expected = {
+            _rank_key(key, row.amount) for key, row in books.rows(Staked) if not books.has_evidence_against(key)
+        }
     return (
         [] if {key for key, _ in books.rows(Ranked)} == expected else ["the candidates are not ranked by their stakes"]
     )

@@ -23,7 +23,7 @@ from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.tables import PartRow, Staked, Table
 from p2pledger.primitives.deferred import dataclass
 
-KEY_PAGE: Final = 1_024
+KEYS_PER_PAGE: Final = 1_024
 MAX_SLOWDOWN: Final = 16
 _RECENT_BLOCKS: Final = 64
 
@@ -54,7 +54,7 @@ class StakeTotal(PartRow):
         return int.from_bytes(self.withdrawn, "big")
 
     @property
-    def is_filling(self) -> bool:
+    def has_too_few_producers(self) -> bool:
         """Whether too few producers are recorded to show which stakes are active.
 
         A list that is one entry short counts as full, because a simulated block records no producer.
@@ -78,27 +78,27 @@ def advance_total(branch: core.Branch, window: int, producer: bytes | None = Non
     books = Books(branch)
     row = stake_total(books) or StakeTotal()
     producers = row.producers[1 - _RECENT_BLOCKS :] + (() if producer is None else (producer,))
-    producing = _staked_on(books, producers)
-    average = _moved(row.producing_average, producing, window)
+    producing = _sum_stakes(books, producers)
+    average = _next_moving_average(row.producing_average, producing, window)
     row = replace(
         row,
         withdrawn=b"",
         withdrawn_amount=0,
         producers=producers,
         producing=producing,
-        producing_average=max(average, producing) if row.is_filling else average,
+        producing_average=max(average, producing) if row.has_too_few_producers else average,
     )
     if row.is_complete:
-        row = replace(row, average=_moved(row.average, row.amount, window))
-    books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, KEY_PAGE))
+        row = replace(row, average=_next_moving_average(row.average, row.amount, window))
+    books.put(StakeTotal, _KEY, row if row.is_complete else _add_next_keys(books, row, KEYS_PER_PAGE))
     books.post(branch)
 
 
-def _staked_on(books: Books, keys: tuple[bytes, ...]) -> int:
+def _sum_stakes(books: Books, keys: tuple[bytes, ...]) -> int:
     return sum(books.staked(key).amount for key in set(keys))
 
 
-def _moved(average: int, amount: int, window: int) -> int:
+def _next_moving_average(average: int, amount: int, window: int) -> int:
     window = max(2, window)  # A block lowers the difficulty to a sixth at most.
     rest = abs(average - amount) * (window - 1) // window
     return amount + (rest if average > amount else -rest)
@@ -115,10 +115,10 @@ def add_to_total(books: Books, key: bytes, change: int, withdrawn_coin_age: int 
         row = replace(row, producing=row.producing + change)
     if row.is_complete or key <= row.after:
         row = replace(row, amount=row.amount + change)
-    books.put(StakeTotal, _KEY, row if row.is_complete else _with_next_keys(books, row, 1))
+    books.put(StakeTotal, _KEY, row if row.is_complete else _add_next_keys(books, row, 1))
 
 
-def _with_next_keys(books: Books, row: StakeTotal, count: int) -> StakeTotal:
+def _add_next_keys(books: Books, row: StakeTotal, count: int) -> StakeTotal:
     page = list(islice(books.rows(Staked, after=row.after or None), count))
     amount = row.amount + sum(staked.amount for _, staked in page)
     if len(page) == count:
@@ -131,7 +131,7 @@ def check_total(version: Readable) -> list[str]:
     books = Books(version)
     if (row := stake_total(books)) is None:
         return []
-    if (producing := _staked_on(books, row.producers)) != row.producing:
+    if (producing := _sum_stakes(books, row.producers)) != row.producing:
         return [f"the stake on recent producers is {row.producing}, but their stakes add up to {producing}"]
     amount = sum(staked.amount for key, staked in books.rows(Staked) if row.is_complete or key <= row.after)
     return [] if amount == row.amount else [f"the total stake is {row.amount}, but the stakes add up to {amount}"]

@@ -7,11 +7,15 @@ poller.py      one selector, through which a node reads all its sessions
 tls.py         TLS over a socket that does not block
 """
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.events import CLIENT, OBSERVER, VALIDATOR, Identity
-from p2pledger.engine.network.handshake import LocalEnd, Refused
+from p2pledger.engine.network.handshake import LocalIdentity as LocalIdentity
+from p2pledger.engine.network.handshake import Refused
 from p2pledger.engine.network.transport.opening import Address, CannotConnect, connect, open_session
-from p2pledger.engine.network.transport.session import Counters, Ending, Session
-from p2pledger.engine.network.transport.sessions import LinkOf, Sessions
+from p2pledger.engine.network.transport.session import CloseReason as CloseReason
+from p2pledger.engine.network.transport.session import Counters, Session
+from p2pledger.engine.network.transport.sessions import LinkFactory as LinkFactory
+from p2pledger.engine.network.transport.sessions import Sessions
 
 __all__ = [
     "CLIENT",
@@ -20,13 +24,13 @@ __all__ = [
     "Address",
     "CannotConnect",
     "Counters",
-    "Ending",
     "Identity",
-    "LinkOf",
-    "LocalEnd",
     "Refused",
     "Session",
     "Sessions",
     "connect",
     "open_session",
 ]
+
+
+add_released_names(__name__)

@@ -51,7 +51,7 @@ class Callers:
         self._by_group: dict[str, Caller] = {}
 
     @contextmanager
-    def connection(self, stream: trio.SocketStream) -> Iterator[Caller]:
+    def track_connection(self, stream: trio.SocketStream) -> Iterator[Caller]:
         """Count a connection while it lasts."""
         try:
             group = address_group(stream.socket.getpeername()[0], stream.socket.getsockname()[0])
@@ -71,11 +71,11 @@ class Callers:
     async def begin_handshake(self, caller: Caller, held: ExitStack) -> None:
         """Wait for a handshake slot of the caller's address, then for a global one. Closing ``held`` frees both."""
 
-        def leave() -> None:
+        def end_handshake() -> None:
             caller.pending -= 1
 
         caller.pending += 1
-        held.callback(leave)
+        held.callback(end_handshake)
         for turns in (caller.handshakes, self._handshakes) if caller.group else (self._handshakes,):
             await turns.acquire()
             held.callback(turns.release)

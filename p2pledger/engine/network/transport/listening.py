@@ -37,7 +37,7 @@ def _has_ipv6_loopback() -> bool:
     return True
 
 
-def unmapped(host: str) -> str:
+def unmap_ipv4(host: str) -> str:
     """Return a caller's address. A socket for both versions spells an IPv4 caller as ``::ffff:192.0.2.1``."""
     return str(IPv6Address(host).ipv4_mapped or host) if host.startswith("::ffff:") else host
 

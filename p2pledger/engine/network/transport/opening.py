@@ -17,13 +17,13 @@ from typing import Final
 import trio
 
 from p2pledger.engine.network.certificates import DELEGATION_PROTOCOL, NodeCertificate
-from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, frame
-from p2pledger.engine.network.handshake import Admission, Handshake, LocalEnd, Refused
-from p2pledger.engine.network.transport.listening import unmapped
-from p2pledger.engine.network.transport.liveness import keep_alive
-from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Session, reason_of
-from p2pledger.engine.network.transport.tls import GONE, TlsStream
-from p2pledger.primitives.errors import P2PLedgerError, PeerFault, SignerFailed, leaves
+from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, encode_frame
+from p2pledger.engine.network.handshake import Admission, Handshake, LocalIdentity, Refused
+from p2pledger.engine.network.transport.listening import unmap_ipv4
+from p2pledger.engine.network.transport.liveness import enable_keep_alive
+from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Session, describe_error
+from p2pledger.engine.network.transport.tls import CONNECTION_ERRORS, TlsStream
+from p2pledger.primitives.errors import P2PLedgerError, PeerFault, SignerFailed, leaf_exceptions
 
 __all__ = ["Address", "CannotConnect", "LogLine", "connect", "open_session"]
 
@@ -45,14 +45,14 @@ class CannotConnect(P2PLedgerError):
     exit_code = 4
 
 
-def _fields_of(handshake: Handshake | None) -> tuple[tuple[str, str | int], ...]:
+def _log_fields(handshake: Handshake | None) -> tuple[tuple[str, str | int], ...]:
     claimed = None if handshake is None else handshake.claimed
     return () if claimed is None else (("name", claimed.name), ("key", claimed.node_key.hex()))
 
 
 async def open_session(
     raw: trio.SocketStream,
-    local: LocalEnd,
+    local: LocalIdentity,
     certificate: NodeCertificate,
     *,
     is_server: bool,
@@ -74,14 +74,14 @@ async def open_session(
     address = _address_of(stream.socket)
     handshake: Handshake | None = None
 
-    def tell(event: str, error: P2PLedgerError) -> None:
+    def log_failure(event: str, error: P2PLedgerError) -> None:
         if log is not None:
             sentence = error.what + (f": {error.why}" if error.why else "")
-            fields = (("address", address), ("code", error.code), ("sentence", sentence), *_fields_of(handshake))
+            fields = (("address", address), ("code", error.code), ("sentence", sentence), *_log_fields(handshake))
             log("warning", event, fields)
 
     try:
-        keep_alive(stream.socket)
+        enable_keep_alive(stream.socket)
         with trio.fail_after(HANDSHAKE_TIMEOUT_S):
             await stream.do_handshake()
             peer_certificate = stream.peer_certificate
@@ -101,7 +101,7 @@ async def open_session(
                 # The whole node waits for an external signer, so only an admitted caller may cause a signature.
                 greets_second = is_server and local.keypair.is_external
             if not greets_second:
-                await stream.send_all(frame(handshake.hello()))
+                await stream.send_all(encode_frame(handshake.hello()))
             while handshake.identity is None:
                 while (payload := reader.next_payload()) is None:
                     data = await stream.receive_some()
@@ -111,36 +111,36 @@ async def open_session(
                 answer = handshake.receive(payload)
                 if answer is not None:
                     if greets_second:
-                        await stream.send_all(frame(handshake.hello()))
-                    await stream.send_all(frame(answer))
+                        await stream.send_all(encode_frame(handshake.hello()))
+                    await stream.send_all(encode_frame(answer))
         reader.limit_bytes = frame_limit_bytes
         return Session(stream, reader, handshake.identity, address, queue_limit_bytes=queue_limit_bytes)
     except PeerFault as fault:
-        tell("session_refused", fault)
+        log_failure("session_refused", fault)
         try:
-            with trio.move_on_after(CLOSE_TIMEOUT_S), suppress(*GONE):
-                await stream.send_all(frame(Handshake.refusal(fault)))
-            await stream.close_politely(CLOSE_TIMEOUT_S)
+            with trio.move_on_after(CLOSE_TIMEOUT_S), suppress(*CONNECTION_ERRORS):
+                await stream.send_all(encode_frame(Handshake.encode_refusal(fault)))
+            await stream.close_gracefully(CLOSE_TIMEOUT_S)
         finally:
             stream.close()  # Also when this is cancelled while the refusal waits to be sent.
         raise
     except Refused as refused:
-        tell("session_refused_by_peer", refused)
+        log_failure("session_refused_by_peer", refused)
         stream.close()
         raise
     except trio.TooSlowError:
         slow = PeerFault(f"the handshake took longer than {HANDSHAKE_TIMEOUT_S:g} s", code="handshake_timeout")
-        tell("session_refused", slow)
+        log_failure("session_refused", slow)
         stream.close()
         raise slow from None
     except (CannotConnect, SignerFailed) as gone:
-        tell("handshake_failed", gone)
+        log_failure("handshake_failed", gone)
         stream.close()
         raise
-    except (*GONE, OSError) as broken:
+    except (*CONNECTION_ERRORS, OSError) as broken:
         code = "tls_failed" if isinstance(broken.__cause__, ssl.SSLError) else None
-        error = CannotConnect("the handshake was interrupted", where=address, why=reason_of(broken), code=code)
-        tell("handshake_failed", error)
+        error = CannotConnect("the handshake was interrupted", where=address, why=describe_error(broken), code=code)
+        log_failure("handshake_failed", error)
         stream.close()
         raise error from None
     except BaseException:
@@ -153,12 +153,12 @@ def _address_of(sock: socket.socket) -> str:
         host, port = sock.getpeername()[:2]
     except OSError:
         return "unknown"
-    return f"{unmapped(host)}:{port}"
+    return f"{unmap_ipv4(host)}:{port}"
 
 
-def _system_reason(error: OSError) -> str:
+def _os_error_message(error: OSError) -> str:
     """Return the operating system's error message. Trio wraps it, and groups the attempts at several addresses."""
-    inner = leaves(error.__cause__ or error)[0]
+    inner = leaf_exceptions(error.__cause__ or error)[0]
     if isinstance(inner, OSError) and not isinstance(inner, socket.gaierror) and inner.errno:
         return os.strerror(inner.errno)
     return str(inner)
@@ -173,5 +173,5 @@ async def connect(address: Address) -> trio.SocketStream:
     except trio.TooSlowError:
         why = f"no answer within {CONNECT_TIMEOUT_S:g} s"
     except OSError as error:
-        why = _system_reason(error)
+        why = _os_error_message(error)
     raise CannotConnect("cannot connect to the node", where=f"{host}:{port}", why=why, hint="Is the node running?")

@@ -13,6 +13,7 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 
 _MAX_READY: Final = 64
@@ -40,7 +41,7 @@ class Poller:
         self._selector.register(fd)
         self._readers[fd] = read
 
-    def forget(self, fd: int) -> None:
+    def unwatch(self, fd: int) -> None:
         """Stop watching a descriptor, before it is closed."""
         del self._readers[fd]
         self._selector.unregister(fd)
@@ -69,3 +70,6 @@ class Poller:
     def _reset_wake(self) -> None:
         with suppress(BlockingIOError):
             self._wakeup.clear()
+
+
+add_released_names(__name__)

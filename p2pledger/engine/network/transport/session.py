@@ -7,7 +7,7 @@
   about the same whatever its size. The queue holds at most 16 MiB. *Bulk* frames (batches) may use three quarters of
   it. Beyond that they are dropped and counted, and the peer requests them again. If other frames do not fit, the peer
   has stopped reading, and the session ends.
-* The owner of many sessions may write for them (``write_at_once``). A session's own writer then wakes only for the
+* The owner of many sessions may write for them (``write_nowait``). A session's own writer then wakes only for the
   remainder. A write that has begun is finished before another one begins, whichever of the two does it.
 
 A session may be *shaped* (``shaping.py``): then its writer puts the frames on a modelled link, in chunks of 64 KiB, and
@@ -29,20 +29,21 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine import system
 from p2pledger.engine.network.events import (
     Identity,
 )
-from p2pledger.engine.network.frames import HEADER_BYTES, FrameReader, frame
-from p2pledger.engine.network.shaping import TURN_BYTES, Link
+from p2pledger.engine.network.frames import HEADER_BYTES, FrameReader, encode_frame
+from p2pledger.engine.network.shaping import QUANTUM_BYTES, Link
 from p2pledger.engine.network.transport import tls
-from p2pledger.engine.network.transport.liveness import LOOK_EVERY_S, silent_ms
+from p2pledger.engine.network.transport.liveness import POLL_INTERVAL_S, silent_ms
 from p2pledger.engine.network.transport.poller import Poller
-from p2pledger.engine.network.transport.tls import GONE, TlsStream
+from p2pledger.engine.network.transport.tls import CONNECTION_ERRORS, TlsStream
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 
-__all__ = ["CLOSE_TIMEOUT_S", "QUEUE_LIMIT_BYTES", "Counters", "Ending", "Session", "reason_of"]
+__all__ = ["CLOSE_TIMEOUT_S", "QUEUE_LIMIT_BYTES", "Counters", "Session"]
 
 CLOSE_TIMEOUT_S: Final = 1.0
 """How long an ending session may take to send what is queued, and to see that the other end got it."""
@@ -50,9 +51,9 @@ QUEUE_LIMIT_BYTES: Final = 16 * 1_048_576
 """The maximum bytes that may wait in a session's send queue."""
 _WRITE_BYTES: Final = 262_144
 """The size at which no further frames are joined into one socket write."""
-_EARLY_US: Final = 500
+_MAX_EARLY_ARRIVAL_US: Final = 500
 """How early a frame may arrive over a modelled link. Sleeps end up to 1 ms late, so it is on time on average."""
-_HUNG_UP: Final = "the other end closed the session"
+_HANG_UP_MESSAGE: Final = "the other end closed the session"
 
 
 @dataclass(slots=True)
@@ -76,7 +77,7 @@ class Counters:
 
 
 @dataclass(frozen=True, slots=True)
-class Ending:
+class CloseReason:
     """Why a session ended, as a stable code and a message. The code ``closed`` means that the other end hung up."""
 
     code: str
@@ -102,35 +103,35 @@ class Session:
         self._queued_bytes = 0
         self._queue_limit_bytes = queue_limit_bytes
         self._bulk_limit_bytes = queue_limit_bytes * 3 // 4
-        self._asleep = trio.lowlevel.ParkingLot()
+        self._idle_writer = trio.lowlevel.ParkingLot()
         """Where the writer task waits while it is idle."""
-        self._writes: tuple[int, int] | None = None
+        self._partial_write: tuple[int, int] | None = None
         """The frames and bytes of a write that the socket has accepted only in part."""
-        self._sent: trio.Event | None = None
+        self._queue_shrank: trio.Event | None = None
         """Set when the queue shrinks. It exists only while a task waits for that."""
-        self._reading = trio.CancelScope()
-        self._writing = trio.CancelScope()
-        self._watching = trio.CancelScope()
+        self._read_scope = trio.CancelScope()
+        self._write_scope = trio.CancelScope()
+        self._liveness_scope = trio.CancelScope()
         self._link: Link | None = None
-        self._under_way: deque[tuple[int, bytes | memoryview, int]] = deque()
+        self._in_flight: deque[tuple[int, bytes | memoryview, int]] = deque()
         """The chunks in flight on the modelled link, in order: (arrival time, bytes, number of frames that they end).
         """
         self._departed_us = 0
         """When the last bytes put on the link have departed, and the next may start."""
-        self.has_work: Callable[[Session], None] = Session._wake
-        """Called when a frame enters an empty queue. It must arrange for ``write_at_once`` to be called soon."""
+        self.on_frame_queued: Callable[[Session], None] = Session._wake_writer
+        """Called when a frame enters an empty queue. It must arrange for ``write_nowait`` to be called soon."""
         self.clock_us: Callable[[], int] | None = None
         """The clock for arrival times, when tracing."""
-        self.begun_us: list[int] = []
+        self.first_byte_times_us: list[int] = []
         """The arrival time of the first bytes of each payload being delivered; empty without a clock."""
-        self._first_us = 0
+        self._partial_frame_began_us = 0
         """When the first bytes of the incomplete frame came."""
         self._poller: Poller | None = None
         """Set while a poller watches the socket."""
         self.identity = identity
         self.address = address
         self.counters = Counters()
-        self.ending: Ending | None = None
+        self.close_reason: CloseReason | None = None
 
     @property
     def queued_bytes(self) -> int:
@@ -139,12 +140,12 @@ class Session:
     @property
     def queued_frames(self) -> int:
         """The number of frames not yet written to the socket, excluding those in flight on a modelled link."""
-        return len(self._queue) + (self._writes[0] if self._writes else 0)
+        return len(self._queue) + (self._partial_write[0] if self._partial_write else 0)
 
     def send(self, payload: bytes, *, bulk: bool = False) -> bool:
         """Queue one frame. Return False if it was dropped, because the queue is full or the session is ending."""
         size_bytes = HEADER_BYTES + len(payload)
-        if self.ending is not None:
+        if self.close_reason is not None:
             return False
         if self._queued_bytes + size_bytes > (self._bulk_limit_bytes if bulk else self._queue_limit_bytes):
             self.counters.dropped_frames += 1
@@ -153,67 +154,67 @@ class Session:
                 self.end(
                     "queue_overflow", f"{self._queued_bytes} bytes wait to be sent and the peer does not read them"
                 )
-                self._writing.cancel()
+                self._write_scope.cancel()
             return False
-        self._queue.append(frame(payload))
+        self._queue.append(encode_frame(payload))
         self._queued_bytes += size_bytes
         if len(self._queue) == 1:
-            self.has_work(self)
+            self.on_frame_queued(self)
         return True
 
     def limit_unsent(self, size_bytes: int) -> None:
         """Limit the kernel's buffer of unsent bytes, so that the queue reflects a slow peer's progress."""
         system.limit_unsent(self._stream.socket, size_bytes)
 
-    def shape(self, link: Link | None) -> None:
+    def set_link(self, link: Link | None) -> None:
         """Send future frames over a modelled link, or over none. Frames in flight are not affected."""
         self._link = link
         self._departed_us = _now_us()
-        self._wake()
+        self._wake_writer()
 
     def end(self, code: str, sentence: str) -> None:
         """End the session: stop reading, and send the queued frames for at most 1 s more.
 
         If it is called several times, the first reason is kept.
         """
-        if self.ending is None:
-            self.ending = Ending(code, sentence)
-            self._reading.cancel()
+        if self.close_reason is None:
+            self.close_reason = CloseReason(code, sentence)
+            self._read_scope.cancel()
             self._leave_poller()
-            self._writing.deadline = min(self._writing.deadline, trio.current_time() + CLOSE_TIMEOUT_S)
-            self._wake()
-            self._is_shorter()
+            self._write_scope.deadline = min(self._write_scope.deadline, trio.current_time() + CLOSE_TIMEOUT_S)
+            self._wake_writer()
+            self._notify_queue_shrank()
 
     async def wait_queued_below(self, limit_bytes: int) -> None:
         """Wait until the queue is below a size, or the session is ending. It lets a sender avoid an overflow."""
-        while self._queued_bytes >= limit_bytes and self.ending is None:
-            if self._sent is None:
-                self._sent = trio.Event()
-            await self._sent.wait()
+        while self._queued_bytes >= limit_bytes and self.close_reason is None:
+            if self._queue_shrank is None:
+                self._queue_shrank = trio.Event()
+            await self._queue_shrank.wait()
 
-    async def run(self, deliver: Callable[[list[bytes]], Awaitable[None]]) -> Ending:
+    async def run(self, deliver: Callable[[list[bytes]], Awaitable[None]]) -> CloseReason:
         """Send and receive frames until the session ends, and return why. ``deliver`` gets each read's payloads."""
         return await self._run(partial(self._read, deliver))
 
-    async def run_polled(self, poller: Poller, take: Callable[[list[bytes]], None]) -> Ending:
+    async def run_polled(self, poller: Poller, take: Callable[[list[bytes]], None]) -> CloseReason:
         """Like ``run``, but the socket is read by ``poller.poll``, which passes the payloads to ``take``."""
         return await self._run(partial(self._read_by_poller, poller, take))
 
-    async def _run(self, read: Callable[[], Awaitable[None]]) -> Ending:
-        self._first_us = 0 if self.clock_us is None else self.clock_us()
+    async def _run(self, read: Callable[[], Awaitable[None]]) -> CloseReason:
+        self._partial_frame_began_us = 0 if self.clock_us is None else self.clock_us()
         try:
             async with trio.open_nursery() as nursery:
                 nursery.start_soon(self._write)
-                nursery.start_soon(self._watch)
-                with self._reading:
+                nursery.start_soon(self._watch_liveness)
+                with self._read_scope:
                     await read()
-                self._watching.cancel()
-            if not self._writing.cancel_called:  # Else nobody is there, or nobody who reads.
-                await self._stream.close_politely(CLOSE_TIMEOUT_S)
+                self._liveness_scope.cancel()
+            if not self._write_scope.cancel_called:  # Else nobody is there, or nobody who reads.
+                await self._stream.close_gracefully(CLOSE_TIMEOUT_S)
         finally:
             self._stream.close()
-        assert self.ending is not None
-        return self.ending
+        assert self.close_reason is not None
+        return self.close_reason
 
     def close(self) -> None:
         """Close the connection of a session that was never run, at once. ``run`` itself leaves nothing to close."""
@@ -224,32 +225,32 @@ class Session:
         try:
             data = b""  # The first frames may have come in the last read of the handshake.
             while True:
-                if payloads := self._split(data):
+                if payloads := self._split_frames(data):
                     await deliver(payloads)
                 data = await self._stream.receive_some()
                 if not data:
-                    self._hung_up(_HUNG_UP)
+                    self._on_hang_up(_HANG_UP_MESSAGE)
                     return
         except PeerFault as fault:
             self.end(fault.code, str(fault))
-        except GONE as error:
-            self._hung_up(reason_of(error))
+        except CONNECTION_ERRORS as error:
+            self._on_hang_up(describe_error(error))
 
     async def _read_by_poller(self, poller: Poller, take: Callable[[list[bytes]], None]) -> None:
         stream = self._stream
 
         def read() -> None:
             try:
-                if payloads := self._split(stream.receive_now()):
+                if payloads := self._split_frames(stream.receive_now()):
                     take(payloads)
                 if stream.has_ended():
-                    self._hung_up(_HUNG_UP)
+                    self._on_hang_up(_HANG_UP_MESSAGE)
             except PeerFault as fault:
                 self.end(fault.code, str(fault))
-            except GONE as error:
-                self._hung_up(reason_of(error))
+            except CONNECTION_ERRORS as error:
+                self._on_hang_up(describe_error(error))
 
-        if self.ending is not None:
+        if self.close_reason is not None:
             return
         poller.watch(stream.socket.fileno(), read)
         self._poller = poller
@@ -262,80 +263,80 @@ class Session:
 
     def _leave_poller(self) -> None:
         if self._poller is not None:
-            self._poller.forget(self._stream.socket.fileno())
+            self._poller.unwatch(self._stream.socket.fileno())
             self._poller = None
 
-    def _split(self, data: bytes) -> list[bytes]:
+    def _split_frames(self, data: bytes) -> list[bytes]:
         """Return the payloads of the frames that these bytes complete, and count and time them."""
         came_us = 0
         if self.clock_us is not None:
             came_us = self.clock_us()
             if not self._reader.buffered_bytes:
-                self._first_us = came_us
+                self._partial_frame_began_us = came_us
         payloads = self._reader.payloads(data)
         if payloads:
             self.counters.frames_in += len(payloads)
             self.counters.bytes_in += HEADER_BYTES * len(payloads) + sum(map(len, payloads))
             if self.clock_us is not None:
                 # The first may have begun with an earlier read; what is left in the reader began with this one.
-                self.begun_us = [self._first_us, *(came_us for _ in payloads[1:])]
-                self._first_us = came_us
+                self.first_byte_times_us = [self._partial_frame_began_us, *(came_us for _ in payloads[1:])]
+                self._partial_frame_began_us = came_us
         return payloads
 
-    async def _watch(self) -> None:
+    async def _watch_liveness(self) -> None:
         """End the session when the machine at the other end is gone."""
-        with self._watching:
+        with self._liveness_scope:
             while True:
                 # All sessions of a process look at the same moments, which costs one wake-up.
-                await trio.sleep_until((trio.current_time() // LOOK_EVERY_S + 1) * LOOK_EVERY_S)
+                await trio.sleep_until((trio.current_time() // POLL_INTERVAL_S + 1) * POLL_INTERVAL_S)
                 if silence_ms := silent_ms(self._stream.socket):
-                    self._hung_up(f"the other machine has not responded for {silence_ms // 1_000} s")
+                    self._on_hang_up(f"the other machine has not responded for {silence_ms // 1_000} s")
 
-    def _hung_up(self, sentence: str) -> None:
-        self.end("closed", sentence)
-        self._writing.cancel()
+    def _on_hang_up(self, message: str) -> None:
+        self.end("closed", message)
+        self._write_scope.cancel()
 
     async def _write(self) -> None:
         try:
-            with self._writing:
+            with self._write_scope:
                 while not self._is_all_sent:
-                    if self._link is None and not self._under_way:
-                        await self._write_freely()
+                    if self._link is None and not self._in_flight:
+                        await self._write_unshaped()
                     else:
-                        await self._write_as_it_arrives()
-        except GONE as error:
-            self._hung_up(reason_of(error))
+                        await self._write_shaped()
+        except CONNECTION_ERRORS as error:
+            self._on_hang_up(describe_error(error))
 
     @property
     def _is_all_sent(self) -> bool:
-        return self.ending is not None and not self._queue and not self._under_way and self._writes is None
+        return self.close_reason is not None and not self._queue and not self._in_flight and self._partial_write is None
 
-    def _wake(self) -> None:
-        self._asleep.unpark_all()
+    def _wake_writer(self) -> None:
+        self._idle_writer.unpark_all()
 
-    def write_at_once(self) -> None:
+    def write_nowait(self) -> None:
         """Do one write of queued frames, as far as the socket takes them now. The writer task sends the rest."""
-        if self._link is None and not self._under_way and self._writes is None and self._queue:
+        if self._link is None and not self._in_flight and self._partial_write is None and self._queue:
             try:
                 self._write_queued()
-            except GONE as error:
-                self._hung_up(reason_of(error))
+            except CONNECTION_ERRORS as error:
+                self._on_hang_up(describe_error(error))
                 return
-        if self._queue or self._writes is not None:
-            self._wake()
+        if self._queue or self._partial_write is not None:
+            self._wake_writer()
 
-    async def _write_freely(self) -> None:
+    async def _write_unshaped(self) -> None:
         """Write frames without delay until the session ends or becomes shaped."""
         while self._link is None:
-            if self._writes is not None:
+            if self._partial_write is not None:
                 await self._finish_write()
             elif self._queue:
                 if self._write_queued():
                     await trio.lowlevel.checkpoint()
-            elif self.ending is not None:
+            elif self.close_reason is not None:
                 return
             else:
-                await self._asleep.park()
+                await self._idle_writer.park()
 
     def _write_queued(self) -> bool:
         """Start a write with frames from the queue. Return False if the socket took only part of them."""
@@ -348,16 +349,16 @@ class Session:
             size_bytes += len(part)
         return self._begin_write(frames, len(frames), size_bytes)
 
-    async def _write_as_it_arrives(self) -> None:
+    async def _write_shaped(self) -> None:
         """Write frames at their modelled arrival times, until the session ends, or is unshaped and has none in flight.
 
         It wakes when the first chunk in flight arrives, or when the link is free for the next queued one.
         """
-        queue, under_way = self._queue, self._under_way
+        queue, under_way = self._queue, self._in_flight
         was_waiting = False
-        while under_way or self._writes is not None or (self._link is not None and not self._is_all_sent):
-            now_us = _now_us() + _EARLY_US
-            if self._writes is not None:
+        while under_way or self._partial_write is not None or (self._link is not None and not self._is_all_sent):
+            now_us = _now_us() + _MAX_EARLY_ARRIVAL_US
+            if self._partial_write is not None:
                 await self._finish_write()
             elif under_way and under_way[0][0] <= now_us:
                 frames: list[bytes | memoryview] = []
@@ -371,8 +372,8 @@ class Session:
                     await trio.lowlevel.checkpoint()
             elif queue and self._link is not None and self._departed_us <= now_us:
                 # Whoever had to wait for its turn takes it when it came, however late this task woke up.
-                start_us = self._departed_us if was_waiting else now_us - _EARLY_US
-                part, ends = self._take_turn()
+                start_us = self._departed_us if was_waiting else now_us - _MAX_EARLY_ARRIVAL_US
+                part, ends = self._dequeue_quantum()
                 self._departed_us, arrival_us = self._link.send(start_us, len(part))
                 under_way.append((arrival_us, part, ends))
                 was_waiting = bool(queue)
@@ -381,22 +382,22 @@ class Session:
                 due_us = [under_way[0][0]] if under_way else []
                 if queue and self._link is not None:
                     due_us.append(self._departed_us)
-                with trio.move_on_at((min(due_us) - _EARLY_US) / 1_000_000 if due_us else inf):
-                    await self._asleep.park()
+                with trio.move_on_at((min(due_us) - _MAX_EARLY_ARRIVAL_US) / 1_000_000 if due_us else inf):
+                    await self._idle_writer.park()
 
-    def _take_turn(self) -> tuple[bytes | memoryview, int]:
-        """Take up to ``TURN_BYTES`` from the queue, splitting a large frame.
+    def _dequeue_quantum(self) -> tuple[bytes | memoryview, int]:
+        """Take up to ``QUANTUM_BYTES`` from the queue, splitting a large frame.
 
         Return the bytes and how many frames they end.
         """
         queue = self._queue
         part = queue.popleft()
-        if len(part) > TURN_BYTES:
+        if len(part) > QUANTUM_BYTES:
             whole = memoryview(part)
-            queue.appendleft(whole[TURN_BYTES:])
-            return whole[:TURN_BYTES], 0
+            queue.appendleft(whole[QUANTUM_BYTES:])
+            return whole[:QUANTUM_BYTES], 0
         parts, size_bytes = [part], len(part)
-        while queue and size_bytes + len(queue[0]) <= TURN_BYTES:
+        while queue and size_bytes + len(queue[0]) <= QUANTUM_BYTES:
             parts.append(queue.popleft())
             size_bytes += len(parts[-1])
         return b"".join(parts), len(parts)
@@ -406,8 +407,8 @@ class Session:
 
         Until then all the bytes count as queued, so the queue of a peer that does not read stays full.
         """
-        assert self._writes is None, "one write at a time"
-        self._writes = frames, size_bytes
+        assert self._partial_write is None, "one write at a time"
+        self._partial_write = frames, size_bytes
         is_done = self._stream.write(b"".join(parts))
         if is_done:
             self._count_write()
@@ -418,20 +419,20 @@ class Session:
         self._count_write()
 
     def _count_write(self) -> None:
-        assert self._writes is not None
-        frames, size_bytes = self._writes
-        self._writes = None
+        assert self._partial_write is not None
+        frames, size_bytes = self._partial_write
+        self._partial_write = None
         self._queued_bytes -= size_bytes
         self.counters.frames_out += frames
         self.counters.bytes_out += size_bytes
-        self._is_shorter()
+        self._notify_queue_shrank()
         if self._stream.enciphered_bytes > tls.KEY_LIMIT_BYTES:
             self.end("renewed", "the session key has reached its usage limit; the next session gets a new one")
 
-    def _is_shorter(self) -> None:
-        if self._sent is not None:
-            self._sent.set()
-            self._sent = None
+    def _notify_queue_shrank(self) -> None:
+        if self._queue_shrank is not None:
+            self._queue_shrank.set()
+            self._queue_shrank = None
 
 
 def _now_us() -> int:
@@ -439,7 +440,10 @@ def _now_us() -> int:
     return round(trio.current_time() * 1_000_000)
 
 
-def reason_of(error: BaseException) -> str:
+def describe_error(error: BaseException) -> str:
     """Return the underlying error's description of why a connection broke."""
     cause = error.__cause__ or error
     return str(cause) or type(cause).__name__
+
+
+add_released_names(__name__)

@@ -25,6 +25,7 @@ from typing import Final
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.events import (
     CLIENT,
@@ -36,39 +37,45 @@ from p2pledger.engine.network.events import (
     SessionOpened,
     TimedReceived,
 )
-from p2pledger.engine.network.handshake import Admission, LocalEnd, Refused
+from p2pledger.engine.network.handshake import Admission, LocalIdentity, Refused
 from p2pledger.engine.network.shaping import Link
 from p2pledger.engine.network.transport.callers import MAX_SESSIONS_PER_ADDRESS, Caller, Callers
 from p2pledger.engine.network.transport.listening import open_listeners
 from p2pledger.engine.network.transport.opening import Address, CannotConnect, LogLine, connect, open_session
 from p2pledger.engine.network.transport.poller import Poller
-from p2pledger.engine.network.transport.session import CLOSE_TIMEOUT_S, QUEUE_LIMIT_BYTES, Counters, Ending, Session
+from p2pledger.engine.network.transport.session import (
+    CLOSE_TIMEOUT_S,
+    QUEUE_LIMIT_BYTES,
+    CloseReason,
+    Counters,
+    Session,
+)
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 
-__all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "LinkOf", "Sessions"]
+__all__ = ["MAX_HANDSHAKES", "MAX_SESSIONS", "Sessions"]
 
-LinkOf = Callable[[Identity], Link | None]
+LinkFactory = Callable[[Identity], Link | None]
 """Returns the modelled link to a peer, or None if it is not shaped."""
 
-_COURTESY_S: Final = 1.0
+_DIAL_GRACE_S: Final = 1.0
 """How long the node with the greater key waits for the other node to dial."""
 _BACKOFF_S: Final = Backoff(0.1, 3.0)
 """The pauses between attempts to dial a peer."""
-_SHUNNED: Final = ("shunned", "this node is configured to block that peer")
+_BANNED_REFUSAL: Final = ("shunned", "this node is configured to block that peer")
 """The code and the message with which a shunned node is refused."""
 MAX_HANDSHAKES: Final = 64
 """The maximum number of concurrent inbound handshakes. Further connections wait."""
-_TURN_WITHIN_S: Final = 10.0
+_HANDSHAKE_SLOT_TIMEOUT_S: Final = 10.0
 """The longest wait for a handshake slot. By then a calling node or client has given up."""
 MAX_SESSIONS: Final = 1_024
 """The maximum number of open sessions."""
-_KEPT_FOR_DIALLED: Final = 64
+_RESERVED_OUTBOUND_SESSIONS: Final = 64
 """The number of sessions that are reserved for outbound connections."""
 
 
 @dataclass(slots=True)
-class _Called:
+class _DialTarget:
     """A peer that this node dials. ``changed`` is set, and replaced, when the address changes."""
 
     address: Address | None = None
@@ -84,7 +91,7 @@ class Sessions:
 
     def __init__(
         self,
-        local: LocalEnd,
+        local: LocalIdentity,
         certificate: NodeCertificate,
         *,
         admit: Admission,
@@ -107,23 +114,23 @@ class Sessions:
         self._queue_limit_bytes = queue_limit_bytes
         self._clock_us = clock_us
         self._max_sessions = max_sessions
-        self._link_of: LinkOf | None = None
+        self._link_of: LinkFactory | None = None
         self._numbers = count(1)
         self._sessions: dict[int, Session] = {}
-        self._taken: set[bytes] = set()
-        self._shunned: frozenset[bytes] = frozenset()
-        self._called: dict[bytes, _Called] = {}
+        self._connected_keys: set[bytes] = set()
+        self._banned: frozenset[bytes] = frozenset()
+        self._dial_targets: dict[bytes, _DialTarget] = {}
         self._listeners: list[trio.SocketListener] = []
         self._callers = Callers(max_sessions_per_address, MAX_HANDSHAKES)
-        self._pending = 0
-        self._room = trio.lowlevel.ParkingLot()
+        self._pending_handshakes = 0
+        self._accept_waiters = trio.lowlevel.ParkingLot()
         self._nursery: trio.Nursery | None = None
         self._polled: tuple[Poller, Callable[[Sequence[Received]], None]] | None = None
-        self._with_work: list[Session] = []
-        self._asleep = trio.lowlevel.ParkingLot()
-        self._one_ended = trio.Event()
+        self._to_flush: list[Session] = []
+        self._idle_writer = trio.lowlevel.ParkingLot()
+        self._session_ended = trio.Event()
         self._is_stopping = False
-        self._ended = Counters()
+        self._ended_counters = Counters()
         self.on_refusal: Callable[[str], None] = lambda code: None
         """Called with the code whenever another node refuses this one in a handshake."""
 
@@ -135,7 +142,7 @@ class Sessions:
     def counters(self) -> Counters:
         """The traffic counters summed over all sessions, including those that have ended."""
         total = Counters()
-        total.add(self._ended)
+        total.add(self._ended_counters)
         for session in self._sessions.values():
             total.add(session.counters)
         return total
@@ -170,12 +177,12 @@ class Sessions:
     def set_peers(self, addresses: Mapping[bytes, Address]) -> None:
         """Replace the peers' addresses, by node key. Unchanged peers are not affected."""
         own_key = self._local.keypair.public_key
-        for key in {*addresses, *self._called}:
+        for key in {*addresses, *self._dial_targets}:
             if key == own_key:
                 continue
-            called = self._called.get(key)
+            called = self._dial_targets.get(key)
             if called is None:
-                called = self._called[key] = _Called()
+                called = self._dial_targets[key] = _DialTarget()
                 if self._nursery is not None and not self._is_stopping:
                     self._nursery.start_soon(self._dial, key, called)
             if called.address != addresses.get(key):
@@ -183,28 +190,28 @@ class Sessions:
                 called.changed.set()
                 called.changed = trio.Event()
 
-    def shun(self, keys: Iterable[bytes]) -> None:
+    def set_banned(self, keys: Iterable[bytes]) -> None:
         """Replace the set of refused node keys, and end their sessions. This simulates a partition.
 
         Nodes that are no longer refused are dialled at once.
         """
-        before, self._shunned = self._shunned, frozenset(keys)
+        before, self._banned = self._banned, frozenset(keys)
         for session in self._sessions.values():
-            if session.identity.node_key in self._shunned:
-                session.end(*_SHUNNED)
-        for key, called in self._called.items():
-            if (key in before) != (key in self._shunned):
+            if session.identity.node_key in self._banned:
+                session.end(*_BANNED_REFUSAL)
+        for key, called in self._dial_targets.items():
+            if (key in before) != (key in self._banned):
                 called.changed.set()
                 called.changed = trio.Event()
 
-    def shape(self, link_of: LinkOf | None) -> None:
+    def shape_links(self, link_of: LinkFactory | None) -> None:
         """Apply these modelled links to all open and new sessions. None disables shaping."""
         self._link_of = link_of
         for session in self._sessions.values():
-            self._shape(session)
+            self._shape_session(session)
 
-    def _shape(self, session: Session) -> None:
-        session.shape(None if self._link_of is None else self._link_of(session.identity))
+    def _shape_session(self, session: Session) -> None:
+        session.set_link(None if self._link_of is None else self._link_of(session.identity))
 
     def get(self, number: int) -> Session | None:
         """Return a session, or None if it has ended."""
@@ -216,7 +223,7 @@ class Sessions:
         if session is None:
             return False
         is_queued = session.send(payload, bulk=bulk)
-        if bulk and not is_queued and session.ending is None:
+        if bulk and not is_queued and session.close_reason is None:
             dropped = session.counters.dropped_frames
             if dropped & (dropped - 1) == 0:  # 1, 2, 4, 8, ...: said, but not a million times.
                 fields = (("session", number), ("name", session.identity.name), ("dropped_frames", dropped))
@@ -227,7 +234,7 @@ class Sessions:
         """Write the queued frames of a session, as far as its socket takes them now; its writer sends the rest."""
         session = self._sessions.get(number)
         if session is not None:
-            session.write_at_once()
+            session.write_nowait()
 
     def end(self, number: int, code: str, sentence: str) -> None:
         """End a session, unless it has ended already."""
@@ -242,9 +249,9 @@ class Sessions:
                 self._nursery = nursery
                 for listener in self._listeners:
                     nursery.start_soon(self._accept, listener)
-                for key, called in self._called.items():
+                for key, called in self._dial_targets.items():
                     nursery.start_soon(self._dial, key, called)
-                nursery.start_soon(self._write)
+                nursery.start_soon(self._flush_loop)
                 task_status.started()
         finally:
             self._nursery = None
@@ -258,75 +265,80 @@ class Sessions:
             session.end("stopped", "this node stops")
         with trio.move_on_after(2 * CLOSE_TIMEOUT_S + 0.5):
             while self._sessions:
-                await self._one_ended.wait()
+                await self._session_ended.wait()
         if self._nursery is not None:
             self._nursery.cancel_scope.cancel()
 
-    def _has_work(self, session: Session) -> None:
+    def _schedule_flush(self, session: Session) -> None:
         if self._polled is not None:
             return
-        if not self._with_work:
-            self._asleep.unpark_all()
-        self._with_work.append(session)
+        if not self._to_flush:
+            self._idle_writer.unpark_all()
+        self._to_flush.append(session)
 
-    async def _write(self) -> None:
+    async def _flush_loop(self) -> None:
         """Flush all sessions that have newly queued frames (see the module's docstring)."""
         while True:
-            for session in self._with_work:
-                session.write_at_once()
-            self._with_work.clear()
-            await self._asleep.park()
+            for session in self._to_flush:
+                session.write_nowait()
+            self._to_flush.clear()
+            await self._idle_writer.park()
 
     async def _accept(self, listener: trio.SocketListener) -> None:
         assert self._nursery is not None
         while True:
             # Waiting callers use the file descriptors that sessions leave. Further ones wait in the kernel's queue.
-            while self._pending >= max(MAX_HANDSHAKES, MAX_SESSIONS - len(self._sessions)):
-                await self._room.park()
+            while self._pending_handshakes >= max(MAX_HANDSHAKES, MAX_SESSIONS - len(self._sessions)):
+                await self._accept_waiters.park()
             try:
                 raw = await listener.accept()
             except OSError as error:  # No file descriptor left, most likely: those that close will give some back.
                 self._log("error", "accept_failed", (("sentence", str(error)),))
                 await trio.sleep(_BACKOFF_S.first)
                 continue
-            self._pending += 1
-            self._nursery.start_soon(self._answer, raw)
+            self._pending_handshakes += 1
+            self._nursery.start_soon(self._handle_inbound, raw)
 
-    async def _answer(self, raw: trio.SocketStream) -> None:
+    async def _handle_inbound(self, raw: trio.SocketStream) -> None:
         # The errors of a handshake are in the log.
-        with raw.socket, self._callers.connection(raw) as caller, ExitStack() as pending, suppress(P2PLedgerError):
-            pending.callback(self._leave_pending)
+        with (
+            raw.socket,
+            self._callers.track_connection(raw) as caller,
+            ExitStack() as pending,
+            suppress(P2PLedgerError),
+        ):
+            pending.callback(self._release_pending_slot)
             if caller.pending >= caller.limit:
                 caller.refused += 1
                 if caller.refused.bit_count() == 1:  # 1, 2, 4, 8, ...: a flood fills no log.
                     self._log("warning", "too_many_connections", (("address", caller.group), ("count", caller.refused)))
                 return
-            with trio.move_on_after(_TURN_WITHIN_S) as waiting:
+            with trio.move_on_after(_HANDSHAKE_SLOT_TIMEOUT_S) as waiting:
                 await self._callers.begin_handshake(caller, pending)
             if not waiting.cancelled_caught:
-                await self._converse(raw, is_server=True, expected_key=None, caller=caller, opened=pending.close)
+                await self._run_connection(raw, is_server=True, expected_key=None, caller=caller, opened=pending.close)
 
-    def _leave_pending(self) -> None:
-        self._pending -= 1
-        self._room.unpark_all()
+    def _release_pending_slot(self) -> None:
+        self._pending_handshakes -= 1
+        self._accept_waiters.unpark_all()
 
-    async def _dial(self, key: bytes, called: _Called) -> None:
+    async def _dial(self, key: bytes, target: _DialTarget) -> None:
         retry_s, last_code = _BACKOFF_S.first, ""
         while not self._is_stopping:
-            changed, address = called.changed, called.address
-            if address is None or key in self._shunned:
+            changed, address = target.changed, target.address
+            if address is None or key in self._banned:
                 await changed.wait()
                 continue
             if key < self._local.keypair.public_key:
                 # That one dials, if it knows this node's address.
-                await trio.sleep(_COURTESY_S)
-            if key in self._taken:
-                with trio.move_on_after(_COURTESY_S):
-                    await self._one_ended.wait()
+                await trio.sleep(_DIAL_GRACE_S)
+            if key in self._connected_keys:
+                with trio.move_on_after(_DIAL_GRACE_S):
+                    await self._session_ended.wait()
                 continue
             try:
                 raw = await connect(address)
-                await self._converse(raw, is_server=False, expected_key=key, called=address)
+                await self._run_connection(raw, is_server=False, expected_key=key, called=address)
                 retry_s, last_code = _BACKOFF_S.first, ""
             except CannotConnect as error:
                 # Once for each row of failures: a peer that is down for a day fills no log.
@@ -348,12 +360,12 @@ class Sessions:
         met: list[bytes] = []
         try:
             raw = await connect(address)
-            await self._converse(raw, is_server=False, expected_key=None, called=address, met=met)
+            await self._run_connection(raw, is_server=False, expected_key=None, called=address, met=met)
         except P2PLedgerError as error:
             if not self._is_stopping:
                 await self._deliver([DialFailed(*address, error.code, met[0] if met else b"")])
 
-    async def _converse(
+    async def _run_connection(
         self,
         raw: trio.SocketStream,
         *,
@@ -375,19 +387,19 @@ class Sessions:
         def admit(identity: Identity) -> tuple[str, str] | None:
             if met is not None:
                 met.append(identity.node_key)
-            kept = min(_KEPT_FOR_DIALLED, self._max_sessions // 4) if is_server else 0
+            kept = min(_RESERVED_OUTBOUND_SESSIONS, self._max_sessions // 4) if is_server else 0
             if len(self._sessions) >= self._max_sessions - kept:
                 return "too_many_sessions", f"{len(self._sessions)} sessions are open here"
             if caller is not None and caller.sessions >= caller.limit:
                 return "too_many_sessions", f"{caller.sessions} sessions from {caller.group} are open here"
-            if identity.node_key in self._shunned:
-                return _SHUNNED
+            if identity.node_key in self._banned:
+                return _BANNED_REFUSAL
             is_node = identity.role != CLIENT
-            if is_node and identity.node_key in self._taken:
+            if is_node and identity.node_key in self._connected_keys:
                 return "duplicate_session", "a session with this node key is open"
             refusal = self._admit(identity)
             if refusal is None and is_node:
-                self._taken.add(identity.node_key)
+                self._connected_keys.add(identity.node_key)
                 held.append(identity.node_key)
             if refusal is None and caller is not None:
                 caller.sessions += 1
@@ -410,14 +422,14 @@ class Sessions:
             number = next(self._numbers)
             self._sessions[number] = session
             session.clock_us = self._clock_us
-            session.has_work = self._has_work
+            session.on_frame_queued = self._schedule_flush
             if self._link_of is not None:
-                self._shape(session)
+                self._shape_session(session)
             try:
                 if self._is_stopping:
                     session.end("stopped", "this node stops")
-                elif session.identity.node_key in self._shunned:
-                    session.end(*_SHUNNED)
+                elif session.identity.node_key in self._banned:
+                    session.end(*_BANNED_REFUSAL)
                 who = (("session", number), ("name", session.identity.name), ("key", session.identity.node_key.hex()))
                 self._log("info", "session_opened", (*who, ("address", session.address)))
                 host, _, port = session.address.rpartition(":")
@@ -427,9 +439,9 @@ class Sessions:
             finally:
                 session.close()
                 del self._sessions[number]
-                self._ended.add(session.counters)
-                self._one_ended.set()
-                self._one_ended = trio.Event()
+                self._ended_counters.add(session.counters)
+                self._session_ended.set()
+                self._session_ended = trio.Event()
             counters = session.counters
             is_fault = ending.code not in ("closed", "stopped", "tested", "introduced", "renewed")
             fields: list[tuple[str, str | int]] = [*who, ("code", ending.code), ("sentence", ending.sentence)]
@@ -441,20 +453,23 @@ class Sessions:
             self.on_refusal(refusal.code)
             raise
         finally:
-            self._taken.difference_update(held)
+            self._connected_keys.difference_update(held)
             for one in counted:
                 one.sessions -= 1
 
-    async def _run_session(self, number: int, session: Session) -> Ending:
+    async def _run_session(self, number: int, session: Session) -> CloseReason:
         clock_us = self._clock_us
 
         def events_of(payloads: list[bytes]) -> Sequence[Received]:
             if clock_us is None:
                 return [Received(number, payload) for payload in payloads]
-            now_us, begun = clock_us(), zip(payloads, session.begun_us, strict=True)
+            now_us, begun = clock_us(), zip(payloads, session.first_byte_times_us, strict=True)
             return [TimedReceived(number, payload, begun_us, now_us) for payload, begun_us in begun]
 
         if self._polled is None:
             return await session.run(lambda payloads: self._deliver(events_of(payloads)))
         poller, take = self._polled
         return await session.run_polled(poller, lambda payloads: take(events_of(payloads)))
+
+
+add_released_names(__name__)

@@ -34,8 +34,8 @@ def what_binds(settings: Settings, at: Saturated, run: Run, left: Budget) -> tup
     }
     if plan.network:
         topology = Topology.parse(plan.network)
-        relaxed["delay"] = replace(plan, network=topology.without_distance().manifest())
-        relaxed["uplink"] = replace(plan, network=topology.without_bandwidth().manifest())
+        relaxed["delay"] = replace(plan, network=topology.without_latency().to_manifest())
+        relaxed["uplink"] = replace(plan, network=topology.without_bandwidth().to_manifest())
     if system.MEMORY_DISK.is_dir():
         relaxed["fsync"] = replace(plan, disk=str(system.MEMORY_DISK))
     gains: dict[str, float | None] = dict.fromkeys(relaxed)

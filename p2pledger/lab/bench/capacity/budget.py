@@ -10,6 +10,7 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from typing import Any, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.errors import P2PLedgerError
 
@@ -64,17 +65,17 @@ class Budget:
     def _spent_s(self) -> float:
         return self._now_s() - self._began_s
 
-    def following(self, start: Start) -> Run:
+    def make_runner(self, start: Start) -> Run:
         """Return a function that runs a plan within the remaining time, and updates the estimate of the overhead."""
 
-        def run(plan: Plan) -> dict[str, Any]:
+        def run_within_budget(plan: Plan) -> dict[str, Any]:
             began_s = self._now_s()
             values = start(plan, max(0.0, END_S - self._spent_s) if self.is_quick else None)
             rest_s = self._now_s() - began_s - plan.seconds * (1 + _rate_of(plan) / _PREPARED_PER_S)
             self._around_s = [*self._around_s[-2:], max(0.0, rest_s)]
             return values
 
-        return run
+        return run_within_budget
 
     def allows(self, seconds: float, until_s: float, rate: float) -> bool:
         """Return whether a run with this window and order rate would finish by ``until_s``."""
@@ -107,3 +108,6 @@ def what_is_overdue_ends_it() -> Iterator[None]:
     except P2PLedgerError as error:
         if error.code != "overdue":
             raise
+
+
+add_released_names(__name__)

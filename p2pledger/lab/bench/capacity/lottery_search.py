@@ -48,7 +48,7 @@ def search_by_luck(settings: Settings, start: Start, left: Budget, keep: Keep) -
     rows: Rows = [empty_row(size_bytes) | {"passed": False, "why": NO_TIME} for size_bytes in settings.sizes]
     saturated = []
     plan = settings.plan
-    run = left.following(start)
+    run = left.make_runner(start)
     slot_ms = float(plan.cluster_parameters().slot_ms) if plan.engine == "pos" else 0.0
     guess_s = block_ms(plan.engine, plan.cluster_parameters()) / 1000
     warmup_s, _ = saturating_s(settings, guess_s)

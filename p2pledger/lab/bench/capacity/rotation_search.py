@@ -61,7 +61,7 @@ _FIRST_GUESS_S: Final = 0.2
 def search_by_turn(settings: Settings, start: Start, left: Budget, keep: Keep) -> tuple[Rows, dict[str, Any]]:
     rows: Rows = []
     saturated: list[Saturated] = []
-    run = left.following(start)
+    run = left.make_runner(start)
     with what_is_overdue_ends_it():
         guess_s = _FIRST_GUESS_S
         for size_bytes in settings.sizes:

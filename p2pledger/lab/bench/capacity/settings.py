@@ -7,7 +7,7 @@ from dataclasses import asdict, dataclass, replace
 from math import inf
 from typing import Any, Final
 
-from p2pledger.client.access.development import measured_difficulty
+from p2pledger.client.access.development import measure_difficulty
 from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES
@@ -79,7 +79,7 @@ def interval_parameters(engine: str, interval_ms: int) -> dict[str, int]:
         return _least_interval(interval_ms)
     if engine == "pos":
         return {"slot_ms": max(1, interval_ms // SLOTS_PER_BLOCK)}
-    difficulty = {"initial_difficulty": measured_difficulty(interval_ms)} if engine == "pow" else {}
+    difficulty = {"initial_difficulty": measure_difficulty(interval_ms)} if engine == "pow" else {}
     return {"slot_ms": interval_ms, **difficulty}
 
 

@@ -20,7 +20,7 @@ from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.finality import FinalityProof, check_finality
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.tables import Holding, Table, holding_key
-from p2pledger.engine.rpc.fetch import fetch_certified
+from p2pledger.engine.rpc.fetch import fetch_certified_headers
 from p2pledger.lab.bench.costs.findings import (
     BANK,
     BOND,
@@ -40,7 +40,7 @@ from p2pledger.lab.load.cluster_queries import holdings_of, supply_of
 from p2pledger.lab.sim.baseline import BONDS, CASH, REGISTERS
 from p2pledger.market.execution.genesis_state import genesis_state
 from p2pledger.market.proofs.holding_proof import HoldingProof, check_holding, rows_to_prove
-from p2pledger.primitives.chain.evidence import Culprit, check_evidence
+from p2pledger.primitives.chain.evidence import Equivocator, check_evidence
 from p2pledger.primitives.chain.transactions import (
     Issue,
     Operation,
@@ -89,7 +89,7 @@ def _forged(consortium: Consortium, genuine: bytes, party: str) -> tuple[bytes, 
     state = branch.commit()
     header = replace(true_header, parent_state_root=state.root())
     keypair = consortium.node_keys.get(party) or consortium.keypair(party)
-    signer = genesis.validator_set.signer_of(keypair.public_key) or 0  # Without a seat it claims the first.
+    signer = genesis.validator_set.signer_index(keypair.public_key) or 0  # Without a seat it claims the first.
     vote = Vote.make(genesis.network_id, header.epoch, header.view, VoteKind.FINALISE, header.id, signer, keypair)
     finality = replace(
         FinalityProof.decode(proof.finality),
@@ -145,7 +145,7 @@ async def stage_disputes(client: Client, consortium: Consortium) -> tuple[Disput
         verify(keys[0].public_key, signature, each.message) for each in (signed.transaction, other_terms)
     )
 
-    headers, certificate, _ = await fetch_certified(client, trade.height + 1)
+    headers, certificate, _ = await fetch_certified_headers(client, trade.height + 1)
     final = check_finality(FinalityProof(genesis.encode(), (), headers, certificate).encode(), genesis.hash)
     path = core.merkle_proof([Receipt(each.id, each.code, each.operation).encode() for each in lines], line.index)
     settled, failed = (
@@ -169,7 +169,7 @@ async def stage_disputes(client: Client, consortium: Consortium) -> tuple[Disput
         Dispute(Claim.NOT_SETTLED, settled and not failed),
         Dispute(Claim.OTHER_BALANCE, not _rejection(consortium, genuine) and bool(_rejection(consortium, forged))),
         Dispute(
-            Claim.NOT_SIGNED, isinstance(culprit, Culprit) and culprit.key == consortium.node_keys[liar].public_key
+            Claim.NOT_SIGNED, isinstance(culprit, Equivocator) and culprit.key == consortium.node_keys[liar].public_key
         ),
     )
 

@@ -19,12 +19,12 @@ from p2pledger.cluster.temporary import TemporaryFolder
 from p2pledger.engine import system
 from p2pledger.engine.network.certificates import NodeCertificate
 from p2pledger.engine.network.effects import VALIDATOR, Event, Received, SessionOpened
-from p2pledger.engine.network.handshake import LocalEnd
+from p2pledger.engine.network.handshake import LocalIdentity
 from p2pledger.engine.network.shaping import Link, LinkShape, Uplink
 from p2pledger.engine.network.topology import Topology
 from p2pledger.engine.network.transport import Sessions
 from p2pledger.engine.network.transport.poller import Poller
-from p2pledger.engine.server.resources import processors
+from p2pledger.engine.server.resources import processor_count
 from p2pledger.engine.storage.store import Store
 from p2pledger.lab.bench.predict.trial import Setup, Silent, Trial
 from p2pledger.lab.bench.progress import Progress
@@ -59,7 +59,7 @@ class _CommitTimes:
 
 
 def local_cores() -> int:
-    return processors()
+    return processor_count()
 
 
 def measure_costs(progress: Progress) -> Costs:
@@ -127,11 +127,11 @@ async def _socket_us(size_bytes: int, hops: int, shape: LinkShape | None = None)
             times_ns.append(time.thread_time_ns())
             write(events[0].session)
 
-        local = LocalEnd(bytes(32), keypair, VALIDATOR, "calibration")
+        local = LocalIdentity(bytes(32), keypair, VALIDATOR, "calibration")
         sessions = Sessions(local, NodeCertificate.fresh(), admit=lambda _: None, deliver=deliver, log=lambda *_: None)
         sessions.poll_with(poller, take)
         if shape is not None:
-            sessions.shape(lambda _: Link(shape, Uplink(), random.Random()))
+            sessions.shape_links(lambda _: Link(shape, Uplink(), random.Random()))
         return sessions
 
     with closing(Poller()) as poller:
@@ -179,6 +179,6 @@ def _commit_times(directory: Path, commits: Iterable[Sequence[Record]]) -> _Comm
             waits_us.append(max(0, (time.perf_counter_ns() - run_queue.waited_ns() - began_ns) // 1_000 - used_us[-1]))
             if number % _COMMITS_PER_TRANSFER == 0:
                 processor_ns = time.thread_time_ns()
-                store.transfer()
+                store.transfer_log()
                 transfers_ns.append(time.thread_time_ns() - processor_ns)
     return _CommitTimes(fmean(used_us), tuple(waits_us), sum(transfers_ns) / 1_000 / len(used_us))

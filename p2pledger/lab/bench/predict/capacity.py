@@ -147,8 +147,8 @@ def capacity_of(setup: Setup, base: Sample, units: UnitCosts, objective_ms: floa
     blocks_per_s = max(1, base.blocks) / base.elapsed_s
     blocks_us = base.blocks * _time_per_block_us(base, units.batch_us, units.trade_us) + base.usage.commits_us
     block_share = blocks_us / 1e6 / base.elapsed_s
-    uplink = min(topology.uplink(name) or inf for name in names)
-    link = min((topology.shape(a, b).bytes_per_s or inf for a in names for b in names if a != b), default=inf)
+    uplink = min(topology.uplink_rate(name) or inf for name in names)
+    link = min((topology.link_shape(a, b).bytes_per_s or inf for a in names for b in names if a != b), default=inf)
 
     def batches_per_s(rate: float) -> float:
         return max(min(rate, count * units.batches_per_s), rate * base.trade_bytes / parameters.max_batch_bytes)

@@ -11,7 +11,7 @@ from p2pledger.client.access.consortium import validator_names
 from p2pledger.engine.network.regions import REGIONS
 from p2pledger.engine.network.topology import Region, Topology
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.names import suggestion
+from p2pledger.primitives.names import suggest_name
 
 DEFAULT_REGIONS: Final = ("frankfurt", "london", "virginia", "singapore", "tokyo")
 _UPLINK_BYTES_PER_S: Final = 125_000_000
@@ -27,7 +27,7 @@ def in_regions(regions: Sequence[str] = DEFAULT_REGIONS) -> Topology:
     """Return built-in regions with uplinks of 1 Gbit/s. Raise InvalidInput for an unknown region."""
     for name in regions or ("",):
         if name not in REGIONS:
-            hint = suggestion(name, list(REGIONS)) or f"One of {', '.join(REGIONS)}"
+            hint = suggest_name(name, list(REGIONS)) or f"One of {', '.join(REGIONS)}"
             raise InvalidInput(f"no region is called {name!r}", hint=hint, code="usage")
     places = tuple(Region(name, ()) for name in dict.fromkeys(regions))
     return Topology(uplink_bytes_per_s=_UPLINK_BYTES_PER_S, regions=places)

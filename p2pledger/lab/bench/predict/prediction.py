@@ -179,7 +179,7 @@ def check_cluster(
         validators=count,
         seed=setup.seed,
         gateways=count,
-        network=setup.links().manifest(),
+        network=setup.links().to_manifest(),
         parameters=dict(setup.parameters),
     )
     (row,) = rows_of([fresh_run("settling", asdict(plan), progress) for _ in range(runs)])

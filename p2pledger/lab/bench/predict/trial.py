@@ -23,7 +23,7 @@ from p2pledger.lab.sim.timed import Costs, TimedNetwork, Usage
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.garbage import without_collector
+from p2pledger.primitives.garbage import pause_collector
 from p2pledger.primitives.names import AssetKind
 
 LIMIT_S: Final = 10.0
@@ -47,7 +47,7 @@ class Setup:
         return placed(self.topology, names_of(self.validators))
 
     def network_parameters(self) -> Parameters:
-        return development_parameters("consortium", "simplex", self.validators).overridden(self.parameters)
+        return development_parameters("consortium", "simplex", self.validators).with_overrides(self.parameters)
 
 
 @dataclass(frozen=True, slots=True)
@@ -148,7 +148,7 @@ class Trial:
 
     def _run(self, count: int, within_s: float, show: Callable[[float], None]) -> None:
         network, began_us = self.network, self.network.now_us
-        with without_collector():
+        with pause_collector():
             while len(network.settled_us) < count and network.now_us - began_us < 1e6 * within_s:
                 network.run_until(network.now_us + _STRIDE_US)
                 show((network.now_us - began_us) / 1e6)

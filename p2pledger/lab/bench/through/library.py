@@ -16,7 +16,7 @@ from p2pledger.lab.bench.venue import WITHIN_S
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.trading import CancelTradingOrder, EnterTradingOrder, Side
-from p2pledger.primitives.notation.operations import operation_plain
+from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.schema.forms import operation_name
 
@@ -53,7 +53,7 @@ def _method(
 ) -> Callable[..., Awaitable[Outcome]]:
     """Return the call that a user would make. Salts are passed on, so that records keep their identifiers."""
     operations = SignedTransaction.decode(order.data).transaction.operations
-    written: list[dict[str, Any]] = [operation_plain(each, names) for each in operations]
+    written: list[dict[str, Any]] = [format_operation_fields(each, names) for each in operations]
     first = written[0]
     match operations:
         case (Transfer() as one, Transfer() as other) if (one.source, one.target) == (other.target, other.source):

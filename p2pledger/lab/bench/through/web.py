@@ -23,7 +23,7 @@ from p2pledger.lab.bench.through.calls import HOST, Call, Interface, serving
 from p2pledger.lab.load.orders import Order
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.notation.operations import Names, operation_plain
+from p2pledger.primitives.notation.operations import Names, format_operation_fields
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import operation_name
 from p2pledger.services.web.tokens import Token
@@ -199,7 +199,7 @@ async def web_drafts(
     def prepare(order: Order) -> Call:
         transaction = SignedTransaction.decode(order.data).transaction
         operations = [
-            {"operation": operation_name(type(each)), "fields": operation_plain(each, names)}
+            {"operation": operation_name(type(each)), "fields": format_operation_fields(each, names)}
             for each in transaction.operations
         ]
         return partial(trade, json.dumps({"operations": operations}).encode(), tokens[transaction.fee_payer])

@@ -106,8 +106,8 @@ def _bandwidth_share(sample: Sample, topology: Topology) -> float:
     shares = [0.0]
     for node in sample.values["nodes"]:
         peers = [other["name"] for other in sample.values["nodes"] if other is not node]
-        limits = [topology.uplink(node["name"])]
-        limits += [len(peers) * topology.shape(node["name"], peer).bytes_per_s for peer in peers]
+        limits = [topology.uplink_rate(node["name"])]
+        limits += [len(peers) * topology.link_shape(node["name"], peer).bytes_per_s for peer in peers]
         shares += [node["bytes_out"] / node["wall_s"] / limit for limit in limits if limit]
     return max(shares)
 
@@ -116,7 +116,7 @@ def _quorum_delay_ms(names: Sequence[str], topology: Topology) -> float:
     """Return the one-way delay from a typical validator to the farthest member of its nearest quorum."""
 
     def delay_us(source: str, target: str) -> float:
-        shape = topology.shape(source, target)
+        shape = topology.link_shape(source, target)
         return 0 if source == target else shape.latency_us + shape.jitter_us / 2
 
     return median(sorted(delay_us(name, peer) for peer in names)[2 * len(names) // 3] for name in names) / 1000

@@ -6,10 +6,10 @@ from dataclasses import dataclass, field, replace
 from math import ceil
 from typing import Final, NamedTuple
 
-from p2pledger.engine.ledger.parameters_in_force import objection_to_vote
+from p2pledger.engine.ledger.parameters_in_force import vote_refusal_reason
 from p2pledger.lab.bench.settlement_run import Plan
 from p2pledger.lab.bench.significance import MIN_RUNS
-from p2pledger.primitives.chain.parameters import VOTED_ONLY, Parameters
+from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS, Parameters
 from p2pledger.primitives.errors import InvalidInput
 
 MIN_SEARCH_RUNS: Final = 3
@@ -116,7 +116,7 @@ def parameters_at(settings: Settings, point: Point) -> Parameters:
 
 def is_votable(settings: Settings, point: Point, name: str) -> bool:
     """Return whether a vote may give the parameter the value that it has at this point."""
-    return name in VOTED_ONLY or not objection_to_vote(parameters_at(settings, point), name)
+    return name in VOTE_ONLY_PARAMETERS or not vote_refusal_reason(parameters_at(settings, point), name)
 
 
 def plan_of(settings: Settings, point: Point, rate: float, seed: int) -> Plan:

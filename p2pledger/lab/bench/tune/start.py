@@ -11,10 +11,10 @@ import trio
 
 from p2pledger.client.access.consortium import load_genesis, validator_names
 from p2pledger.client.access.directory import is_institution
-from p2pledger.client.access.founding import Founding
+from p2pledger.client.access.founding import FoundingFile
 from p2pledger.client.access.institution import Institution
 from p2pledger.client.access.network_file import NetworkFile
-from p2pledger.client.access.remote import Remote
+from p2pledger.client.access.remote import RemoteNetwork
 from p2pledger.client.api.client import CannotConnect
 from p2pledger.engine.directory.config import NETWORK_FILE, manifest_text
 from p2pledger.engine.ledger.parameters_in_force import CapacityTerms
@@ -22,7 +22,7 @@ from p2pledger.engine.network.topology import Topology
 from p2pledger.lab.bench.predict.placement import placed
 from p2pledger.lab.bench.tune.settings import Point, Settings
 from p2pledger.primitives.chain.genesis import Genesis
-from p2pledger.primitives.chain.parameters import Parameters, unused_under
+from p2pledger.primitives.chain.parameters import Parameters, unused_parameter_warnings
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.responses.governance import RuleLine
 
@@ -48,7 +48,7 @@ def from_network(path: Path | str, rate: float, objective_ms: float, **options: 
     if genesis.engine != "simplex":
         why = f"its engine is {genesis.engine}"
         raise InvalidInput("only a simplex network can be tuned", where=str(path), why=why, code="usage")
-    values, names = genesis.parameters.stated(), sorted(seat.name for seat in genesis.validators)
+    values, names = genesis.parameters.values_by_name(), sorted(seat.name for seat in genesis.validators)
     origin = f"the genesis of {path}"
     if path.is_dir() and (rules := trio.run(_rules_in_force, path)):
         values = {line.name: dict(line.facts)["value"] for line in rules if line.section == "parameters"}
@@ -61,7 +61,7 @@ def from_network(path: Path | str, rate: float, objective_ms: float, **options: 
         name: value
         for name, value in values.items()
         if (name in Point._fields or value != usual[name])
-        and not (name in _NOT_COPIED or unused_under("simplex", [name]))
+        and not (name in _NOT_COPIED or unused_parameter_warnings("simplex", [name]))
     }
     if manifest := options.pop("network", ""):
         Topology.parse(manifest).check_names(names)
@@ -73,7 +73,7 @@ def from_network(path: Path | str, rate: float, objective_ms: float, **options: 
         rate,
         objective_ms,
         validators=count,
-        network=manifest and _local_links(Topology.parse(manifest), names, count).manifest(),
+        network=manifest and _local_links(Topology.parse(manifest), names, count).to_manifest(),
         start=start,
         origin=origin,
         directory=str(path) if path.is_dir() else "",
@@ -85,7 +85,7 @@ def _genesis(path: Path) -> Genesis:
     if not path.exists():
         raise BadConfiguration("there is no such file or directory", where=str(path), code="no_cluster")
     if path.suffix == ".toml" and not path.is_dir():
-        return Founding.load(path).genesis
+        return FoundingFile.load(path).genesis
     if path.suffix == ".json" and not path.is_dir():
         return NetworkFile.load(path).genesis
     return load_genesis(path)
@@ -94,7 +94,7 @@ def _genesis(path: Path) -> Genesis:
 async def _rules_in_force(directory: Path) -> Sequence[RuleLine]:
     """Return the rulebook, or nothing if the network is not running."""
     try:
-        async with Remote(directory).connect() as client:
+        async with RemoteNetwork(directory).connect() as client:
             return (await client.rulebook()).statement.lines
     except (CannotConnect, InvalidInput) as error:
         if isinstance(error, InvalidInput) and error.code != "not_running":

@@ -20,7 +20,7 @@ from p2pledger.lab.bench.tune.bottleneck import bottleneck_of
 from p2pledger.lab.bench.tune.samples import Sample, latency_ms, merged
 from p2pledger.lab.bench.tune.schedule import Schedule
 from p2pledger.lab.bench.tune.settings import MIN_PAIRS, Point, Settings, baseline_of, is_votable, parameters_at
-from p2pledger.primitives.chain.parameters import VOTED_ONLY
+from p2pledger.primitives.chain.parameters import VOTE_ONLY_PARAMETERS
 
 
 class _Confirmed:
@@ -86,7 +86,7 @@ def summary_of(settings: Settings, schedule: Schedule, machine: Machine) -> dict
     votable = [name for name in changed if is_votable(settings, chosen, name)]
     if others := [f"{name}={parameters[name]}" for name in changed if name not in votable]:
         findings.append(f"Only a genesis can set {', '.join(others)}, so the proposal alone gives another network.")
-    if others := [f"{name}={value}" for name, value in parameters.items() if name in VOTED_ONLY]:
+    if others := [f"{name}={value}" for name, value in parameters.items() if name in VOTE_ONLY_PARAMETERS]:
         findings.append(f"Only a vote can set {', '.join(others)}, so the genesis options alone give another network.")
 
     def options(names: Sequence[str]) -> list[str]:
@@ -102,7 +102,7 @@ def summary_of(settings: Settings, schedule: Schedule, machine: Machine) -> dict
         "gain": gain,
         "objective": objective,
         "bottleneck": bottleneck,
-        "genesis_options": shlex.join(options([name for name in parameters if name not in VOTED_ONLY])),
+        "genesis_options": shlex.join(options([name for name in parameters if name not in VOTE_ONLY_PARAMETERS])),
         "proposal": shlex.join(proposal) if votable else None,
         "recommended": recommended,
         "defaults": figures(defaults),

@@ -28,7 +28,7 @@ from p2pledger.lab.bench.two_ledgers.worker import EARMARK, NOTHING, REFUSE, REL
 from p2pledger.oversight.verification.stores import audit_directory
 from p2pledger.primitives.market.changes import UnseatValidator
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.services.relay.clusters import CASH, SECURITIES, LinkedClusters, linked_clusters
 from p2pledger.services.relay.views import votes_on
 
@@ -154,8 +154,8 @@ class _Campaign:
         ledger, nodes = self._linked[SECURITIES], self._pair.clusters[SECURITIES].nodes
         self._tell(f"{len(self._orders):>6} trades: {SECURITIES} votes validator {nodes[-1]} out")
         options = (Option("yes", (UnseatValidator(nodes[-1]).encode(),)),)
-        proposal = Propose(account_named(nodes[0]), bytes(16), "One validator less", options)
-        for operation in (proposal, *(CastVote(account_named(name), proposal.id, (1,)) for name in nodes[:-1])):
+        proposal = Propose(genesis_account_id(nodes[0]), bytes(16), "One validator less", options)
+        for operation in (proposal, *(CastVote(genesis_account_id(name), proposal.id, (1,)) for name in nodes[:-1])):
             (await ledger.client.transact([operation], *await ledger.signing([operation]))).check()
 
     async def _halt(self, count: int) -> int:

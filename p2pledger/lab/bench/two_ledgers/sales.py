@@ -8,12 +8,12 @@ from random import Random
 from typing import Final
 
 from p2pledger.primitives.market.cross_ledger import CrossLeg, CrossTerms, LedgerPart
-from p2pledger.primitives.names import account_named, asset_id, asset_text
+from p2pledger.primitives.names import asset_id, asset_text, genesis_account_id
 from p2pledger.services.relay.clusters import CASH, SECURITIES
 from p2pledger.services.relay.linked import LinkedLedgers
 from p2pledger.services.relay.views import hash_of
 
-BROKERS: Final = {account_named(f"broker-{number}"): f"broker-{number}" for number in range(1, 8)}
+BROKERS: Final = {genesis_account_id(f"broker-{number}"): f"broker-{number}" for number in range(1, 8)}
 BOND: Final = asset_id("CND100000017@CSDC")
 MONEY: Final = asset_id("CNY@ICBC")
 

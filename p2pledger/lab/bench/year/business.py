@@ -28,14 +28,14 @@ from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.market.calendars import NO_OFFSET, CloseDay, Lateness, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, CloseDay, LateInstructionPolicy, SetCalendar
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.rates import read_rate
 
@@ -59,7 +59,7 @@ SERVICE_MEMBERS: Final = (
 )
 """The additional members that take part in the business of ``services.py``."""
 _ACCOUNTS: Final = {
-    name: account_named(name) for name in (*BROKERS, *_SHORT_SELLERS, VENUE, BANK, _DEPOSITORY, _ISSUER, _LENDER)
+    name: genesis_account_id(name) for name in (*BROKERS, *_SHORT_SELLERS, VENUE, BANK, _DEPOSITORY, _ISSUER, _LENDER)
 }
 MONEY: Final = asset_id(f"CNY@{BANK}")
 _SECURITIES: Final = tuple(asset_id(f"{isin_of(f'CNE{number:08d}')}@{_DEPOSITORY}") for number in range(50))
@@ -165,7 +165,7 @@ class Business:
         """Sign orders into transactions that are valid for the next blocks above ``height``."""
         network_id, signed = self._consortium.genesis.network_id, []
         for signers, operations in orders.items():
-            keys, payer = [self.keys[name] for name in signers], account_named(signers[0])
+            keys, payer = [self.keys[name] for name in signers], genesis_account_id(signers[0])
             for at in range(0, len(operations), _OPERATIONS_PER_TRANSACTION):
                 some = tuple(operations[at : at + _OPERATIONS_PER_TRANSACTION])
                 self.last_signed[signers] = Transaction(network_id, height + _VALID_HEIGHTS, self.salt(), payer, some)
@@ -184,7 +184,9 @@ class Business:
                 Define(MONEY, AssetKind.MONEY, 2, bank, "Renminbi"),
                 *(Define(each, AssetKind.SECURITY, 0, issuer, asset_text(each)) for each in _SECURITIES),
                 *(
-                    SetCalendar(depository, name, NO_OFFSET, (5, 6), _HOLIDAYS, 480, 1_080, 960, Lateness.REFUSE)
+                    SetCalendar(
+                        depository, name, NO_OFFSET, (5, 6), _HOLIDAYS, 480, 1_080, 960, LateInstructionPolicy.REFUSE
+                    )
                     for name in (GROSS, NETTED)
                 ),
             ]

@@ -16,7 +16,7 @@ import trio
 from p2pledger.client.access.consortium import Consortium
 from p2pledger.client.api.account_statement import account_statement
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.index import index_of
+from p2pledger.client.api.index import connect_index
 from p2pledger.engine.directory.config import load_config
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.bench.progress import Progress
@@ -109,7 +109,7 @@ class _FirstTrade:
     async def wait_for_index(self) -> str:
         height = (await self.client.status()).final_height
         with trio.move_on_after(_INDEX_WITHIN_S):
-            index = await index_of(self.client)
+            index = await connect_index(self.client)
             while True:
                 if (await index.index_status()).height >= height:
                     return ""
@@ -126,7 +126,7 @@ class _FirstTrade:
         leg = sale.legs[0]
         async with account_statement(self.client, leg.taker, day, day, asset=asset_text(leg.asset)) as found:
             amounts = [line.amount for line in found.lines() if line.reference == f"instruction {sale.reference}"]
-            if found.faults:
+            if found.unreconciled_balances:
                 return "the statement does not add up"
         return "" if amounts == [leg.amount] else f"it lists {amounts} instead of {leg.amount}"
 

@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Final
 
 from p2pledger.engine.directory.config import INDEX_FOLDER, load_config, load_genesis, load_keypair
-from p2pledger.engine.storage.final_blocks import Finals
+from p2pledger.engine.storage.final_blocks import FinalBlockReader
 from p2pledger.lab.bench.year.timing import Timed, best_ms
 from p2pledger.lab.bench.year.worker import memory_bytes
 from p2pledger.market.index.follower import Follower
@@ -41,7 +41,7 @@ class Indexer:
 
     def __init__(self, directory: Path) -> None:
         genesis = load_genesis(directory)
-        self._finals = Finals(directory, genesis.network_id, load_keypair(directory).public_key)
+        self._finals = FinalBlockReader(directory, genesis.network_id, load_keypair(directory).public_key)
         self._index = Index(directory / INDEX_FOLDER, genesis.network_id)
         self._follower = Follower(load_config(directory), genesis, self._finals, self._index)
 

@@ -31,7 +31,7 @@ from p2pledger.lab.bench.year.checks import check_first_trade
 from p2pledger.lab.bench.year.indexer import Indexer
 from p2pledger.lab.bench.year.nodes import copy_node, time_restarts
 from p2pledger.lab.bench.year.plan import Plan
-from p2pledger.lab.bench.year.services import Services
+from p2pledger.lab.bench.year.services import FeatureWorkload
 from p2pledger.lab.bench.year.summary import rows_of, summary_of
 from p2pledger.lab.bench.year.timing import Timed
 from p2pledger.lab.bench.year.validator import Validator
@@ -41,7 +41,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import Value, encode
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.market.instructions import Instruct
-from p2pledger.primitives.names import account_named, asset_text
+from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.text.dates import day_text
 
 _MIB: Final = 2**20
@@ -90,7 +90,7 @@ class _Year:
         for day in (plan.compared_day, plan.days):
             stack.callback(shutil.rmtree, self._copy_of(day), ignore_errors=True)
         self.business = Business(plan, consortium)
-        self._services = Services(self.business, consortium.genesis)
+        self._services = FeatureWorkload(self.business, consortium.genesis)
         self._questions: dict[int, Question] = {}
         self._validator = stack.enter_context(closing(Worker(Validator, self.directory)))
         for step, orders in enumerate(chain(self.business.opening(), self._services.opening())):
@@ -198,11 +198,11 @@ class _Year:
         """Return the arguments for querying the views: a broker, a trade and a repo of the day, and a block height."""
         trade = self.business.last_trade
         assert trade is not None
-        party = account_named(trade.seller)
-        transfer = Transfer(party, account_named(trade.buyer), MONEY, 1)
+        party = genesis_account_id(trade.seller)
+        transfer = Transfer(party, genesis_account_id(trade.buyer), MONEY, 1)
         values: dict[str, Value] = {
             **dict.fromkeys(("party", "subject", "reader", "account", "member", "who", "by"), party),
-            "venue": account_named(VENUE),
+            "venue": genesis_account_id(VENUE),
             "asset": BONDS[day % len(BONDS)],
             "calendar": GROSS,
             "market": NETTED,
@@ -222,7 +222,7 @@ class _Year:
         if self._indexer is None:
             return {}
         days = [(directory, day_text(self.business.date_of(day))) for day, directory in directories.items()]
-        return self._indexer.call(Indexer.time_reports, days, account_named(BROKERS[0]))
+        return self._indexer.call(Indexer.time_reports, days, genesis_account_id(BROKERS[0]))
 
     def compare(self) -> dict[str, list[Timed]]:
         """Time restarts, views and reports on an earlier day's saved copy and on the last day, in alternating runs."""

@@ -17,8 +17,8 @@ from p2pledger import core
 from p2pledger.client.access.consortium import BANK
 from p2pledger.client.confidential.keys import ViewingKey
 from p2pledger.client.confidential.legs import prove_leg
-from p2pledger.client.confidential.notes import Contents, new_ticket, note_keypair
-from p2pledger.client.programs.compiler import Compiled, template
+from p2pledger.client.confidential.notes import NoteContents, new_ticket, note_keypair
+from p2pledger.client.programs.compiler import CompiledProgram, template
 from p2pledger.client.programs.interface import encode_values
 from p2pledger.lab.bench.year.business import GROSS, Business, Orders
 from p2pledger.lab.bench.year.foreign import FOREIGN, LINK, foreign_vote
@@ -43,17 +43,17 @@ from p2pledger.primitives.market.cross_ledger import CheckpointLink, CrossLeg, C
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind
-from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
+from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower, StopMarket
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram, PublishProgramFile, address_of
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce
-from p2pledger.primitives.names import AssetKind, account_named, asset_id, asset_text
+from p2pledger.primitives.names import AssetKind, asset_id, asset_text, genesis_account_id
 from p2pledger.primitives.responses.confidential import PoolKeys
 from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.primitives.text.prices import PRICE_SCALE
 
 _COMPANY, _EXCHANGE, _CENTRAL_BANK, _INVESTOR, _DEALER, _REGULATOR, _COURT, _DEPOSITORY, _BANK = map(
-    account_named, ("company", "exchange", "PBOC", "investor", "dealer", "regulator", "court", "CSDC", BANK)
+    genesis_account_id, ("company", "exchange", "PBOC", "investor", "dealer", "regulator", "court", "CSDC", BANK)
 )
 _CASH, _BASE_MONEY = asset_id(f"HKD@{BANK}"), asset_id("CNY@PBOC")
 _SECURITIES: Final = tuple(asset_id(f"{isin_of(f'HK{number:09d}')}@CSDC") for number in range(7))
@@ -75,11 +75,11 @@ _SECRET: Final = bytes(32)
 _Steps = Iterator[tuple[float, str, list[Operation]]]
 
 
-def _creation_code(program: Compiled, *arguments: object) -> bytes:
+def _creation_code(program: CompiledProgram, *arguments: object) -> bytes:
     return program.bytecode + encode_values(program.interface.constructor.inputs, arguments)
 
 
-class Services:
+class FeatureWorkload:
     """Generates daily transactions for the features other than settlement, such as order books and votes.
 
     Sign each round before taking the next, because a new note's identifier depends on the transaction that creates it.
@@ -91,7 +91,7 @@ class Services:
             ViewingKey.derive(_SECRET, asset=each) for each in (_REGULATOR, _DEPOSITORY)
         ]
         self._pool_keys = PoolKeys(1, regulator.public, keeper.public, regulator.box_key, keeper.box_key)
-        self._notes: dict[bytes, Contents] = {}
+        self._notes: dict[bytes, NoteContents] = {}
         self._jar, self._escrow = template("blank"), template("escrow")
         code, abi = _creation_code(self._jar, _CASH), sha256(self._jar.abi).digest()
         self._jar_deployment = DeployProgram(_DEALER, self._salt(), "Tip jar", code, abi=abi)
@@ -120,7 +120,7 @@ class Services:
         yield {("PBOC",): [AuthoriseMoney(_CENTRAL_BANK, _BASE_MONEY, MoneyKind.BASE)]}
         yield {("CSDC", "company", BANK, "PBOC"): [*issues, SetVenue(_DEPOSITORY, _LISTED, _EXCHANGE, True)]}
         [validator] = (seat.name for seat in self._genesis.validators)
-        link = Propose(account_named(validator), self._salt(), "A link", (Option("link", (LINK.encode(),)),))
+        link = Propose(genesis_account_id(validator), self._salt(), "A link", (Option("link", (LINK.encode(),)),))
         yield {
             ("exchange",): [_BOOK, trading.AdmitTrader(_EXCHANGE, _DEALER, True)],
             ("company", "CSDC", "regulator"): [
@@ -191,7 +191,8 @@ class Services:
         """Generate an offering in which two investors each ask for the whole amount, and get half."""
         closes_ms = self._business.time_ms(day, 11)
         made = offerings.OpenOffering(
-            *(_COMPANY, self._salt(), _OFFERED, 100, _PRICE, _CASH, closes_ms, f"S-{day}"), offerings.Method.PRO_RATA
+            *(_COMPANY, self._salt(), _OFFERED, 100, _PRICE, _CASH, closes_ms, f"S-{day}"),
+            offerings.AllotmentMethod.PRO_RATA,
         )
         bids = [offerings.Subscribe(each, made.id, 100) for each in (_INVESTOR, _DEALER)]
         yield 10, "company CSDC investor dealer", [made, *bids]
@@ -313,10 +314,10 @@ class Services:
         """Move units into the confidential pool, transfer some inside it, and withdraw yesterday's notes."""
         pool, business = confidential.pool_account(_POOLED), self._business
 
-        def notes(*amounts: tuple[bytes, int]) -> list[Contents]:
-            return [Contents.new(new_ticket(_SECRET, owner), units) for owner, units in amounts]
+        def notes(*amounts: tuple[bytes, int]) -> list[NoteContents]:
+            return [NoteContents.new(new_ticket(_SECRET, owner), units) for owner, units in amounts]
 
-        def named(signers: str, made: list[Contents]) -> dict[bytes, Contents]:
+        def named(signers: str, made: list[NoteContents]) -> dict[bytes, NoteContents]:
             sent = business.last_signed[tuple(signers.split())].id
             return {confidential.note_id(sent, number): each for number, each in enumerate(made)}
 
@@ -379,7 +380,7 @@ class Services:
     def _orders(self, day: int) -> _Steps:
         """Generate an overnight freeze with an appeal, and a market-wide stop of six minutes in the evening."""
         until_ms, regulators = self._business.time_ms(day + 1, 7), (_REGULATOR, _COURT)
-        terms = Power.PARTIAL_FREEZE, b"", _DEALER, _POOLED, 10, _SECRET, until_ms, until_ms
+        terms = RegulatoryPower.PARTIAL_FREEZE, b"", _DEALER, _POOLED, 10, _SECRET, until_ms, until_ms
         freeze = Order(_REGULATOR, _COURT, self._salt(), *terms)
         yield 14, "regulator court dealer", [freeze, Appeal(freeze.id, _DEALER, _SECRET)]
         yield 20, "regulator court", [StopMarket(*regulators, self._salt(), self._business.time_ms(day, 20.1))]

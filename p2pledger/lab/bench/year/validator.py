@@ -28,7 +28,7 @@ from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.snapshot import export_chunks, import_chunks
 from p2pledger.engine.ledger.tables import Holding
-from p2pledger.engine.node.effects import Admitted, Compute, Halt, Log, Persist
+from p2pledger.engine.node.effects import Compute, Halt, Log, Persist, ReportAdmission
 from p2pledger.engine.node.node import Node
 from p2pledger.engine.node.outbox import NodeEffect
 from p2pledger.engine.server.retention import RetainingArchive
@@ -124,18 +124,18 @@ class Validator:
 
     def _obey(self, effects: Iterable[NodeEffect]) -> None:
         queue = deque(effects)
-        while queue or (queue := deque(self._node.proceed(self._now_ms))):
+        while queue or (queue := deque(self._node.make_progress(self._now_ms))):
             match queue.popleft():
                 case Persist(records):
-                    self._archive.hold(records)
+                    self._archive.add_pending(records)
                     self._records += records
                 case Compute(job, run):
                     began_s = time.thread_time()
                     result = run()
                     if isinstance(result, Outcome):
                         self._executed(result, time.thread_time() - began_s)
-                    queue += self._node.computed(job, result, self._now_ms)
-                case Admitted(codes=codes) if any(codes):
+                    queue += self._node.on_computed(job, result, self._now_ms)
+                case ReportAdmission(codes=codes) if any(codes):
                     raise _failed(f"the node refused a transaction: {Reason(max(codes)).name.lower()}")
                 case Halt(sentence=sentence):
                     raise _failed(sentence)
@@ -167,7 +167,7 @@ class Validator:
     def _commit(self) -> None:
         began_s = time.thread_time()
         self._store.commit(self._records)
-        self._archive.release(self._records)
+        self._archive.mark_durable(self._records)
         self._records = []
         self._work.store_s += time.thread_time() - began_s
 

@@ -13,7 +13,7 @@ from itertools import groupby
 from typing import Final
 
 from p2pledger.oversight.reports.liquidity import Trade
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 
 SHARE: Final = asset_id("CNE100000007@CSDC")
 MONEY: Final = asset_id("CNY@ICBC")
@@ -60,7 +60,7 @@ class Way:
         return f"{self.market.lower()}-{trader}"
 
     def account(self, trader: str) -> bytes:
-        return account_named(self.member(trader))
+        return genesis_account_id(self.member(trader))
 
     def trades(self, seed: int) -> list[Trade]:
         """Return the day's trades, which are the same for every model.

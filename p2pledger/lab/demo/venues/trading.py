@@ -34,7 +34,7 @@ from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Instruct, Origin, Settle
 from p2pledger.primitives.market.netting import DeclareDefault
-from p2pledger.primitives.names import account_named, asset_text
+from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -155,7 +155,7 @@ class _Days:
         """Send transactions, and return the milliseconds until all were final."""
         signed = []
         for signers, operations in acts:
-            draft = await self._client.draft(operations, account_named(signers[0]))
+            draft = await self._client.draft(operations, genesis_account_id(signers[0]))
             signed.append(draft.sign(map(self._cluster.consortium.keypair, signers)))
         begun_s = time.monotonic()
         for act, outcome in zip(acts, await self._client.submit_and_wait(signed, timeout_s=_PATIENCE_S), strict=True):
@@ -172,7 +172,7 @@ class _Days:
             asked = [(way, number) for way in WAYS for number in numbers if _venue_of(number) == venue]
             legs = [leg for way, number in asked for leg in self._trades[way][number].legs]
             columns = [leg.giver for leg in legs], [leg.asset for leg in legs], [leg.amount for leg in legs]
-            answer = await self._client.check_trades(account_named(venue), *columns)
+            answer = await self._client.check_trades(genesis_account_id(venue), *columns)
             stopped.update(asked[at // 2] for at, verdict in enumerate(answer.verdicts) if verdict)
         acts, entered = [], []
         for way, number in ((way, number) for way in WAYS for number in numbers if (way, number) not in stopped):
@@ -190,7 +190,7 @@ class _Days:
         self._say(f"{len(numbers)} trades near {plan.price_at(minute) / 100:.2f}{checks}")
 
     def _instruct(self, way: Way, number: int, trade: Trade) -> Instruct:
-        venue, reference = account_named(_venue_of(number)), f"{way.market}-{number + 1}"
+        venue, reference = genesis_account_id(_venue_of(number)), f"{way.market}-{number + 1}"
         salt, days = reference.encode().ljust(16), (self._trade_day, self._trade_day + way.days)
         return Instruct(venue, salt, Origin.VENUE, b"", reference, *days, way.market, 0, 2, trade.legs)
 

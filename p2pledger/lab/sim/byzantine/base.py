@@ -92,7 +92,7 @@ class Villain:
 
     @property
     def signer(self) -> int:
-        signer = self.seats.signer_of(self.keypair.public_key)
+        signer = self.seats.signer_index(self.keypair.public_key)
         assert signer is not None, "a Byzantine node is a validator"
         return signer
 

@@ -38,7 +38,7 @@ class Equivocator(Villain):
         self._supported: set[tuple[int, bytes, int]] = set()
 
     def _hears_other_story(self, session: int) -> bool:
-        signer = self.seats.signer_of(self.sessions[session])
+        signer = self.seats.signer_index(self.sessions[session])
         return signer is not None and signer % 2 == 1
 
     def answer(self, send: Send) -> list[Effect]:

@@ -10,9 +10,9 @@ from typing import Any, Final
 import msgpack
 
 from p2pledger import core
-from p2pledger.engine.consensus.eligibility import PosStanding
-from p2pledger.engine.consensus.pos import coin_age, kernel, kernel_wins, next_modifier
-from p2pledger.engine.ledger.elections.dpos import Schedule, shuffled
+from p2pledger.engine.consensus.eligibility import PosEligibility
+from p2pledger.engine.consensus.pos import coin_age, kernel_hash, kernel_wins, next_modifier
+from p2pledger.engine.ledger.elections.dpos import Schedule, shuffle_keys
 from p2pledger.engine.ledger.tables import Table, engine_key
 from p2pledger.engine.network.effects import (
     Compute,
@@ -27,7 +27,7 @@ from p2pledger.engine.network.effects import (
     TimerFired,
 )
 from p2pledger.engine.network.peer import Peer
-from p2pledger.engine.node.eligibility import standing_of
+from p2pledger.engine.node.eligibility import read_eligibility
 from p2pledger.lab.sim.byzantine.base import Villain
 from p2pledger.lab.sim.disk import Disk
 from p2pledger.lab.sim.world import PeerLike
@@ -133,7 +133,7 @@ class DoubleProducer(Producer):
 
     def answer(self, send: Send) -> Iterable[Effect]:
         block = self.own_block(send)
-        signer = self.seats.signer_of(self.sessions[send.session])
+        signer = self.seats.signer_index(self.sessions[send.session])
         if block is None or signer is None or signer % 2 == 0:
             return (send,)
         other = self._others.get(block.id)
@@ -273,17 +273,17 @@ class Grinder(Producer):
 
     def _wins_enough(self, block: Block, version: core.Version) -> bool:
         header = block.header
-        standing = standing_of(self.genesis, version, header.view)
-        assert isinstance(standing, PosStanding)
+        standing = read_eligibility(self.genesis, version, header.view)
+        assert isinstance(standing, PosEligibility)
         _, modifiers = unpack(version.get(Table.ENGINE, engine_key(2)))
-        lot = kernel(standing.modifier, header.proof, header.view)
+        lot = kernel_hash(standing.modifier, header.proof, header.view)
         modifier = next_modifier(modifiers[-1], lot)
         wins, expected = 0, 0.0
         for stake_id, stake in standing.stakes_of(self.keypair.public_key):
             age = coin_age(stake, header.height + self.genesis.parameters.modifier_depth, standing.coin_age_cap)
             expected += _SLOTS_AHEAD * min(1.0, standing.base_target * age / 2**256)
             for slot in range(header.view + _SLOTS_AHEAD, header.view + 2 * _SLOTS_AHEAD):
-                wins += kernel_wins(kernel(modifier, stake_id, slot), standing.base_target, age)
+                wins += kernel_wins(kernel_hash(modifier, stake_id, slot), standing.base_target, age)
         return wins >= expected
 
     def _comes_earlier(self, block: Block, version: core.Version) -> bool:
@@ -295,10 +295,10 @@ class Grinder(Producer):
         round_number = block.header.view // parameters.delegates
         known = dict(schedule.revealed) if round_number == schedule.round else {}
         seed = schedule.seed if round_number == schedule.round else schedule.next_seed
-        key, keys = self.keypair.public_key, schedule.serving(block.header.view)
+        key, keys = self.keypair.public_key, schedule.delegates_at(block.header.view)
 
         def place(revealed: dict[bytes, bytes]) -> int:
             after = tagged_hash(SEED_TAG, seed + b"".join(revealed[owner] for owner in sorted(revealed)))
-            return shuffled(keys, after, round_number + 1).index(key)
+            return shuffle_keys(keys, after, round_number + 1).index(key)
 
         return key not in keys or place({**known, key: secret}) <= place(known)

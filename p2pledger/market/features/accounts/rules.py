@@ -30,7 +30,7 @@ from p2pledger.market.move import move
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.names import AssetKind, account_opened, isin_is_valid
+from p2pledger.primitives.names import AssetKind, is_valid_isin, opened_account_id
 from p2pledger.primitives.reasons import Reason
 
 _CURRENCY: Final = re.compile(rb"[A-Z]{3}\0{9}")
@@ -165,7 +165,7 @@ class DefineRule:
 
     def execute(self, books: Books, operation: tx.Define, place: BlockContext) -> None:
         asset, kind, instrument = operation.asset, AssetKind(operation.kind), operation.asset[:12]
-        if kind is AssetKind.SECURITY and not isin_is_valid(instrument.decode("ascii", "replace")):
+        if kind is AssetKind.SECURITY and not is_valid_isin(instrument.decode("ascii", "replace")):
             raise Refused(Reason.BAD_ISIN)
         if kind is AssetKind.MONEY and not _CURRENCY.fullmatch(instrument):
             raise Refused(Reason.BAD_CURRENCY)
@@ -191,7 +191,7 @@ class OpenRule:
         yield operation.opener
 
     def execute(self, books: Books, operation: tx.Open, place: BlockContext) -> None:
-        account = account_opened(operation.opener, operation.salt, operation.policy.values())
+        account = opened_account_id(operation.opener, operation.salt, operation.policy.values())
         if operation.policy.version != 1:
             raise Refused(Reason.BAD_POLICY_VERSION)
         if books.account(account) is not None:

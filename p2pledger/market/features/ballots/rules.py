@@ -41,7 +41,7 @@ from p2pledger.market.features.ballots.rows import (
 )
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.ballots import AppointProxy, CallVote, CastBallot, WithdrawVote
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -101,7 +101,7 @@ def _require(is_valid: bool, fault: str) -> None:
 
 
 def _require_question(terms: CallVote) -> None:
-    _require(all(map(name_is_clean, (terms.question, *terms.candidates))), "a text is not printable")
+    _require(all(map(is_valid_name, (terms.question, *terms.candidates))), "a text is not printable")
     _require(not any("=" in each for each in terms.candidates), "a candidate's name contains '='")
     _require(threshold_of(terms.quorum) is not None, "quorum: write it like 'at least 1/3' or 'more than 50%'")
     _require(threshold_of(terms.majority) is not None, "majority: write it like 'at least 2/3' or 'more than 50%'")

@@ -9,7 +9,7 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.engine.ledger.tables import AssetFlag, Holding, PartRow, Table
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.certificates import (
@@ -109,7 +109,7 @@ def apply_pool(journal: Journal, terms: SetOptionPool) -> PoolRow:
 
 def apply_split(journal: Journal, event: Split) -> None:
     def scaled(quantity: int) -> int:
-        require_room(quantity := quantity * event.numerator // event.denominator, 0)
+        require_no_overflow(quantity := quantity * event.numerator // event.denominator, 0)
         return quantity
 
     journal.share_class(event.asset)

@@ -16,7 +16,7 @@ from p2pledger.engine.ledger.rule import (
     require_account,
     require_amount,
     require_asset,
-    require_room,
+    require_no_overflow,
 )
 from p2pledger.engine.ledger.tables import AssetFlag, PartRow, Table
 from p2pledger.market.conditions import permissions
@@ -53,8 +53,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import vesting
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantKind, GrantOptions, RecordVesting
-from p2pledger.primitives.market.cap_table_events import GrantSplit, NewCertificate, Occasion
-from p2pledger.primitives.market.instruments import currency_is_valid
+from p2pledger.primitives.market.cap_table_events import CertificateCause, GrantSplit, NewCertificate
+from p2pledger.primitives.market.instruments import is_valid_currency
 from p2pledger.primitives.market.vesting import LAST_DAY, Step, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -119,7 +119,7 @@ def exercise_day(books: Books, place: BlockContext, asset: bytes) -> int:
 def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> None:
     """Write a grant, and add these changes in outstanding and exercised options to all totals that include it."""
     books, terms, is_open = journal.books, row.terms, row.outstanding > 0
-    require_room(max(row.quantity, row.price, row.accelerated), 0)
+    require_no_overflow(max(row.quantity, row.price, row.accelerated), 0)
     holder = journal.holder(terms.asset, terms.holder)
     journal.put_holder(terms.asset, terms.holder, replace(holder, options=holder.options + options))
     sums = journal.share_class(terms.asset)
@@ -130,7 +130,7 @@ def _put(journal: Journal, row: GrantRow, options: int, exercised: int = 0) -> N
         pool = books.row(PoolRow, key := pool_key(journal.company, terms.pool))
         if pool is None or pool.terms.asset != terms.asset:
             raise Refused(Reason.BAD_CAP_TABLE_TERMS, f"the class has no pool {terms.pool}")
-        require_room(pool.exercised, exercised)
+        require_no_overflow(pool.exercised, exercised)
         books.put(PoolRow, key, PoolRow(pool.terms, pool.options + options, pool.exercised + exercised))
     books.put(GrantRow, GrantRow.key(row.id), row if is_open else replace(row, ended_ms=journal.time_ms))
     of_class, of_holder = look_ups(row)
@@ -159,7 +159,7 @@ def with_conditions(terms: GrantOptions, today: int) -> GrantOptions:
     """Return valid vesting terms with conditions instead of months, or refuse."""
     try:
         if terms.months and not terms.conditions:
-            conditions = vesting.monthly(terms.months, terms.cliff_months, terms.every_months)
+            conditions = vesting.monthly_conditions(terms.months, terms.cliff_months, terms.every_months)
             terms = replace(terms, conditions=conditions, start_day=terms.start_day or today)
             terms = replace(terms, months=0, cliff_months=0, every_months=1)
         if (terms.months, terms.cliff_months, terms.every_months) != (0, 0, 1):
@@ -179,7 +179,7 @@ def apply_grant(journal: Journal, terms: GrantOptions) -> GrantOptions:
     require_amount(terms.quantity)
     if terms.holder == journal.company:
         raise Refused(Reason.SAME_ACCOUNT)
-    if (terms.price or terms.money) and not currency_is_valid(terms.money[:12].rstrip(b"\0").decode("latin-1")):
+    if (terms.price or terms.money) and not is_valid_currency(terms.money[:12].rstrip(b"\0").decode("latin-1")):
         raise Refused(Reason.BAD_CAP_TABLE_TERMS, "an exercise price needs a money")
     if terms.price and terms.kind is GrantKind.RSU:
         raise Refused(Reason.BAD_CAP_TABLE_TERMS, "restricted stock units have no price")
@@ -399,12 +399,12 @@ class ExerciseOptionsRule:
         event = replace(operation, price=row.price, money=money)
         apply_exercise(journal, event)
         journal.append(event)
-        certify(journal, Occasion.EXERCISE, (), [NewCertificate("", asset, holder, quantity)], operation.grant)
+        certify(journal, CertificateCause.EXERCISE, (), [NewCertificate("", asset, holder, quantity)], operation.grant)
         purpose = Purpose(row, row.id)
         move(books, place, Movement(asset, None, FREE_SPOT, holder, FREE_SPOT, quantity, Cause.CREATION, code, purpose))
         if row.price:
             cost = -(-quantity * row.price * 10 ** require_asset(books, money).decimals // (row.share * PRICE_SCALE))
-            require_room(cost, 0)
+            require_no_overflow(cost, 0)
             permissions.require(books, place, holder, Transfer.code, asset=money, amount=cost)
             route = holder, FREE_SPOT, row.company, FREE_SPOT
             move(books, place, Movement(money, *route, cost, Cause.OWNER, code, purpose))

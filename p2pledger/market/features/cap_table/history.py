@@ -26,7 +26,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market import cap_table_events as events
 from p2pledger.primitives.market.cap_table import ImportHistory, IssueImported
-from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES, Event, chained, decode_event
+from p2pledger.primitives.market.cap_table_events import MAX_CERTIFICATES, Event, decode_event, extend_history_hash
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
@@ -124,14 +124,14 @@ class ImportHistoryRule:
                 event = decode_event(entry.event)
             except PeerFault:
                 raise Refused(Reason.BAD_HISTORY, "an event is malformed") from None
-            if event.needed_rules() > place.rules_version:
+            if event.min_rules_version() > place.rules_version:
                 raise Refused(Reason.BAD_HISTORY, "an event is malformed")
             _require_importable(journal, event)
             if isinstance(event, operations.SetShareClass):
                 permissions.require(books, place, operation.company, event.code, asset=event.asset)
             journal.append(apply_event(journal, event, is_unissued=True), is_imported=True)
             row = journal.row
-            journal.put(replace(row, imported=row.entries, digest=chained(row.digest, entry)))
+            journal.put(replace(row, imported=row.entries, digest=extend_history_hash(row.digest, entry)))
 
 
 class IssueImportedRule:

@@ -22,7 +22,7 @@ from math import ceil
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.market.conditions.certificates import (
     ClassRow,
     GrantOfClass,
@@ -55,7 +55,7 @@ from p2pledger.primitives.market.cap_table import (
     RecordVesting,
     SetShareClass,
 )
-from p2pledger.primitives.market.cap_table_events import Event, GrantSplit, NewCertificate, Occasion, Split
+from p2pledger.primitives.market.cap_table_events import CertificateCause, Event, GrantSplit, NewCertificate, Split
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -103,12 +103,12 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: C
             max(each.authorised, each.numerator, each.denominator)
             for each in _split_terms(journal, change.asset, ratio)
         ]
-        require_room(max(numbers), 0)
+        require_no_overflow(max(numbers), 0)
     elif not change.kept and row.options:
         part = assumed_in(books, change, row.company)
         if part is not None:
             require_authorised(books, place, part.asset, int(row.options * part.ratio))
-            require_room(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
+            require_no_overflow(max(ceil(row.max_grant * part.ratio), ceil(row.max_price / _per_share(part))), 0)
             # From version 6 on, ``_count_grant`` asks how much of each grant is rounded away.
             is_assumed = not change.parts[1:] and (part.ratio >= 1 or place.has(Gate.ONE_COMMIT_POINT))
     if row.options and change.endangers_options and not is_assumed:
@@ -152,7 +152,7 @@ def _restate_holder(books: Books, place: BlockContext, change: Change, key: byte
     for label, quantity in row.certificates if change.is_rescaling else ():
         old += quantity
         share, new = int(old * change.kept) - new, int(old * change.kept)
-        certify(journal, Occasion.SPLIT, [label], [NewCertificate("", asset, account, share)] if share else [])
+        certify(journal, CertificateCause.SPLIT, [label], [NewCertificate("", asset, account, share)] if share else [])
     note = "fractions of a split" if change.is_rescaling else change.terms.kind.name.lower().replace("_", " ")
     reconcile(journal, asset, account, books.holding(asset, account).total, note)
 
@@ -207,12 +207,12 @@ def _assume(old: Journal, change: Change, part: Term, row: GrantRow) -> str:
     events += [RecordVesting(asset, label, accelerated=min(accelerated, quantity))] * bool(accelerated)
     events += [ExerciseOptions(asset, label, exercised)] * bool(exercised)
     events += [CancelOptions(asset, label, cancelled, reason="before the merger")] * bool(cancelled)
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         for event in events:
             _record(journal, event)
     except Refused:  # Such as sums beyond 64 bits. A follower must not refuse.
-        books.back_to(mark)
+        books.roll_back_to(mark)
         return ""
     return label
 

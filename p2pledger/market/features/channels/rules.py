@@ -23,7 +23,7 @@ from p2pledger.market.features.channels.rows import ChannelRow, hash_after, reco
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.market.channels import COMMAND_ONCE, AppendEntry, CloseChannel, OpenChannel
+from p2pledger.primitives.market.channels import IDEMPOTENT_COMMAND_TAG, AppendEntry, CloseChannel, OpenChannel
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -89,7 +89,9 @@ class AppendEntryRule:
         # One refusal for both, so that strangers cannot probe for names in a closed network.
         if row is None or operation.by not in (operation.owner, *row.writers):
             raise Refused(Reason.UNKNOWN_CHANNEL)
-        if operation.header.startswith(COMMAND_ONCE) and any(isinstance(each, Transfer) for each in operations):
+        if operation.header.startswith(IDEMPOTENT_COMMAND_TAG) and any(
+            isinstance(each, Transfer) for each in operations
+        ):
             subject = operation.owner + operation.channel.encode() + b"\0" + operation.header
             use_identifier(books, place, object_id(operation.code, operation.by, subject))
         record = record_of(operation, place.height, place.time_ms, transaction, operations)

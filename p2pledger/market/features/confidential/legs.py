@@ -45,10 +45,10 @@ from p2pledger.primitives.market.confidential import (
     LeavePool,
     LegOperation,
     TransferNotes,
-    collected_id,
     net_units,
     note_id,
     pool_account,
+    pool_income_id,
     pooled_asset,
 )
 from p2pledger.primitives.market.parties import Role
@@ -149,7 +149,7 @@ def _entrant(books: Books, operation: EnterPool) -> bytes:
     income.
     """
     earner = pooled_asset(operation.source)
-    if earner and books.row(Income, Income.key(earner, collected_id(operation.asset))) is not None:
+    if earner and books.row(Income, Income.key(earner, pool_income_id(operation.asset))) is not None:
         return keeper_of(books, earner)
     return operation.source
 
@@ -178,7 +178,7 @@ class EnterPoolRule:
             raise Refused(Reason.POOL_CLOSED, f"{asset_text(asset)} has matured")
         require_unfrozen(books, place, asset)
         if earner := pooled_asset(operation.source):
-            take_income(books, earner, collected_id(asset), amount)
+            take_income(books, earner, pool_income_id(asset), amount)
         route = operation.source, FREE_SPOT, pool_account(asset), FREE_SPOT
         move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation.code))
         _apply(books, place, operation)

@@ -34,11 +34,11 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.confidential import ClosePool, OpenPool, PoolKey, ReplacePoolKey, pool_account
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text
-from p2pledger.primitives.policies import SUSPENDED
+from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.confidential import PoolKeys
 
@@ -138,7 +138,7 @@ class OpenPoolRule:
         for each in given:
             _require_proved(each)
         if pool is None:
-            books.put_account(pool_account(asset), Account(SUSPENDED, int(AccountFlag.POOL)))
+            books.put_account(pool_account(asset), Account(SUSPENDED_POLICY, int(AccountFlag.POOL)))
             pool = Pool(regulator, keeper, keys)
         put_pool(books, asset, replace(pool, regulator=regulator, key_holder=keeper, keys=keys, status=PoolStatus.OPEN))
 
@@ -164,7 +164,7 @@ class ReplacePoolKeyRule:
             raise Refused(Reason.POOL_CLOSED)
         old = pool.keys
         if by == keeper_of(books, asset):
-            _require(not operation.address or name_is_clean(operation.address), "the address is not printable")
+            _require(not operation.address or is_valid_name(operation.address), "the address is not printable")
             keys = _next_keys(old, (old.regulator_key, old.regulator_box_key), new)
             address = operation.address or (pool.address if by == pool.key_holder else "")
             pool = replace(pool, keys=keys, key_holder=by, address=address)

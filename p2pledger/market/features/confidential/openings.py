@@ -32,8 +32,8 @@ from p2pledger.primitives.market.confidential import (
     PayPoolIncome,
     RedeemNotes,
     WithdrawNote,
-    collected_id,
     pool_account,
+    pool_income_id,
     pooled_asset,
     ticket_hash,
 )
@@ -160,5 +160,5 @@ class PayPoolIncomeRule:
         add_collected(books, place, earner, row.money, amount)
         if earner != asset:  # That pool owned notes at the record date.
             move(books, place, Movement(row.money, *route, amount, Cause.OWNER, operation.code))
-        elif action == collected_id(row.money):
+        elif action == pool_income_id(row.money):
             raise Refused(Reason.SAME_ACCOUNT)

@@ -144,7 +144,7 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     mark, an exchange rate or the price of an eligible asset is missing; the caller then undoes all changes.
     """
     identifier, today = row.terms.id, calendar_of(books, contract.terms).day_of(place.time_ms)
-    mark, margin = books.mark(), books.row(MarginRow, MarginRow.key(identifier))
+    mark, margin = books.savepoint(), books.row(MarginRow, MarginRow.key(identifier))
     balance, is_forfeit = _balance(books, place, row, contract, margin, defaulter, today)
     balance, _, _ = with_proceeds(books, place, row, balance)
     pledged = Counter({(account, asset): amount for account, asset, amount in pledges_of(books, identifier)})
@@ -172,7 +172,7 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
         try:
             hand_over(books, place, row, asset, account, amount)
         except Refused as refusal:
-            books.back_to(mark)
+            books.roll_back_to(mark)
             return f"{asset_text(asset)}: {refusal.reason.title}"
     status = ContractStatus.DEFAULTED if defaulter else ContractStatus.DISSOLVED
     end(books, place, identifier, replace(row, blocked=""), status, 0)

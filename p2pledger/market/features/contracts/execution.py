@@ -23,7 +23,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from p2pledger.engine.ledger.books import Books, Mark
+from p2pledger.engine.ledger.books import Books, Savepoint
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.restrictions import require_deliverable
@@ -128,7 +128,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
     row = books.row(ContractRow, ContractRow.key(reference))
     if row is None or row.ended_ms:
         return 1
-    mark, contract, cost = books.mark(), None, 0
+    mark, contract, cost = books.savepoint(), None, 0
     try:
         state = State.decode(row.state)
         contract = row.contract(books, place)
@@ -149,7 +149,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
             else:
                 _settle(books, place, row if row.owed else _stepped(books, place, row, contract, asked_ms), contract)
     except faults_of_terms(place) as error:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
             wake(books, reference, replace(row, status=ContractStatus.UNTOLD), place.time_ms + RETRY_MS)
         elif not place.has(Gate.CONTRACT_DEBTS_SURVIVE):
@@ -157,7 +157,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
         elif contract is None or (isinstance(error, Refused) and place.has(Gate.FAULTS_END_NO_CONTRACT)):
             raise  # Its debts are unknown, or its terms are not the cause. So it must not end.
         else:  # Its trial run succeeded when it was agreed, but with other prices and another calendar.
-            _end_early(books, place, books.mark(), row, row, contract, b"")
+            _end_early(books, place, books.savepoint(), row, row, contract, b"")
     return cost + cost_of(contract)
 
 
@@ -165,7 +165,7 @@ def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     """Return a contract's row after its next events, with their payments open. These are payable from ``asked_ms``."""
     before = State.decode(row.state)
     events, state = contract.step(before)
-    books.told.append(Note(row.terms.id, events))
+    books.report_entries.append(Note(row.terms.id, events))
     if place.has(Gate.EVENTS_HAPPEN_ONCE):
         row = replace(row, is_continued=before.rank >= 0 and before.time == state.time)
     exact = {each.asset: each.amount for each in row.rests}
@@ -190,9 +190,9 @@ def _with_clocks(books: Books, place: BlockContext, row: ContractRow, contract: 
         return start_clocks(books, place, _stepped(books, place, row, contract, asked_ms), asked_ms)
     if not row.clocks:
         # Version 4 did not record who was at fault. A side that can pay now may have waited for a quarantine to end.
-        mark = books.mark()
+        mark = books.savepoint()
         short, is_forbidden = _pay(books, place, row, ())
-        books.back_to(mark)
+        books.roll_back_to(mark)
         late = set() if is_forbidden else short
         due_ms = calendar_of(books, contract.terms).settlement_ms(row.owed_at // DAY)
         sides = (row.terms.by, row.terms.other)
@@ -215,12 +215,12 @@ def _attempt(books: Books, place: BlockContext, row: ContractRow, contract: Cont
 
     If they stay late and a backlog delayed the task, try again with that delay added to the late sides' clocks.
     """
-    mark, queued_ms = books.mark(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
+    mark, queued_ms = books.savepoint(), delay_ms(books, place, row.next_ms) - outage_ms(books, place, row.next_ms)
     cost = _collect(books, place, row, contract)
     after = books.row(ContractRow, ContractRow.key(row.terms.id))
     if not queued_ms or after is None or after.status is not ContractStatus.LATE:
         return cost
-    books.back_to(mark)
+    books.roll_back_to(mark)
     clocks = [
         old if old.is_stopped or new.is_stopped else replace(old, time_ms=min(old.time_ms + queued_ms, place.time_ms))
         for old, new in zip(row.clocks, after.clocks, strict=True)
@@ -232,7 +232,7 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     """Make a contract's open payments, or apply each late side's deadlines. Return the cost beyond evaluating the
     terms.
     """
-    mark, unconverted = books.mark(), row.owed
+    mark, unconverted = books.savepoint(), row.owed
     amounts, cost, is_assigned = with_proceeds(books, place, row, row.owed_to_by())
     row, calendar = row.owing(place, amounts), calendar_of(books, contract.terms)
     patience = {
@@ -261,12 +261,12 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
     if is_assigned:
         row = replace(row, owed=unconverted)
     if over and (state := set_off(books, charged, contract)) is not None:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         _wait(books, place, row.terms.id, replace(row, state=state.encode()), contract)
     elif over:
         _end_early(books, place, mark, row, charged, contract, over[0] if len(over) == 1 else b"")
     else:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         wake(books, row.terms.id, replace(row, status=ContractStatus.LATE), place.time_ms + RETRY_MS)
     return cost
 
@@ -274,7 +274,7 @@ def _collect(books: Books, place: BlockContext, row: ContractRow, contract: Cont
 def _end_early(
     books: Books,
     place: BlockContext,
-    mark: Mark,
+    mark: Savepoint,
     row: ContractRow,
     charged: ContractRow,
     contract: Contract,
@@ -291,7 +291,7 @@ def _end_early(
             raise
         status, blocked = ContractStatus.UNTOLD, error.what
     if blocked:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         wake(books, row.terms.id, replace(row, status=status, blocked=blocked), place.time_ms + RETRY_MS)
 
 
@@ -335,7 +335,7 @@ def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[
     Return the sides that are short, and whether a rule about an asset forbids a payment. That is nobody's fault, as
     when the payee may not hold the asset or money is in quarantine.
     """
-    mark, short, is_forbidden, purpose = books.mark(), set(), False, Purpose(row, row.terms.id)
+    mark, short, is_forbidden, purpose = books.savepoint(), set(), False, Purpose(row, row.terms.id)
     for each in row.owed:
         asset, payer, pledged = each.asset, each.payer, 0
         if _is_barred(books, place, row, each):
@@ -357,5 +357,5 @@ def _pay(books: Books, place: BlockContext, row: ContractRow, secured: Sequence[
             else:
                 is_forbidden = True
     if short or is_forbidden:
-        books.back_to(mark)
+        books.roll_back_to(mark)
     return short, is_forbidden

@@ -116,12 +116,12 @@ def call_margin(books: Books, place: BlockContext, reference: bytes) -> int:
     has_time = margin.default_day > place.time_ms // DAY_MS
     if margin.call and (lost_ms := outage_ms(books, place, margin.next_ms, has_time=has_time)):
         margin = replace(margin, default_day=margin.default_day + (lost_ms + DAY_MS - 1) // DAY_MS)
-    contract, mark = None, books.mark()
+    contract, mark = None, books.savepoint()
     try:
         contract = row.contract(books, place)
         _adjust(books, place, row, replace(margin, untold="", blocked=""), contract)
     except faults_of_terms(place) as error:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         untold = error.what if isinstance(error, InvalidInput) and error.code == "not_observed" else ""
         _wake(books, replace(margin, untold=untold), place.time_ms + RETRY_MS)
     return cost_of(contract)

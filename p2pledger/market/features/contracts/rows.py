@@ -33,7 +33,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 
 
 class ContractStatus(IntEnum):
@@ -48,7 +48,7 @@ class ContractStatus(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Owed(Formed):
+class Owed(SchemaRecord):
     """A payment that one side owes the other."""
 
     asset: bytes
@@ -68,7 +68,7 @@ class Owed(Formed):
 
 
 @dataclass(frozen=True, slots=True)
-class Clock(Formed):
+class Clock(SchemaRecord):
     """The time by which one side's deadlines are measured. It advances only while that side is at fault."""
 
     account: bytes
@@ -77,7 +77,7 @@ class Clock(Formed):
 
 
 @dataclass(frozen=True, slots=True)
-class Rest(Formed):
+class Rest(SchemaRecord):
     """The rounding remainder carried to the next payment, in 10^-18 of a whole unit of the asset.
 
     It includes half a smallest unit, so the total paid so far is always rounded to the nearest smallest unit.

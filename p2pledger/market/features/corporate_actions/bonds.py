@@ -247,14 +247,14 @@ def service_bond(books: Books, place: BlockContext, reference: bytes, *, is_late
     if not servicing.has_room(books, asset):
         _wake(books, place, row, place.time_ms + RETRY_MS)
         return 1
-    contract, mark = None, books.mark()
+    contract, mark = None, books.savepoint()
     try:
         state = State.decode(row.state)
         contract = resumed(books, place, row.terms, state, row.progress, row.rules_version)
         row = replace(row, progress=recorded_progress(contract, state))
         _go_on(books, as_of, replace(row, untold=""), contract)
     except faults_of_terms(place) as error:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         if isinstance(error, InvalidInput) and error.code == "not_observed":
             _wake(books, place, replace(row, untold=error.what), place.time_ms + RETRY_MS)
         # The trial run succeeded when the terms were signed, but with other values and another calendar.

@@ -105,7 +105,7 @@ def pay_next(books: Books, place: BlockContext, identifier: bytes, row: ActionRo
         count, last, paid, moved = branch.pay_holders(identifier, money, payer, ratio, funds, row.paid_to, most)
         if paid:
             debit_for_run(books, money, payer, spot, paid)
-            books.told.append(MovedForHolders(moved, 1, payment))
+            books.report_entries.append(MovedForHolders(moved, 1, payment))
         if count:
             row = replace(row, paid=row.paid + paid, paid_to=last + bytes(16))
         return count

@@ -61,7 +61,7 @@ def _candidates(
             listed = rows_in_asset(index, parent, present, asset, row.after)
             yield from islice((each for each in listed if each[0].startswith(prefix)), limit)
     else:
-        yield from books.stored(kind.table, prefix, row.after or None, limit)
+        yield from books.scan_stored(kind.table, prefix, row.after or None, limit)
 
 
 def run_followers(catalogue: Catalogue, books: Books, place: BlockContext, row: Reorganisation) -> Progress:

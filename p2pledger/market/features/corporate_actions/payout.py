@@ -20,7 +20,7 @@ from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
-from p2pledger.primitives.codec import big_bytes
+from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.confidential import pooled_asset
@@ -37,7 +37,7 @@ def pay_out(
     if total := row.total_due:
         served = int.from_bytes(row.served, "big")
         payment = (served + amount) * row.paid_in // total - served * row.paid_in // total
-        row = replace(row, served=big_bytes(served + amount))
+        row = replace(row, served=encode_big_integer(served + amount))
         owe(books, place, terms.by, account, terms.money, amount - payment, DebtCause.INCOME, identifier, customer)
     if asset := pooled_asset(account):
         if terms.kind is ActionKind.REDEMPTION and terms.asset == asset:

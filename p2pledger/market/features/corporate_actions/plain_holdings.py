@@ -94,7 +94,7 @@ class PlainHoldings:
             for credit in credits:
                 if credit.amount:
                     debit_for_run(books, credit.asset, payer, Spot(Bucket.PAID_IN, change.id), credit.amount)
-            books.told.append(MovedForHolders(moved, 1 + len(self._columns), self._movements))
+            books.report_entries.append(MovedForHolders(moved, 1 + len(self._columns), self._movements))
         return Run(free_position(last, 0).mark, count, old, credits)
 
     def _is_unguarded(self, books: Books) -> bool:

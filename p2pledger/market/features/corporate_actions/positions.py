@@ -182,11 +182,11 @@ def _funded_part(books: Books, place: BlockContext, change: Change, position: Po
     """
     payer, asset = change.terms.by, credit.asset
     if (lacking := credit.amount - amount_in(books, asset, payer, Spot(Bucket.PAID_IN, change.id))) > 0:
-        mark = books.mark()
+        mark = books.savepoint()
         try:
             pay_in(books, place, change.terms, asset, lacking, 0)
         except Refused:
-            books.back_to(mark)
+            books.roll_back_to(mark)
             debt = payer, position.account, asset, lacking, DebtCause.INCOME, change.id, position.customer
             owe(books, place, *debt, is_outturn=True)
             return credit._replace(amount=credit.amount - lacking)

@@ -14,7 +14,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 
 
 class Step(IntEnum):
@@ -39,7 +39,7 @@ class Step(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Total(Formed):
+class Total(SchemaRecord):
     """An amount of an asset, big-endian, because a sum of outturns may exceed 64 bits."""
 
     asset: bytes

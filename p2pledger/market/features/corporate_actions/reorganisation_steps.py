@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Final, TypeAlias
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, shortened
+from p2pledger.engine.ledger.rule import BlockContext, truncate_rule_name
 from p2pledger.market.conditions.reorganisations import Credit
 from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     Reorganisation,
@@ -17,7 +17,7 @@ from p2pledger.market.features.corporate_actions.reorganisation_rows import (
     require_reorganisation,
 )
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
-from p2pledger.primitives.codec import big_bytes
+from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 
 PAGE: Final = 128
@@ -41,7 +41,7 @@ def next_step(row: Reorganisation) -> Reorganisation:
 
 
 def lapse(row: Reorganisation, reason: str) -> Reorganisation:
-    return replace(row, step=Step.RETURN_ELECTIONS, follower=0, after=b"", seen=0, lapsed=shortened(reason))
+    return replace(row, step=Step.RETURN_ELECTIONS, follower=0, after=b"", seen=0, lapsed=truncate_rule_name(reason))
 
 
 def funding_in(books: Books, row: Reorganisation, asset: bytes) -> int:
@@ -53,7 +53,9 @@ def needing(row: Reorganisation, credits: Iterable[Credit]) -> Reorganisation:
     needs = Counter({each.asset: int.from_bytes(each.amount, "big") for each in row.needs})
     for credit in credits:
         needs[credit.asset] += credit.amount
-    return replace(row, needs=tuple(Total(asset, big_bytes(amount)) for asset, amount in sorted((+needs).items())))
+    return replace(
+        row, needs=tuple(Total(asset, encode_big_integer(amount)) for asset, amount in sorted((+needs).items()))
+    )
 
 
 def add_needs(books: Books, identifier: bytes, credits: Iterable[Credit]) -> None:

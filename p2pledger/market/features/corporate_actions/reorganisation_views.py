@@ -28,8 +28,8 @@ from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.reorganisations import (
-    LAPSED,
-    WAITS,
+    LAPSED_PREFIX,
+    WAITING_MARKER,
     AssetAmount,
     OptionLine,
     ReorganisationStatus,
@@ -109,7 +109,7 @@ def next_text(read: Reading, action: ActionRow, row: Reorganisation) -> str:
     """Describe a reorganisation's terms, and its next step or its outcome."""
     terms, when = row.terms, time_text(end_ms := elections_end_ms(read.books, action))
     announced = f"elect before {when}; {_default_text(terms)}" if terms.is_elective else f"takes effect at {when}"
-    states = {"announced": announced, "converting": "the register is closed", "lapsed": LAPSED + row.lapsed}
+    states = {"announced": announced, "converting": "the register is closed", "lapsed": LAPSED_PREFIX + row.lapsed}
     is_in_grace = action.status is ActionStatus.RECORDED and read.place.time_ms < end_ms
     state = f"the register is closed; {announced}" if is_in_grace else states.get(_status(action, row))
     return terms_text(read, terms) + (f"; {state}" if state else "") + waiting_text(read, action)
@@ -130,7 +130,7 @@ def waiting_text(read: Reading, action: ActionRow) -> str:
         why = "the end of its grace period"
     else:
         why = "" if conversion_of(books, identifier) else stop or "other business in its securities"
-    return why and WAITS + why
+    return why and WAITING_MARKER + why
 
 
 def _units(read: Reading, asset: bytes, units: int) -> str:

@@ -96,14 +96,14 @@ def reorganise(catalogue: Catalogue, books: Books, place: BlockContext, referenc
     books.is_reorganising = conversion_of(books, reference) is not None
     if row.step is Step.CHECK and place.has(Gate.ONE_COMMIT_POINT):
         row = replace(row, cancels_last=True)
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         run = _STEPS.get(row.step) or partial(_STEPS_WITH_FOLLOWERS.get(row.step, run_followers), catalogue)
         row, cost = run(books, place, row)
     except Refused as refusal:
         if row.step not in (Step.CHECK, Step.FUND):
             raise
-        books.back_to(mark)
+        books.roll_back_to(mark)
         row, cost = lapse(row, refusal.rule or refusal.reason.title), page_size(place)
     put_reorganisation(books, row)
     if row.step is not Step.ENDED:

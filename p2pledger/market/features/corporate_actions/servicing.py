@@ -89,7 +89,7 @@ from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX, big_bytes
+from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import (
     ActionKind,
@@ -477,7 +477,7 @@ def _count_in(books: Books, identifier: bytes, terms: AnnounceAction, key: bytes
         return amount
     if not entitled.customer:
         return payable(terms, entitled.units)
-    wide = big_bytes(int.from_bytes(account.wide_for_customers) + amount)
+    wide = encode_big_integer(int.from_bytes(account.wide_for_customers) + amount)
     books.put(Entitled, account_key, replace(account, wide_for_customers=wide))
     return 0
 
@@ -496,8 +496,8 @@ def _add_up(books: Books, place: BlockContext, identifier: bytes, row: ActionRow
             _count_in(books, identifier, row.terms, key, each) for key, each in batch
         )
         if len(batch) == _piece(place):
-            return replace(row, served=big_bytes(total), paid_to=batch[-1][0][33:])
-    return replace(row, total=big_bytes(total) if total > row.paid_in else b"", served=b"", paid_to=b"")
+            return replace(row, served=encode_big_integer(total), paid_to=batch[-1][0][33:])
+    return replace(row, total=encode_big_integer(total) if total > row.paid_in else b"", served=b"", paid_to=b"")
 
 
 def resume_actions(books: Books, place: BlockContext, reference: bytes) -> int:
@@ -582,11 +582,11 @@ def _draw_available(books: Books, place: BlockContext, identifier: bytes, row: A
     """Pay in the issuer's free money, except that which its older debts reserve, so that all holders share it."""
     issuer, money = row.terms.by, row.terms.money
     free = max(0, disposable(books, place, money, issuer) - reserved_for_debts(books, place, issuer, money))
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         _pay_in(books, place, identifier, row, min(row.missing, free), 0)
     except Refused:  # There is none, or a guard stops it.
-        books.back_to(mark)
+        books.roll_back_to(mark)
 
 
 def _end(

@@ -17,8 +17,8 @@ from typing import Final, TypeVar
 
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
-from p2pledger.engine.ledger.books import Books, decoded_row
-from p2pledger.engine.ledger.finality import Turn, check_headers, check_turn
+from p2pledger.engine.ledger.books import Books, decode_row
+from p2pledger.engine.ledger.finality import ValidatorSetProof, check_headers, check_validator_proof
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.cross_ledger import (
@@ -36,7 +36,7 @@ from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.codec import decode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.cross_ledger import STEP_BYTES, TABLES_BYTES
+from p2pledger.primitives.market.cross_ledger import PROOF_STEP_BYTES, TABLES_BYTES
 from p2pledger.primitives.reasons import Reason
 
 T = TypeVar("T")
@@ -64,7 +64,7 @@ def _checked(check: Callable[[], T]) -> T:
 
 @lru_cache(maxsize=64)
 def _validators(row: bytes, epoch: int) -> Validators:
-    return Validators(epoch, decoded_row(ForeignSet, row).members)
+    return Validators(epoch, decode_row(ForeignSet, row).members)
 
 
 class ForeignChain:
@@ -158,14 +158,14 @@ def _store(books: Books, place: BlockContext, ledger: bytes, link: LedgerLink, h
     books.put(LedgerLink, LedgerLink.key(ledger), link)
 
 
-def accept_validators(books: Books, place: BlockContext, ledger: bytes, turn: Turn) -> None:
+def accept_validators(books: Books, place: BlockContext, ledger: bytes, turn: ValidatorSetProof) -> None:
     """Add the next epoch. Only a set that differs from the last one is stored."""
     link = require_live(books, place, ledger)
     chain = ForeignChain(books, ledger, link, link.min_epoch)
     header = chain.first_header(turn.headers)
     if header.epoch < link.epoch:
         raise Refused(Reason.REPLAYED_PROOF, f"validators are proved up to epoch {link.epoch}")
-    validators, epochs = _checked(lambda: check_turn(turn, chain, chain)), link.set_epochs
+    validators, epochs = _checked(lambda: check_validator_proof(turn, chain, chain)), link.set_epochs
     if validators.members != (former := chain[link.epoch].members):
         books.put(ForeignSet, set_key(ledger, epochs[-1]), ForeignSet(former, place.time_ms))
         books.put(ForeignSet, set_key(ledger, validators.epoch), ForeignSet(validators.members))
@@ -199,7 +199,7 @@ class ForeignRows:
         self._tables = tuple([tables[at : at + 32] for at in range(0, TABLES_BYTES, 32)])
 
     def has(self, key: bytes, row: bytes, path: bytes) -> bool:
-        if len(path) % STEP_BYTES:
+        if len(path) % PROOF_STEP_BYTES:
             return False
         proof = core.Proof((key, row), tuple(STEP.iter_unpack(path)), self._tables)
         return core.state_verify(self._root, Table.LEDGER_LINKS, key, row, proof)

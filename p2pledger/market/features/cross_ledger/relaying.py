@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.finality import Turn
+from p2pledger.engine.ledger.finality import ValidatorSetProof
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.market.conditions.cross_ledger import (
     Awaiting,
@@ -112,7 +112,7 @@ class RelayValidatorsRule(_Unsigned):
     """
 
     def execute(self, books: Books, operation: RelayValidators, place: BlockContext) -> None:
-        turn = Turn(operation.proof, operation.headers, operation.certificate)
+        turn = ValidatorSetProof(operation.proof, operation.headers, operation.certificate)
         accept_validators(books, place, operation.ledger, turn)
 
 

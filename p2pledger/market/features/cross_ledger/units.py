@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from typing import Final
 
-from p2pledger.engine.ledger.books import Books, decoded_row
+from p2pledger.engine.ledger.books import Books, decode_row
 from p2pledger.engine.ledger.rule import BlockContext, require_account, require_asset
 from p2pledger.engine.ledger.tables import AccountFlag, Asset, AssetFlag, Table
 from p2pledger.market.conditions import holders
@@ -115,7 +115,7 @@ def _is_closed(books: Books, asset: bytes) -> bool:
 
     It reads the row directly, because reading a closed asset with ``Books.asset`` gets the whole transaction refused.
     """
-    return bool(decoded_row(Asset, books.read(Table.ASSETS, asset) or b"").flags & _CLOSED)
+    return bool(decode_row(Asset, books.read(Table.ASSETS, asset) or b"").flags & _CLOSED)
 
 
 def finish_trade(books: Books, place: BlockContext, reference: bytes) -> int:

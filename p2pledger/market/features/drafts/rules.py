@@ -28,12 +28,12 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.drafts import (
     DRAFT_OPERATIONS,
-    MOST_DRAFT_BYTES,
+    MAX_DRAFT_BYTES,
     DeclineDraft,
     ExecuteDraft,
     PostDraft,
     SignDraft,
-    encoded,
+    encode_operations,
 )
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.names import asset_text
@@ -139,7 +139,7 @@ def signed_before(books: Books, operations: Sequence[Operation], index: int, dra
     Refuse unless ``execute_draft`` comes first (``index`` 0), followed by exactly the draft's operations.
     """
     row = _require_open(books, draft)
-    if index or encoded(operations[1:]) != row.operations:
+    if index or encode_operations(operations[1:]) != row.operations:
         raise Refused(Reason.BAD_DRAFT, "execute_draft comes first, then exactly the draft's operations")
     return signed_by(books, row)
 
@@ -191,8 +191,8 @@ class PostDraftRule:
 
 
 def _operations_of(draft: PostDraft, place: BlockContext) -> list[Operation]:
-    if sum(map(len, draft.operations)) > MOST_DRAFT_BYTES:
-        raise Refused(Reason.BAD_DRAFT, f"a draft has at most {MOST_DRAFT_BYTES} bytes")
+    if sum(map(len, draft.operations)) > MAX_DRAFT_BYTES:
+        raise Refused(Reason.BAD_DRAFT, f"a draft has at most {MAX_DRAFT_BYTES} bytes")
     if len(draft.operations) >= place.spec.parameters.max_operations:
         raise Refused(Reason.BAD_DRAFT, "too many operations for one transaction")
     try:
@@ -200,7 +200,9 @@ def _operations_of(draft: PostDraft, place: BlockContext) -> list[Operation]:
     except PeerFault:
         operations = []
     # One refusal for both: a later release knows operations that this one does not, and must answer alike.
-    if encoded(operations) != draft.operations or any(one.needed_rules() > place.rules_version for one in operations):
+    if encode_operations(operations) != draft.operations or any(
+        one.min_rules_version() > place.rules_version for one in operations
+    ):
         raise Refused(Reason.BAD_DRAFT, "an operation is malformed or not in force")
     if any(isinstance(one, DRAFT_OPERATIONS) for one in operations):
         raise Refused(Reason.BAD_DRAFT, "a draft cannot be about drafts")

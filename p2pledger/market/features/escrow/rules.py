@@ -54,7 +54,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, Operation, since
+from p2pledger.primitives.schema.forms import Operation, SchemaRecord, since
 
 __all__ = ["RULES", "EscrowRow", "EscrowStatus", "expire_escrow", "pass_on"]
 
@@ -76,7 +76,7 @@ class EscrowStatus(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Part(Formed):
+class Part(SchemaRecord):
     """An owner's units of one asset in an escrow."""
 
     asset: bytes
@@ -294,13 +294,13 @@ def _is_closed(books: Books, row: EscrowRow) -> bool:
 
 def _try_delivery(books: Books, place: BlockContext, identifier: bytes, row: EscrowRow) -> bool:
     """Deliver all the units, or change nothing and return False."""
-    mark, units = books.mark(), [(row.asset, row.amount), *((each.asset, each.amount) for each in row.outturns)]
+    mark, units = books.savepoint(), [(row.asset, row.amount), *((each.asset, each.amount) for each in row.outturns)]
     was_deferred = books.is_deferred
     try:
         _require_permissions(books, place, row.beneficiary, units)
         _deliver(books, place, identifier, row)
     except Refused:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         books.is_deferred = was_deferred  # A count of holders must not defer a claim: it may outlast the deadline.
         return False
     return True

@@ -21,7 +21,7 @@ from collections.abc import Iterator
 from typing import NamedTuple
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.market.conditions.concerns import RULED_ACCOUNT, RULED_ASSET, account_flags, asset_flags, is_concerned
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.retired import day_key
@@ -115,7 +115,7 @@ class OrderBook:
         the order.
         """
         books, row, effort = self.books, self.row, self.place.effort
-        if effort.is_watching:
+        if effort.is_still_simple:
             flags, reserved = account_flags(books, account), row.money if side is Side.BUY else row.security
             is_guarded = (
                 flags & ~RULED_ACCOUNT
@@ -127,7 +127,7 @@ class OrderBook:
         """Reserve the money or the units of a new order, and queue it."""
         books, account = self.books, order.account
         asset, amount = self.row.reserve_for(order)
-        require_room(0, amount)
+        require_no_overflow(0, amount)
         spot, code = Spot(Bucket.ESCROWED, identifier), EnterTradingOrder.code
         move(books, self.place, Movement(asset, account, FREE_SPOT, account, spot, amount, Cause.OWNER, code))
         self._count(order, order.remaining, 1)
@@ -184,7 +184,7 @@ class OrderBook:
     def _fill(self, bid: Resting, ask: Resting, quantity: int, price: int) -> None:
         books, row, buyer, seller = self.books, self.row, bid.order.account, ask.order.account
         value, effort = row.value_of(quantity, price), self.place.effort
-        if effort.is_watching and (flags := account_flags(books, buyer, seller)):
+        if effort.is_still_simple and (flags := account_flags(books, buyer, seller)):
             effort.is_unusual |= any(
                 is_concerned(books, flags, each, buyer, seller) for each in (row.security, row.money)
             )

@@ -26,7 +26,7 @@ from p2pledger.primitives.market.trading import (
     TradingOrderStatus,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 
 AUCTION_GRACE_MS: Final = 3_600_000
 """The time after a session's close during which a delayed closing auction, or matching that has begun, may still
@@ -35,7 +35,7 @@ trade.
 
 
 @dataclass(frozen=True, slots=True)
-class TradingOrder(Formed):
+class TradingOrder(SchemaRecord):
     """A trading order, with the fields of ``EnterTradingOrder``. ``price`` is its limit or cap, never 0.
 
     ``filled`` and ``value`` (the money paid or received) include those of the orders that it replaced. ``sequence`` is
@@ -207,7 +207,7 @@ class Stage(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Front(Formed):
+class Front(SchemaRecord):
     """One side of an auction's price search: the price and the unmatched rest of the last order that it has read.
 
     ``after`` is that order's position in its side. At the end of the side, ``price`` is 0 and ``is_at_end`` is set.

@@ -69,7 +69,7 @@ def require_idle(book: OrderBook) -> None:
     """
     if work_of(book) is None:
         return
-    begun = {key for table, key in book.books.written() if table is Uncrossing.table and key[0] == Uncrossing.kind}
+    begun = {key for table, key in book.books.written_keys() if table is Uncrossing.table and key[0] == Uncrossing.kind}
     book.place.effort.is_unusual |= bool(begun)
     if Uncrossing.key(book.id) in begun:
         raise Refused(Reason.BOOK_CLOSED, "the book is uncrossing: needs a separate transaction")

@@ -13,7 +13,7 @@ from typing import Final
 from p2pledger.engine.ledger.approvals import EPOCHS_AHEAD
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.rules_in_force import RulesRow, newest_and_earliest
+from p2pledger.engine.ledger.rules_in_force import RulesRow, activation_bounds
 from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.lookalikes import require_unlike_founders
@@ -38,10 +38,10 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.changes import CONSTITUTION, Change, Question
-from p2pledger.primitives.market.lookalikes import name_is_clean
-from p2pledger.primitives.market.parties import Effect, Role, SetPermission
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, Change, Question
+from p2pledger.primitives.market.lookalikes import is_valid_name
+from p2pledger.primitives.market.parties import PermissionEffect, Role, SetPermission
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
 from p2pledger.primitives.text.dates import DAY_MS
@@ -59,7 +59,7 @@ def decoded(changes: Sequence[bytes], rules_version: int = NEWEST_RULES) -> list
     """
     with suppress(PeerFault):
         found = [to.decode_change(data) for data in changes]
-        if all(change.needed_rules() <= rules_version for change in found):
+        if all(change.min_rules_version() <= rules_version for change in found):
             return found
     raise Refused(Reason.BAD_PROPOSAL, "a change is malformed")
 
@@ -117,12 +117,12 @@ def _sets_voted_powers(change: Change) -> bool:
 
 def try_changes(books: Books, place: BlockContext, changes: Sequence[Change]) -> None:
     """Dry-run ``make_changes``: raise its refusal, if any, and write nothing."""
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         with suppress(members.SearchUnfinished):  # Enactment will finish the search.
             make_changes(books, place, changes, is_trial=True)
     finally:
-        books.back_to(mark)
+        books.roll_back_to(mark)
 
 
 def make_changes(
@@ -171,7 +171,7 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
     """Apply one change of a kind that takes effect at once, independently of the others."""
     match change:
         case to.AdmitMember():
-            require_unlike_founders(books, place, change.name, account_named(change.name))
+            require_unlike_founders(books, place, change.name, genesis_account_id(change.name))
             members.admit_member(books, change, place.height, place.rules_version)
         case to.SetRoles():
             members.set_roles(books, change, ends_sponsorship=place.has(Gate.VOTED_POWERS))
@@ -202,7 +202,7 @@ def _make(books: Books, place: BlockContext, change: Change, is_trial: bool) -> 
         case to.SetArticle():
             _set_article(books, place, change)
         case to.SetBylaw(name, text):
-            _require(name_is_clean(name), "name (printable characters)")
+            _require(is_valid_name(name), "name (printable characters)")
             books.put(BylawRow, BylawRow.key(name.encode()), BylawRow(name, text) if text else None)
             _require(sum(1 for _ in books.rows(BylawRow)) <= _MOST_BYLAWS, f"at most {_MOST_BYLAWS} bylaws")
         case to.SetVotingRule():
@@ -228,7 +228,7 @@ def _activate_rules(books: Books, place: BlockContext, change: to.ActivateRules)
     planned = books.row(RulesRow, key)
     if planned is not None and planned.epoch >= place.spec.epoch_of(place.height) + EPOCHS_AHEAD:
         books.put(RulesRow, key, None)  # It can still be moved. Otherwise a mistyped epoch would bar every upgrade.
-    newest, earliest = newest_and_earliest(books, place)
+    newest, earliest = activation_bounds(books, place)
     if change.version != newest + 1:
         raise Refused(Reason.BAD_ACTIVATION, f"the next rules version is {newest + 1}")
     epoch = max(earliest, change.epoch)
@@ -241,9 +241,9 @@ def _activate_rules(books: Books, place: BlockContext, change: to.ActivateRules)
 def _set_permission(books: Books, place: BlockContext, change: to.SetPermission, is_trial: bool) -> None:
     if not change.instrument_class and not change.register:
         is_limited = change.role or change.party or change.most_amount or change.until_ms
-        if change.effect is Effect.DENY and not is_limited:
+        if change.effect is PermissionEffect.DENY and not is_limited:
             raise Refused(Reason.LOCKS_OUT, "denied to everybody, everywhere and for ever")
-        if change.effect is Effect.ALLOW and 0 < change.until_ms < place.time_ms:
+        if change.effect is PermissionEffect.ALLOW and 0 < change.until_ms < place.time_ms:
             raise Refused(Reason.LOCKS_OUT, "it has run out, and would allow nobody")
     if change.register and books.register(change.register) is None:
         raise Refused(Reason.UNKNOWN_REGISTER)
@@ -260,18 +260,18 @@ def _set_article(books: Books, place: BlockContext, change: to.SetArticle) -> No
 
 
 def _set_voting_rule(books: Books, rule: to.SetVotingRule) -> None:
-    if rule.question in CONSTITUTION:
+    if rule.question in CONSTITUTIONAL_CATEGORIES:
         if max(rule.threshold, rule.quorum) > 66:
             raise Refused(Reason.LOCKS_OUT, "a silent third could block it: threshold and quorum up to 66")
         _require(min(rule.threshold, rule.quorum) >= 50, "this question needs a threshold and a quorum of 50 or more")
-        _require(rule.default is to.Default.REJECT, "silence cannot accept this question")
+        _require(rule.default is to.DeadlineOutcome.REJECT, "silence cannot accept this question")
     books.put(VotingRuleRow, VotingRuleRow.key(bytes((rule.question,))), VotingRuleRow(rule))
 
 
 def _designate(books: Books, place: BlockContext, change: to.DesignateOperator) -> None:
     members.require_member(books, change.member)
     require_unexpelled(books, [change.member])
-    _require(CONSTITUTION.isdisjoint(change.powers), "powers are members, parameters and permissions")
+    _require(CONSTITUTIONAL_CATEGORIES.isdisjoint(change.powers), "powers are members, parameters and permissions")
     _require(0 < change.until_ms - place.time_ms <= _LONGEST_TERM_MS, "the term must end within the coming year")
     books.put(OperatorRow, OperatorRow.key(), OperatorRow(change))
 

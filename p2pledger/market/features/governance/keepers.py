@@ -21,7 +21,7 @@ from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import NameSuccessor, OpenRegister
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import register_code
 from p2pledger.primitives.reasons import Reason
@@ -37,7 +37,7 @@ def open_register(books: Books, place: BlockContext, change: OpenRegister) -> No
     require_unexpelled(books, [change.keeper])
     if books.register(change.register) is not None:
         raise Refused(Reason.ALREADY_REGISTERED, f"register {code}")
-    if change.title and not name_is_clean(change.title):
+    if change.title and not is_valid_name(change.title):
         raise Refused(Reason.BAD_PROPOSAL, "title (printable characters)")
     if sum(1 for _ in books.rows(Register)) >= MAX_REGISTERS:
         raise Refused(Reason.BAD_PROPOSAL, f"at most {MAX_REGISTERS} registers")

@@ -22,7 +22,7 @@ from p2pledger.market.conditions.cross_ledger import (
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import ForceVotes, LinkLedger, UnlinkLedger
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.reasons import Reason
 
 MAX_LINKS: Final = 64
@@ -39,7 +39,7 @@ def link_ledger(books: Books, place: BlockContext, change: LinkLedger) -> None:
     old = books.row(LedgerLink, key)
     _require(old is not None or place.spec.engine == "simplex", "only simplex gives the certificates that a link needs")
     _require(ledger[:8] != place.spec.network_id, "a ledger cannot be linked to itself")
-    _require(name_is_clean(change.name), "name (printable characters)")
+    _require(is_valid_name(change.name), "name (printable characters)")
     others = [(each[1:33], row) for each, row in books.rows(LedgerLink) if each != key]
     _require(len(others) < MAX_LINKS, f"at most {MAX_LINKS} links")
     _require(all(row.name != change.name for _, row in others), "another link has this name")

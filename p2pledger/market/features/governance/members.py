@@ -29,9 +29,9 @@ from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.chain.versions import FIRST_RULES
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.changes import AdmitMember, AdmitReader, SetRoles
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import Role, RoleNumber
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 
@@ -66,7 +66,7 @@ def require_member(books: Books, member: bytes) -> Party:
 
 def admit_member(books: Books, change: AdmitMember, height: int, rules_version: int = FIRST_RULES) -> None:
     """Admit a member. Its account derives from its name, as for the members of the genesis."""
-    account = account_named(change.name)
+    account = genesis_account_id(change.name)
     _require_clean(change.name)
     if books.account(account) is not None:
         raise Refused(Reason.ALREADY_REGISTERED, change.name)
@@ -142,7 +142,7 @@ def require_few_accounts(books: Books, members: Sequence[bytes]) -> None:
 def admit_reader(books: Books, change: AdmitReader) -> None:
     """Admit a reader. If one of this name exists, its key is replaced."""
     _require_clean(change.name)
-    require_unexpelled(books, [account_named(change.name)])
+    require_unexpelled(books, [genesis_account_id(change.name)])
     _drop_readers(books, change.name)
     if (other := books.row(ReaderRow, ReaderRow.key(change.key))) is not None:
         raise Refused(Reason.ALREADY_REGISTERED, f"the key of {other.name}")
@@ -164,5 +164,5 @@ def _drop_readers(books: Books, name: str) -> bool:
 
 
 def _require_clean(name: str) -> None:
-    if not name_is_clean(name):
+    if not is_valid_name(name):
         raise Refused(Reason.BAD_PROPOSAL, "name (printable characters)")

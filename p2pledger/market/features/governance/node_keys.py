@@ -28,7 +28,7 @@ from p2pledger.primitives.chain.transactions import SetValidators, approval_mess
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import PROPOSAL_TAG, tagged_hash
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.governance import MOST_CHANGES, Option
+from p2pledger.primitives.market.governance import MAX_CHANGES, Option
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
 from p2pledger.primitives.schema.forms import Operation
@@ -60,8 +60,8 @@ class GovernedSeatsRule(SetValidatorsRule):
         touched = sorted({seat.name for seat in set(before) ^ set(operation.seats)})
         seated = {seat.name: to.SeatValidator(seat.name, seat.key, seat.weight) for seat in operation.seats}
         changes = [seated.get(name) or to.UnseatValidator(name) for name in touched]
-        if not 0 < len(changes) <= MOST_CHANGES:
-            raise Refused(Reason.BAD_SEATS, f"1 to {MOST_CHANGES} seats must change")
+        if not 0 < len(changes) <= MAX_CHANGES:
+            raise Refused(Reason.BAD_SEATS, f"1 to {MAX_CHANGES} seats must change")
         message = approval_message(place.spec.network_id, operation.epoch, operation.seats)
         _accept(books, place, "Change the validators", changes, message, operation.approvals)
 

@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.parameters_in_force import KEYS, require_safe, settings
+from p2pledger.engine.ledger.parameters_in_force import KEYS, parameters_by_name, require_safe_changes
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import ParameterRow
 from p2pledger.market.features.governance.seats import voters_of
@@ -22,9 +22,9 @@ def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, i
     Refuses ``bad_parameter`` for an unknown or fixed parameter, and for a value that could halt the chain or lock
     everybody out.
     """
-    require_safe(books, place, changes)
+    require_safe_changes(books, place, changes)
     fee = changes.get("least_fee", 0)
-    if fee > settings(books)["least_fee"] and not _voters_can_pay(books, place, fee):
+    if fee > parameters_by_name(books)["least_fee"] and not _voters_can_pay(books, place, fee):
         raise Refused(Reason.BAD_PARAMETER, f"least_fee: too few voters could pay it {_OPERATIONS_AFFORDED} times")
     for name, value in changes.items():
         books.put(ParameterRow, KEYS[name], ParameterRow(value))
@@ -33,6 +33,6 @@ def change_parameters(books: Books, place: BlockContext, changes: Mapping[str, i
 def _voters_can_pay(books: Books, place: BlockContext, fee: int) -> bool:
     """Return whether over two thirds of the voters, by seats and by stake, can afford this fee."""
     voters = voters_of(books, place)
-    poor = [voter for voter in voters if books.native(voter.account) < _OPERATIONS_AFFORDED * fee]
+    poor = [voter for voter in voters if books.native_balance(voter.account) < _OPERATIONS_AFFORDED * fee]
     by_seats = 3 * sum(voter.seats for voter in poor) < sum(voter.seats for voter in voters)
     return by_seats and 3 * sum(voter.stake for voter in poor) < max(1, sum(voter.stake for voter in voters))

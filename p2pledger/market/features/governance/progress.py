@@ -39,7 +39,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import Change, Question, SeatValidator
-from p2pledger.primitives.names import account_named
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
 
@@ -188,7 +188,7 @@ def _require_same_holders(books: Books, changes: list[Change], made_height: int)
     A seat's vote goes to the member of its name, who must be the one that the voters could see.
     """
     for name in [change.name for change in changes if isinstance(change, SeatValidator)]:
-        member = books.row(MemberRow, MemberRow.key(account_named(name)))
+        member = books.row(MemberRow, MemberRow.key(genesis_account_id(name)))
         if member is not None and member.height > made_height:
             raise Refused(Reason.BAD_PROPOSAL, f"a member of this name was admitted since: {name}")
 
@@ -197,7 +197,7 @@ def enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
     """Make the changes of an accepted proposal, or record why they have become impossible."""
     stored = books.row(OptionsRow, OptionsRow.key(eight(row.line.number)))
     assert stored is not None, "a proposal has its options"
-    changes, mark = decoded(stored.options[row.winner - 1].changes, place.rules_version), books.mark()
+    changes, mark = decoded(stored.options[row.winner - 1].changes, place.rules_version), books.savepoint()
     try:
         # The questions that a change touches depend on the state, which may have changed since the proposal.
         questions = questions_of(books, place, changes)
@@ -208,11 +208,11 @@ def enact(books: Books, place: BlockContext, row: ProposalRow) -> None:
         _require_same_holders(books, changes, row.line.made_height)
         effective = make_changes(books, place, changes, searched_to=row.searched_to)
     except SearchUnfinished as unfinished:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         books.put(ProposalRow, ProposalRow.key(eight(row.line.number)), replace(row, searched_to=unfinished.party))
         return
     except Refused as refusal:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         why = ": ".join(filter(None, (refusal.reason.title, refusal.rule)))
         line = replace(row.line, status=ProposalStatus.FAILED, why=why)
     else:

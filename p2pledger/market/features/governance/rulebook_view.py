@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator
 
-from p2pledger.engine.ledger.parameters_in_force import settings
+from p2pledger.engine.ledger.parameters_in_force import parameters_by_name
 from p2pledger.engine.ledger.rules_in_force import next_activation
 from p2pledger.engine.ledger.tables import NOBODY, Party, Register, ValidatorsRow, validators_key
 from p2pledger.market.conditions.membership import ReaderRow, SuccessorRow, is_expelled
@@ -20,7 +20,7 @@ from p2pledger.primitives.codec import U64_MAX, Fields
 from p2pledger.primitives.market.changes import Question
 from p2pledger.primitives.market.governance import Propose
 from p2pledger.primitives.market.parties import Role
-from p2pledger.primitives.notation.values import NAMES
+from p2pledger.primitives.notation.values import OPERATIONS_BY_NAME
 from p2pledger.primitives.responses.governance import Rulebook, RuleLine
 from p2pledger.primitives.text.dates import time_text
 
@@ -49,7 +49,7 @@ def _network(read: Reading) -> Iterator[RuleLine]:
     yield _line("network", "rules_version", value=place.rules_version)
     if (coming := next_activation(read.version, place.rules_version)) is not None:
         yield _line("network", "next_rules_version", value=coming[0], from_height=_first_height(read, coming[1]))
-    for name, value in settings(read.books).items():
+    for name, value in parameters_by_name(read.books).items():
         yield _line("parameters", name, value=value)
 
 
@@ -115,7 +115,9 @@ def _keepers(read: Reading) -> Iterator[RuleLine]:
 
 def _articles(read: Reading) -> Iterator[RuleLine]:
     for article in ARTICLES:
-        known = tuple([name for name in article.operations if NAMES[name].exists_in(read.place.rules_version)])
+        known = tuple(
+            [name for name in article.operations if OPERATIONS_BY_NAME[name].exists_in(read.place.rules_version)]
+        )
         if known:
             roles = tuple([role.value for role in as_voted(read.books, article).roles])
             yield _line(

@@ -27,8 +27,8 @@ from p2pledger.market.features.governance.rows import (
 )
 from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.changes import AdmitReader, Method
-from p2pledger.primitives.market.governance import MOST_CHANGES, CastVote, Decree, Option, Propose, WithdrawProposal
+from p2pledger.primitives.market.changes import AdmitReader, VotingMethod
+from p2pledger.primitives.market.governance import MAX_CHANGES, CastVote, Decree, Option, Propose, WithdrawProposal
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
 from p2pledger.primitives.schema.forms import Operation
@@ -93,8 +93,8 @@ class ProposeRule:
         if proposer is None:
             raise Refused(Reason.NOT_A_VOTER)
         require_room(books, operation.id, operation.by)
-        if sum(len(option.changes) for option in options) > MOST_CHANGES:
-            raise Refused(Reason.BAD_PROPOSAL, f"at most {MOST_CHANGES} changes")
+        if sum(len(option.changes) for option in options) > MAX_CHANGES:
+            raise Refused(Reason.BAD_PROPOSAL, f"at most {MAX_CHANGES} changes")
         if 0 < operation.height <= place.height:
             raise Refused(Reason.BAD_PROPOSAL, f"height {operation.height} has passed")
         if len({option.name for option in options} - {"no", "abstain"}) < len(options):
@@ -105,7 +105,7 @@ class ProposeRule:
         changes = [decoded(option.changes, place.rules_version) for option in options]
         rules = rules_for(books, place, [change for option in changes for change in option])
         for rule in rules:
-            if len(options) > 1 and rule.method is not Method.RANKED:
+            if len(options) > 1 and rule.method is not VotingMethod.RANKED:
                 raise Refused(
                     Reason.BAD_PROPOSAL, f"several options need a ranked rule for {rule.question.name.lower()}"
                 )

@@ -13,8 +13,8 @@ from p2pledger.market.conditions.membership import is_expelled, require_unexpell
 from p2pledger.market.conditions.parties import party_named
 from p2pledger.primitives.chain.validators import Validator, quorum_of
 from p2pledger.primitives.market.changes import SeatValidator
-from p2pledger.primitives.market.lookalikes import name_is_clean
-from p2pledger.primitives.names import account_named, account_of_key
+from p2pledger.primitives.market.lookalikes import is_valid_name
+from p2pledger.primitives.names import account_of_key, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import VoterLine
@@ -31,7 +31,7 @@ A smaller set may add one validator, even if its quorum then depends on the new 
 
 def voter_of(books: Books, seat: Validator) -> bytes:
     """Return the account that casts a seat's vote: the member of its name, else the account of its key."""
-    member = account_named(seat.name)
+    member = genesis_account_id(seat.name)
     return member if party_named(books, member) is not None else account_of_key(seat.key)
 
 
@@ -61,10 +61,10 @@ class Seats:
 
     def seat(self, change: SeatValidator) -> None:
         self._require_simplex()
-        require_unexpelled(self._books, [account_named(change.name)])
-        if not name_is_clean(change.name):
+        require_unexpelled(self._books, [genesis_account_id(change.name)])
+        if not is_valid_name(change.name):
             raise Refused(Reason.BAD_SEATS, "name (printable characters)")
-        if self._books.is_reported(change.key):
+        if self._books.has_evidence_against(change.key):
             raise Refused(Reason.BAD_SEATS, "there is evidence against this key")
         others = [seat for seat in self._seats if seat.name != change.name]
         self._seats = [*others, Validator(change.key, change.weight, change.name)]
@@ -91,7 +91,7 @@ class Seats:
         if len({seat.key for seat in seats}) < len(seats) or len(seats) > _MOST_SEATS:
             raise Refused(Reason.BAD_SEATS, f"at most {_MOST_SEATS} seats, each with a key of its own")
         # Nobody knows yet whether a node runs behind a new key, or whether the key was mistyped.
-        new = [seat.weight for seat in seats if present.signer_of(seat.key) is None]
+        new = [seat.weight for seat in seats if present.signer_index(seat.key) is None]
         total = sum(seat.weight for seat in seats)
         if total - sum(new) < quorum_of(total) and not (len(new) == 1 and len(present) < _FEWEST_TOLERANT):
             raise Refused(Reason.LOCKS_OUT, "the chain would stop without the new keys; seat fewer at once")

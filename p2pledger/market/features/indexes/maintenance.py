@@ -18,7 +18,7 @@ from typing import Any, Final, TypeAlias
 
 from p2pledger import core
 from p2pledger.engine.ledger import queries
-from p2pledger.engine.ledger.books import Books, Readable, decoded_row
+from p2pledger.engine.ledger.books import Books, Readable, decode_row
 from p2pledger.engine.ledger.outcome import Fault
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
@@ -85,7 +85,7 @@ def _note(
     indexes: Sequence[Index[Any]], changes: _Changes, books: Books, key: bytes, data: bytes | None, sign: int
 ) -> None:
     if data is not None and indexes:
-        row = decoded_row(indexes[0].row, data)
+        row = decode_row(indexes[0].row, data)
         for index in indexes:
             if entries := index.entries_of(books, key, row):
                 counts = changes[index]
@@ -142,7 +142,7 @@ def _add_batch(sources: IndexesByTable, changes: _Changes, version: core.Version
     books, cost = Books(version), 0
     for table, key, data in _rows_after(sources, version, cursor):
         _note(_indexes_of(sources, table, key), changes, books, key, data, 1)
-        cost += 1 + (decoded_row(InstructionRow, data).legs_there // 4 if table is InstructionRow.table else 0)
+        cost += 1 + (decode_row(InstructionRow, data).legs_there // 4 if table is InstructionRow.table else 0)
         if cost >= BATCH:
             return _position(table, key)
     return COMPLETE

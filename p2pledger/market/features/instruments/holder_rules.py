@@ -25,7 +25,7 @@ from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import set_asset_flag
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.parties import country_is_valid
+from p2pledger.primitives.market.parties import is_valid_country
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
@@ -52,7 +52,7 @@ class SetHolderRulesRule:
         asset = operation.asset
         require_asset(books, asset)
         permissions.require(books, place, operation.by, operation.code, asset=asset)
-        if not all(country_is_valid(country) for country in operation.countries):
+        if not all(is_valid_country(country) for country in operation.countries):
             raise Refused(Reason.BAD_PARTY, rule="country (ISO 3166-1 alpha-2)")
         if operation.most_holders or operation.most_share_ppm:
             require_unpooled(books, asset, "holder limit")

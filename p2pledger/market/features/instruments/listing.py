@@ -27,15 +27,15 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
+    HoldingNature,
     InstrumentStatus,
-    Nature,
     SetStatus,
     SetVenue,
-    cfi_is_valid,
-    currency_is_valid,
-    mic_is_valid,
+    is_valid_cfi,
+    is_valid_currency,
+    is_valid_mic,
 )
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -87,8 +87,8 @@ class DescribeRule:
         )
         if operation.issue_size and used_issue_size(books, place, asset) > operation.issue_size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(asset)}")
-        was_mirror = present is not None and present.nature is Nature.MIRROR
-        if was_mirror and operation.nature is not Nature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
+        was_mirror = present is not None and present.nature is HoldingNature.MIRROR
+        if was_mirror and operation.nature is not HoldingNature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
             require_issuable(books, place, asset, 0)  # Its units become real without being issued.
             require_authorised(books, place, asset)
         require_distinct(books, NameKind.TICKER, operation.ticker, asset[:12], place.rules_version)
@@ -105,13 +105,13 @@ class DescribeRule:
 def _require_sound(operation: Describe, name: str) -> None:
     """Refuse with ``bad_description``, naming the field, if a field of the description is invalid."""
     for field, is_sound in (
-        ("CFI (ISO 10962)", cfi_is_valid(operation.cfi)),
-        ("MIC (ISO 10383)", not operation.mic or mic_is_valid(operation.mic)),
-        ("ticker (printable characters)", name_is_clean(operation.ticker)),
-        ("currency (ISO 4217)", currency_is_valid(operation.currency)),
+        ("CFI (ISO 10962)", is_valid_cfi(operation.cfi)),
+        ("MIC (ISO 10383)", not operation.mic or is_valid_mic(operation.mic)),
+        ("ticker (printable characters)", is_valid_name(operation.ticker)),
+        ("currency (ISO 4217)", is_valid_currency(operation.currency)),
         ("maturity before issue", not operation.maturity_day or operation.maturity_day > operation.issue_day),
-        ("governing law (printable characters)", name_is_clean(operation.governing_law)),
-        ("name of the asset (printable characters)", name_is_clean(name)),
+        ("governing law (printable characters)", is_valid_name(operation.governing_law)),
+        ("name of the asset (printable characters)", is_valid_name(name)),
     ):
         if not is_sound:
             raise Refused(Reason.BAD_DESCRIPTION, rule=field)

@@ -46,7 +46,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
-from p2pledger.primitives.names import isin_is_valid
+from p2pledger.primitives.names import is_valid_isin
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation, since
 
@@ -147,7 +147,7 @@ class AgreeLinkRule:
         if source == target:
             raise Refused(Reason.NO_LINK, "a link joins two registers")
         # Money has no ISIN: it reaches other banks by payments, through reserves.
-        if not isin_is_valid(instrument.decode("ascii", "replace")):
+        if not is_valid_isin(instrument.decode("ascii", "replace")):
             raise Refused(Reason.BAD_ISIN)
         if not holds_until(operation.until_ms, place.time_ms):
             raise Refused(Reason.WRONG_TIME, "a link ends at a moment to come")

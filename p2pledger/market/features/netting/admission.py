@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset, require_no_overflow
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions import holders
 from p2pledger.market.conditions.calendars import require_calendar
@@ -175,11 +175,11 @@ def _settles_committed(cycle: Cycle, trade: Trade) -> bool:
     books, (identifier, row, _) = cycle.books, trade
     if row.origin is not Origin.VENUE or not committed_to(books, identifier, row):
         return False
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         settle_instruction(books, cycle.place, identifier, row, 0)
     except Refused:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         return False
     return True
 
@@ -206,7 +206,7 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     books, (identifier, row, legs) = cycle.books, trade
     # A mark copies the journal, which in a forecast holds the whole cycle.
     is_reversible = not is_forecast and cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE)
-    mark = books.mark() if is_reversible and committed_to(books, identifier, row) else None
+    mark = books.savepoint() if is_reversible and committed_to(books, identifier, row) else None
     if not _promise(books, cycle.place, trade):
         return False
     if not cycle.add(legs):
@@ -215,7 +215,7 @@ def enter(cycle: Cycle, trade: Trade, *, is_forecast: bool = False) -> bool:
     if mark is None:
         draw_commitments(books, cycle.place, identifier, row, 0)
     elif not cycle.pay_in_committed(identifier, row):
-        books.back_to(mark)
+        books.roll_back_to(mark)
         return False
     rank, entry = rank_of(identifier, row), Entry(tuple(legs))
     cycle.put_entry(rank, entry)
@@ -237,7 +237,7 @@ def _promise(books: Books, place: BlockContext, trade: Trade) -> bool:
             holder = holder_of(books, leg.taker)
             try:
                 # Nobody needs to have these units. A sum that stopped at 2^64 would lose other promises with them.
-                require_room(
+                require_no_overflow(
                     holders.sum_of(books, leg.asset, holder).promised + leg.amount, circulating(books, leg.asset)
                 )
                 # The deliverer may stay a holder through other trades, so an account that holds nothing stands in for
@@ -269,14 +269,14 @@ def settle_against_cap(cycle: Cycle, trade: Trade) -> bool:
     cash = [leg for leg in legs if leg.asset == market.money]
     if not cash or not _is_within_caps(cycle, cash) or not is_nettable(books, place, trade):
         return False
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         draw_commitments(books, place, identifier, row, 0)
         _deliver(books, place, trade, market.money)
         if not cycle.add(cash):
             raise Refused(Reason.OVERFLOW)
     except Refused:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         return False
     cycle.put_entry(rank_of(identifier, row), Entry(tuple(cash)))
     cycle.row = replace(cycle.row, entered=cycle.row.entered + 1)

@@ -334,12 +334,12 @@ def _refusal(cycle: Cycle, entry: Entry) -> LegRefused:
     refusal = Refused(Reason.INSUFFICIENT_FREE, rule)
     if books.holding(leg.asset, leg.giver).free >= leg.amount:
         trial = Movement(leg.asset, leg.giver, FREE_SPOT, leg.giver, cycle.spot, leg.amount, Cause.OWNER, 0)
-        mark = books.mark()
+        mark = books.savepoint()
         try:
             move(books, cycle.place, trial)
         except Refused as objection:
             refusal = objection
-        books.back_to(mark)
+        books.roll_back_to(mark)
     return LegRefused(refusal, entry.short_leg, require_asset(books, leg.asset).kind)
 
 

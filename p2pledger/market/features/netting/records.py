@@ -6,7 +6,7 @@ from bisect import bisect
 from collections.abc import Iterator, Set
 from itertools import islice
 
-from p2pledger.engine.ledger.books import Readable, decoded_row
+from p2pledger.engine.ledger.books import Readable, decode_row
 from p2pledger.market.features.netting.cycles import CycleRow, Entry, Net, rank_of
 from p2pledger.market.features.settlement.indexes import PARTICIPATIONS
 from p2pledger.market.features.settlement.rows import InstructionRow
@@ -22,7 +22,7 @@ def nets_of(
         [(key, data)] = page
         asset, account = key[21:37], key[37:69]
         if account in accounts:
-            yield key, decoded_row(Net, data)
+            yield key, decode_row(Net, data)
             after = key
         elif (at := bisect(ordered, account)) < len(ordered):
             after = (int.from_bytes(Net.key(cycle, asset, ordered[at]), "big") - 1).to_bytes(len(key), "big")

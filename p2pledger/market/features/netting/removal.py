@@ -67,7 +67,7 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     books, entry = cycle.books, cycle.entry(rank)
     if not has_guarantee(books, cycle.market, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs)):
         return rank
-    mark, before = books.mark(), cycle.row
+    mark, before = books.savepoint(), cycle.row
     cycle.return_committed(rank[8:])
     cycle.add(entry.legs, -1)
     cycle.index(rank, entry, False)
@@ -78,7 +78,7 @@ def _own_side(cycle: Cycle, rank: bytes, account: bytes) -> bytes:
     sides = novate_in(cycle, Trade(rank[8:], require_instruction(books, rank[8:]), entry.legs))
     if sides and all(enter(cycle, side) for side in sides.values()):
         return rank_of(sides[account].identifier, sides[account].row)
-    books.back_to(mark)  # A cap forbids the novation, or the central counterparty may not hold the asset.
+    books.roll_back_to(mark)  # A cap forbids the novation, or the central counterparty may not hold the asset.
     cycle.row = before
     return rank
 
@@ -156,14 +156,14 @@ def _review(cycle: Cycle, search: _Search) -> bool:
 
 
 def _bring_back(cycle: Cycle, group: list[bytes]) -> None:
-    mark, before = cycle.books.mark(), cycle.row
+    mark, before = cycle.books.savepoint(), cycle.row
     for rank in group:
         _set_removed(cycle, rank, False)
     is_paid = not cycle.place.has(Gate.COMMITTED_THROUGH_CYCLE) or all(
         cycle.pay_in_committed(rank[8:], require_instruction(cycle.books, rank[8:])) for rank in group
     )
     if not is_paid or not all(cycle.pay_in(leg.asset + leg.giver) for rank in group for leg in cycle.entry(rank).legs):
-        cycle.books.back_to(mark)
+        cycle.books.roll_back_to(mark)
         cycle.row = before
 
 

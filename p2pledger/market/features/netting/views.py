@@ -152,7 +152,7 @@ def _cycle(read: Reading, market: MarketRow, number: int, accounts: set[bytes]) 
 
 
 def _is_forecast(books: Books) -> bool:
-    return any(books.written())
+    return any(books.written_keys())
 
 
 def _nets_of(

@@ -48,7 +48,7 @@ from p2pledger.market.features.obligations.rows import (
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
 from p2pledger.market.move import move, require_movable
-from p2pledger.primitives.codec import big_bytes
+from p2pledger.primitives.codec import encode_big_integer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.confidential import pooled_asset
 
@@ -140,11 +140,11 @@ def collect_debts(books: Books, place: BlockContext, reference: bytes) -> int:
             break
         if not amount:
             continue
-        mark = books.mark()
+        mark = books.savepoint()
         try:
             pay(books, place, identifier, debtor, amount)
         except Refused:
-            books.back_to(mark)
+            books.roll_back_to(mark)
     queue = books.row(Collection, Collection.key(reference))
     if queue is not None:
         interval_ms = _RETRY_MS[min(queue.rounds, len(_RETRY_MS) - 1)]
@@ -176,7 +176,9 @@ def _next_payment(books: Books, place: BlockContext, row: Obligation) -> int | N
     else:
         money, total, served = 0, income, 0
     reached = min(served + row.amount, total)  # A debt that arose during the pass waits for the next one.
-    queue = replace(queue, distribution=(big_bytes(money), big_bytes(total), big_bytes(reached)))
+    queue = replace(
+        queue, distribution=(encode_big_integer(money), encode_big_integer(total), encode_big_integer(reached))
+    )
     books.put(Collection, Collection.key(collection_id(row.debtor, row.asset)), queue)
     return min(free, reached * money // total - served * money // total) if money else None
 

@@ -27,7 +27,7 @@ from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX, big_bytes
+from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
@@ -188,7 +188,9 @@ def owe(
     queue = books.row(Collection, key) or Collection(debtor, asset)
     identifier = obligation_id(debtor, creditor, asset, cause, reference)
     if customer:  # The debtor sees the identifier, and must not be able to test it against a list of customers.
-        identifier = object_id(DOMAIN, identifier, place.height.to_bytes(8, "big") + big_bytes(queue.next_number))
+        identifier = object_id(
+            DOMAIN, identifier, place.height.to_bytes(8, "big") + encode_big_integer(queue.next_number)
+        )
     row = obligation(books, identifier)
     if row is None:
         held = queue.held + (cause is DebtCause.HELD)
@@ -261,13 +263,13 @@ def end_retention(books: Books, identifier: bytes, row: Obligation) -> Obligatio
 
 
 def _change_amount(books: Books, identifier: bytes, row: Obligation, change: int) -> None:
-    books.put(Obligation, Obligation.key(identifier), replace(row, owed=big_bytes(row.amount + change)))
+    books.put(Obligation, Obligation.key(identifier), replace(row, owed=encode_big_integer(row.amount + change)))
     _add_to_sums(books, row, change)
 
 
 def _add_to_sums(books: Books, row: Obligation, change: int) -> None:
     def changed(total: bytes) -> bytes:
-        return big_bytes(int.from_bytes(total, "big") + change)
+        return encode_big_integer(int.from_bytes(total, "big") + change)
 
     if row.cause is DebtCause.INCOME:
         queue = queue_of(books, row.debtor, row.asset)

@@ -193,7 +193,7 @@ def _rank(books: Books, place: BlockContext, identifier: bytes, row: OfferingRow
         if each.result is not Result.PENDING:
             continue
         if clearing.is_drawn:
-            score = allotment.ticket(allotment.draw_seed(identifier, *row.secrets), number)
+            score = allotment.lottery_ticket(allotment.draw_seed(identifier, *row.secrets), number)
         else:
             _, down, remainder, rounded = _shares(row, each, step)
             score = (U64_MAX - remainder).to_bytes(32, "big")
@@ -230,11 +230,11 @@ def _deliver(books: Books, place: BlockContext, identifier: bytes, row: Offering
         each = replace(each, result=Result.UNSUCCESSFUL, awarded=_award(row, each, step))
         row = replace(row, clearing=replace(row.clearing, extras=max(0, row.clearing.extras - 1)))
         if each.awarded:
-            mark, paid = books.mark(), cost(books, terms, [(each.awarded, row.price, row.per_hundred)])
+            mark, paid = books.savepoint(), cost(books, terms, [(each.awarded, row.price, row.per_hundred)])
             try:
                 _exchange(books, place, identifier, terms, each, paid)
             except Refused as refusal:
-                books.back_to(mark)
+                books.roll_back_to(mark)
                 each = replace(each, result=Result.FORFEITED, reason=admission.refusal_text(refusal))
             else:
                 each = replace(each, result=Result.ALLOTTED, paid=paid)

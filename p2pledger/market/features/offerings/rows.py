@@ -31,7 +31,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.offerings import OpenCampaign, OpenOffering, Verdict
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS
 
 PAGE: Final = 32
@@ -152,7 +152,7 @@ class OfferingRow(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Proceeds(Formed):
+class Proceeds(SchemaRecord):
     """An amount of an asset that an investor got by an election, in the units after the reorganisations up to
     ``since_ms``.
     """

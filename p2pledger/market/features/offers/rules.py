@@ -22,7 +22,7 @@ from p2pledger.engine.ledger.rule import (
     require_account,
     require_amount,
     require_asset,
-    require_room,
+    require_no_overflow,
 )
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.market.conditions import permissions
@@ -97,7 +97,7 @@ def place_offer(
     books: Books, place: BlockContext, operation: PlaceOffer, identifier: bytes, *, is_quote: bool = False
 ) -> None:
     """Validate an offer, reserve its units, and write it under an identifier."""
-    require_room(0, operation.gives_amount * operation.lots)
+    require_no_overflow(0, operation.gives_amount * operation.lots)
     given = operation.gives_amount * operation.lots
     permissions.require(books, place, operation.by, operation.code, asset=operation.gives, amount=given)
     if books.row(OfferRow, identifier) is not None:
@@ -105,7 +105,7 @@ def place_offer(
     require_same_terms(books, place, identifier, _lot_terms(operation))
     require_amount(operation.gives_amount)
     require_amount(operation.takes_amount)
-    require_room(0, operation.takes_amount * operation.lots)
+    require_no_overflow(0, operation.takes_amount * operation.lots)
     require_asset(books, operation.takes)
     if operation.gives == operation.takes:
         raise Refused(Reason.SELF_TRADE)

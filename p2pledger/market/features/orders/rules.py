@@ -53,7 +53,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Appeal, Order, Power
+from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason
 
@@ -126,7 +126,7 @@ class OrderRule:
             operation.lifts,
             only=operation.only,
         )
-        if order.power is Power.RELEASE:
+        if order.power is RegulatoryPower.RELEASE:
             _lift(books, place, identifier, order)
             return
         _enter(books, identifier, order)
@@ -181,7 +181,7 @@ def _apply_or_defer(
     """Apply an order as far as no conversion is in its way, and defer the rest (``deferral.py``)."""
     visits_all = not order.asset and (order.takes or not order.catches_later)
     left_out = converting_among(books, dict(holdings_in(books, order))) if visits_all else b""
-    mark = books.mark()
+    mark = books.savepoint()
 
     def is_due_to_conversion(error: Exception) -> bool:
         has_no_others = bool(left_out) and isinstance(error, Refused) and error.reason is Reason.ORDER_SHORT
@@ -190,7 +190,7 @@ def _apply_or_defer(
     with suppress_rule_errors(is_due_to_conversion):
         _apply(catalogue, books, place, identifier, order, left_out)
     if must_wait(books):
-        books.back_to(mark)
+        books.roll_back_to(mark)
         _defer(books, place, identifier, order)
     elif left_out:
         _defer(books, place, identifier, replace(order, asset=left_out))
@@ -227,11 +227,11 @@ def _execute_deferred(
     _enter(books, identifier, replace(order, over=_require_order(books, identifier).over))
     for part in parts:
         for attempt in (part, replace(part, quantity=0)):
-            mark = books.mark()
+            mark = books.savepoint()
             try:
                 _apply(catalogue, books, place, identifier, attempt)
             except Refused as refusal:
-                books.back_to(mark)
+                books.roll_back_to(mark)
                 if refusal.reason is Reason.ORDER_SHORT:
                     continue
                 _hold(books, place, identifier, part)
@@ -264,11 +264,14 @@ def _require_fitting(operation: Order) -> None:
     power = operation.power
     require(len(set(operation.consumes)) == len(operation.consumes), "a bucket twice")
     if operation.only:
-        require(power in (Power.CLAWBACK, Power.FORCED_TRANSFER), "only a seizure names locks and encumbrances")
+        require(
+            power in (RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER),
+            "only a seizure names locks and encumbrances",
+        )
         require(bool(operation.account and operation.asset), "locks and encumbrances need an account and an asset")
         require(not operation.catches_later, "a seizure of named locks and encumbrances catches no later credits")
         require(len(set(operation.only)) == len(operation.only), "a lock or encumbrance twice")
-    if power is Power.RELEASE:
+    if power is RegulatoryPower.RELEASE:
         terms = (
             operation.party, operation.account, operation.asset, operation.quantity, operation.target,
             operation.expires_ms, operation.appeal_until_ms, operation.consumes, operation.catches_later,
@@ -279,20 +282,22 @@ def _require_fitting(operation: Order) -> None:
     somebody = bool(operation.party or operation.account)
     require(not operation.lifts, "only a release lifts an order")
     require(somebody or bool(operation.asset), "no scope")
-    if power in (Power.FREEZE, Power.PARTIAL_FREEZE):
+    if power in (RegulatoryPower.FREEZE, RegulatoryPower.PARTIAL_FREEZE):
         require(not operation.target, "a freeze has no target")
         named = operation.consumes or tuple(Bucket)
         later = any(TABLE[bucket, power] is Outcome.EFFECTIVE_WHEN_ENCUMBRANCE_ENDS for bucket in named)
         require(not later or Bucket.FREE in named, "what is held when it is free needs the free bucket")
-    if power is Power.FREEZE:
+    if power is RegulatoryPower.FREEZE:
         require(not operation.quantity, "a freeze has no quantity")
-    elif power is Power.PARTIAL_FREEZE:
+    elif power is RegulatoryPower.PARTIAL_FREEZE:
         require(bool(operation.quantity), "no quantity")
     else:
         require(bool(operation.target), "no target")
     require(not operation.quantity or bool(operation.asset), "a quantity of no asset")
     if not somebody:
-        require(power is Power.FREEZE and operation.catches_later, "over everybody there is only a lasting freeze")
+        require(
+            power is RegulatoryPower.FREEZE and operation.catches_later, "over everybody there is only a lasting freeze"
+        )
 
 
 def _require_scope(books: Books, operation: Order) -> None:
@@ -377,13 +382,13 @@ def execute_deferred(catalogue: Catalogue, books: Books, place: BlockContext, re
     if converting := converting_assets(books):
         require_asset(books, converting[0])  # This postpones the task.
         return 1
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         change_over(books, place, reference, subject_of(order)[0], EVERY_ASSET, OrderOver())
         _spread(books, place, reference, order, dict(holdings_in(books, order)))
     except Refused as refusal:
         if refusal.reason is Reason.ORDER_TOO_WIDE:  # It goes on holding everything.
-            books.back_to(mark)
+            books.roll_back_to(mark)
     return _MOST_SPREAD
 
 

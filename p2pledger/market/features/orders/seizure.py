@@ -56,7 +56,7 @@ from p2pledger.market.conditions.orders import (
 )
 from p2pledger.market.conditions.parties import finished_programs_of, holder_of
 from p2pledger.market.conditions.powers import TABLE, Outcome
-from p2pledger.market.conditions.programs import programs_last
+from p2pledger.market.conditions.programs import partition_program_accounts
 from p2pledger.market.conditions.segregation import is_segregated
 from p2pledger.market.feature import Catalogue, Encumbrancer
 from p2pledger.market.features.orders.limits import OrderLimits
@@ -133,7 +133,7 @@ def seize(
         for account in accounts if is_exact else ():
             _end_expired(books, place, asset, account)
         attached = {account: attached_to(books, asset, account) for account in accounts}
-        for group, bucket in product(programs_last(books, accounts), order.buckets):
+        for group, bucket in product(partition_program_accounts(books, accounts), order.buckets):
             for account in group:
                 spots = _amounts(books, order, named, bucket) if named else limits.spots(asset, account, bucket)
                 for spot, reserved in spots if left else ():

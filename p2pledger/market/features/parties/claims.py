@@ -16,7 +16,7 @@ from p2pledger.market.conditions.membership import acting_for, require_unexpelle
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.reading.readers import READERS
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, country_is_valid
+from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer, is_valid_country
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
@@ -65,7 +65,7 @@ class IssueClaimRule:
             raise Refused(Reason.NOT_PERMITTED, rule=f"only those trusted in {operation.topic} state it")
         if books.account(operation.subject) is None:
             raise Refused(Reason.UNKNOWN_ACCOUNT)
-        if operation.topic == COUNTRY and not country_is_valid(operation.value):
+        if operation.topic == COUNTRY and not is_valid_country(operation.value):
             raise Refused(Reason.BAD_PARTY, rule="country (ISO 3166-1 alpha-2)")
         if not holds_until(operation.until_ms, place.time_ms):
             raise Refused(Reason.BAD_PARTY, rule="until_ms has passed")

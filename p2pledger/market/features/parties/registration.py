@@ -32,16 +32,16 @@ from p2pledger.market.conditions.restrictions import require_free_to_register
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import set_account_flag
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.market.lookalikes import name_is_clean
+from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import (
     AccountKind,
+    CustodyTier,
     RegisterAccount,
     RegisterParty,
     Role,
     RoleNumber,
-    Tier,
-    country_is_valid,
-    lei_is_valid,
+    is_valid_country,
+    is_valid_lei,
 )
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -50,19 +50,19 @@ __all__ = ["GRANTED_BY_DEPOSITORIES", "RULES", "require_fitting"]
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
 """The roles that a depository may grant and revoke. The others are offices, granted by an operator or by a vote."""
-_CUSTODIANS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
+_CUSTODIANS: Final[Mapping[CustodyTier, frozenset[Role]]] = MappingProxyType(
     {
-        Tier.INVESTOR: frozenset({Role.BROKER, Role.BANK, Role.DEPOSITORY}),
-        Tier.BROKER: frozenset({Role.BANK, Role.DEPOSITORY}),
-        Tier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
+        CustodyTier.INVESTOR: frozenset({Role.BROKER, Role.BANK, Role.DEPOSITORY}),
+        CustodyTier.BROKER: frozenset({Role.BANK, Role.DEPOSITORY}),
+        CustodyTier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
     }
 )
 """The roles that may be the custodian of an account, by tier."""
-_OWNERS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
+_OWNERS: Final[Mapping[CustodyTier, frozenset[Role]]] = MappingProxyType(
     {
-        Tier.INVESTOR: frozenset(Role),
-        Tier.BROKER: frozenset({Role.BROKER, Role.BANK}),
-        Tier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
+        CustodyTier.INVESTOR: frozenset(Role),
+        CustodyTier.BROKER: frozenset({Role.BROKER, Role.BANK}),
+        CustodyTier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
     }
 )
 """The roles that may own an account, by tier."""
@@ -128,16 +128,16 @@ class RegisterPartyRule:
 
 def _require_sound(operation: RegisterParty, rules_version: int) -> tuple[str, ...]:
     """Validate a party's fields and return its roles, or refuse with ``bad_party``, naming the field."""
-    if not name_is_clean(operation.name):
+    if not is_valid_name(operation.name):
         raise Refused(Reason.BAD_PARTY, rule="name (printable characters)")
     roles = [number.role for number in operation.roles]
     if RoleNumber.ANYBODY in operation.roles:
         raise Refused(Reason.BAD_PARTY, rule="roles")
     needs_lei = any(role is not Role.INVESTOR for role in roles)
     is_strict = Gate.STRICT_LEI.applies(rules_version)
-    if (operation.lei or needs_lei) and not lei_is_valid(operation.lei, strict=is_strict):
+    if (operation.lei or needs_lei) and not is_valid_lei(operation.lei, strict=is_strict):
         raise Refused(Reason.BAD_PARTY, rule="LEI (ISO 17442 check digits)")
-    if not country_is_valid(operation.country):
+    if not is_valid_country(operation.country):
         raise Refused(Reason.BAD_PARTY, rule="country (ISO 3166-1 alpha-2)")
     return tuple(role.value for role in roles if role is not None)
 
@@ -208,9 +208,11 @@ def require_fitting(books: Books, operation: RegisterAccount) -> None:
     if not custodian_roles & _CUSTODIANS[tier]:
         raise Refused(Reason.BAD_CUSTODY, rule=f"custodian of tier {tier.name.lower()}")
     owner_roles = _roles(books, operation.owner)
-    if tier is not Tier.INVESTOR and not owner_roles & _OWNERS[tier]:
+    if tier is not CustodyTier.INVESTOR and not owner_roles & _OWNERS[tier]:
         raise Refused(Reason.BAD_CUSTODY, rule=f"owner of tier {tier.name.lower()}")
-    if operation.kind is AccountKind.OMNIBUS and not owner_roles & (_OWNERS[Tier.BROKER] | _OWNERS[Tier.DEPOSITORY]):
+    if operation.kind is AccountKind.OMNIBUS and not owner_roles & (
+        _OWNERS[CustodyTier.BROKER] | _OWNERS[CustodyTier.DEPOSITORY]
+    ):
         raise Refused(Reason.BAD_CUSTODY, rule="owner of an omnibus account")
     if not operation.upper:
         if not custodian_roles & _TOP:

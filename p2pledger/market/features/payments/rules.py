@@ -254,13 +254,13 @@ def _work(books: Books, place: BlockContext, asset: bytes, wanted: bytes = b"") 
             continue
         if not _is_covered(books, source, target, amount):
             break
-        mark = books.mark()
+        mark = books.savepoint()
         try:
             _make(books, place, payment, Spot(Bucket.PENDING, identifier))
         except Refused as refusal:
             if identifier == wanted:
                 raise
-            books.back_to(mark)
+            books.roll_back_to(mark)
             _try_to_give_back(books, place, identifier, payment, refusal.reason)
         else:
             _end(books, place, identifier, _require_payment(books, identifier), PaymentStatus.SETTLED)
@@ -270,11 +270,11 @@ def _work(books: Books, place: BlockContext, asset: bytes, wanted: bytes = b"") 
 
 
 def _try_to_give_back(books: Books, place: BlockContext, identifier: bytes, payment: Payment, reason: Reason) -> None:
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         _give_back(books, place, identifier, payment, PaymentStatus.RETURNED, reason)
     except Refused:
-        books.back_to(mark)
+        books.roll_back_to(mark)
 
 
 def retry_payment(books: Books, place: BlockContext, reference: bytes) -> int:

@@ -13,7 +13,7 @@ from p2pledger.market.features.programs.host import ProgramPayment
 from p2pledger.market.features.programs.running import BYTE_GAS, CALL_GAS, RETURNED, Inputs, Run
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
-from p2pledger.primitives.codec import decode_own
+from p2pledger.primitives.codec import decode_trusted
 from p2pledger.primitives.market.programs import CallProgram, address_of
 from p2pledger.primitives.responses.programs import ProgramEvent, ProgramRun
 
@@ -31,9 +31,9 @@ def records_in(data: bytes) -> Iterator[tuple[int, bytes]]:
 
 def told_by(record: bytes) -> Iterator[Movement | Run]:
     """Yield the movements and the run of a call that the core executed, as the Python rule appends them to
-    ``Books.told``.
+    ``Books.report_entries``.
     """
-    fields: Any = decode_own(record, what="the record of a call")
+    fields: Any = decode_trusted(record, what="the record of a call")
     program, caller, data, limit, used, pc, output, logs, loads, answers, movements = fields
     purpose = Purpose(ProgramPayment(program), program)
     for asset, source, target, amount in movements:

@@ -12,7 +12,7 @@ from itertools import islice
 from typing import Final, NamedTuple
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Books, Mark
+from p2pledger.engine.ledger.books import Books, Savepoint
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset
 from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag, Table
 from p2pledger.market.conditions import permissions
@@ -120,7 +120,7 @@ class Host:
         """
         self.outage_ms = 0
         """The milliseconds of outage that delayed the wake-up which this run consumes."""
-        self._savepoints: list[tuple[Mark, Mapping[bytes, int]] | None] = []
+        self._savepoints: list[tuple[Savepoint, Mapping[bytes, int]] | None] = []
         self._permissions: int | None = None
         self._gas = self._used = 0
 
@@ -129,7 +129,7 @@ class Host:
             return SYSTEM_STATE
         program = self.programs.get(address)
         if program is None:
-            found = self.books.stored(Table.PROGRAMS, ProgramRow.prefix(address), None, 1)
+            found = self.books.scan_stored(Table.PROGRAMS, ProgramRow.prefix(address), None, 1)
             if not found:
                 return _NO_CODE
             program = found[0][0][1:33]
@@ -166,7 +166,7 @@ class Host:
             if function.writes:
                 if call.is_static:
                     raise _bad("a static call changes nothing")
-                savepoint = self.books.mark(), self._allowances
+                savepoint = self.books.savepoint(), self._allowances
             output = function.run(self, call)
         except (Refused, _OutOfGas) as error:
             if isinstance(error, Refused) and error.reason in (Reason.BLOCK_FULL, Reason.REGISTER_CLOSED):
@@ -182,9 +182,9 @@ class Host:
         self._restore(next(filter(None, self._savepoints[count:]), None))
         del self._savepoints[count:]
 
-    def _restore(self, savepoint: tuple[Mark, Mapping[bytes, int]] | None) -> None:
+    def _restore(self, savepoint: tuple[Savepoint, Mapping[bytes, int]] | None) -> None:
         if savepoint is not None:
-            self.books.back_to(savepoint[0])
+            self.books.roll_back_to(savepoint[0])
             self._allowances = savepoint[1]
 
     def _charge(self, gas: int) -> None:
@@ -340,7 +340,7 @@ def accounts_at(books: Books, address: bytes) -> list[bytes]:
     There is normally at most one. Creating two with the same address takes about 2^80 hashes, and whoever does so owns
     both.
     """
-    found = [key for key, _ in books.stored(Table.ACCOUNTS, address, None, 2)]
+    found = [key for key, _ in books.scan_stored(Table.ACCOUNTS, address, None, 2)]
     return found or [key for key, _ in islice(books.rows(Account, address), 2)]
 
 
@@ -373,9 +373,9 @@ def _bad(why: str) -> Refused:
     return Refused(Reason.BAD_PROGRAM, why)
 
 
-def _number(call: _Call, index: int, most: int) -> int:
+def _number(call: _Call, index: int, maximum: int) -> int:
     value = int.from_bytes(call.data[4 + 32 * index : 36 + 32 * index], "big")
-    if value > most:
+    if value > maximum:
         raise _bad(f"argument {index + 1} is too large")
     return value
 

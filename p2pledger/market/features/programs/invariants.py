@@ -22,7 +22,7 @@ from p2pledger.market.features.programs.rows import (
     file_key,
 )
 from p2pledger.market.holdings.due import DueKind, is_scheduled
-from p2pledger.primitives.policies import SUSPENDED
+from p2pledger.primitives.policies import SUSPENDED_POLICY
 
 
 def check_programs(state: Readable) -> Iterator[str]:
@@ -32,7 +32,7 @@ def check_programs(state: Readable) -> Iterator[str]:
     quotas: dict[bytes, Quota] = {}
     for key, row in books.rows(ProgramRow):
         program = key[1:33]
-        if not is_program(books, program) or require_account(books, program).policy != SUSPENDED:
+        if not is_program(books, program) or require_account(books, program).policy != SUSPENDED_POLICY:
             yield f"the account of program {program.hex()} is not protected"
         if party_of(books, program) != row.party:
             yield f"the account of program {program.hex()} has another owner"

@@ -65,13 +65,13 @@ def wake(books: Books, place: BlockContext, program: bytes) -> int:
         books.put(Waiting, waiting_key(books, program, row), Waiting())
         schedule(books, place.time_ms + (not has_gas), DueKind.RESUME_WAKE_UPS, NOBODY)
         return 1
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         report = run_wake_up(books, place, program, row, b"", WAKE_UP_GAS)
         # Other tasks run on the old units after a record date, but a program could not tell that they are old.
         require_none_closed(books, place)
     except Refused:  # Only the moment is wrong (``host.py``), so it is no failure.
-        books.back_to(mark)
+        books.roll_back_to(mark)
         set_wake_up(books, program, replace(row, due_ms=place.time_ms + _PAUSE_MS))
         return 1
     if report.status != RETURNED:

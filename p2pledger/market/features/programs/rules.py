@@ -44,8 +44,8 @@ from p2pledger.market.move import move
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.lookalikes import name_is_clean
-from p2pledger.primitives.market.parties import AccountKind, Tier
+from p2pledger.primitives.market.lookalikes import is_valid_name
+from p2pledger.primitives.market.parties import AccountKind, CustodyTier
 from p2pledger.primitives.market.programs import (
     MAX_PROGRAMS,
     MAX_SLOTS,
@@ -57,7 +57,7 @@ from p2pledger.primitives.market.programs import (
     WakeProgram,
     address_of,
 )
-from p2pledger.primitives.policies import SUSPENDED
+from p2pledger.primitives.policies import SUSPENDED_POLICY
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
@@ -86,7 +86,7 @@ class DeployProgramRule:
         by, program, party = operation.by, operation.id, holder_of(books, operation.by)
         permissions.require(books, place, by, operation.code)
         require_party(books, by)
-        if not all(name_is_clean(text) for text in (operation.name, operation.compiler) if text):
+        if not all(is_valid_name(text) for text in (operation.name, operation.compiler) if text):
             raise Refused(Reason.BAD_PROGRAM, "name and compiler (printable characters)")
         if accounts_at(books, address_of(program)):
             raise Refused(Reason.IDENTIFIER_USED)
@@ -97,8 +97,8 @@ class DeployProgramRule:
         if place.has(Gate.SEGREGATED_ASSETS):  # The seizure would skip the new account.
             orders.require_no_party_seizure(books, place, party)
 
-        books.put_account(program, Account(SUSPENDED, int(AccountFlag.PROGRAM)))
-        books.put(Owner, program, Owner(party, party, Tier.INVESTOR, AccountKind.OWN))
+        books.put_account(program, Account(SUSPENDED_POLICY, int(AccountFlag.PROGRAM)))
+        books.put(Owner, program, Owner(party, party, CustodyTier.INVESTOR, AccountKind.OWN))
         books.put(PartyAccount, party + program, PartyAccount())
         orders.refresh_account(books, program)
         books.put(ProgramRow, ProgramRow.key(program), ProgramRow(party, place.rules_version, operation.slots))
@@ -251,7 +251,7 @@ def _require_runnable(books: Books, place: BlockContext, program: bytes) -> None
     party = require_active(books, program).party
     if place.gas.event_bytes[party] >= MAX_EVENT_BYTES_PER_PARTY:
         # A transaction that had to wait for its own events would never fit, and never pay for its attempts.
-        earlier = (each.report.program for each in runs_in(books.told, has_failed=False))
+        earlier = (each.report.program for each in runs_in(books.report_entries, has_failed=False))
         if not any(require_program(books, each).party == party for each in earlier):
             raise Refused(Reason.BLOCK_FULL)
 
@@ -259,7 +259,7 @@ def _require_runnable(books: Books, place: BlockContext, program: bytes) -> None
 def _sender(books: Books, account: bytes) -> bytes:
     """Return a signer's address. Refuse one that shares a program's address, so that nobody can pass for a program."""
     address = address_of(account)
-    if books.stored(Table.PROGRAMS, ProgramRow.prefix(address), None, 1):
+    if books.scan_stored(Table.PROGRAMS, ProgramRow.prefix(address), None, 1):
         raise Refused(Reason.PROGRAM_ACCOUNT, "the caller has the address of a program")
     return address
 

@@ -51,7 +51,7 @@ class Inputs(NamedTuple):
 
 
 class Run(NamedTuple):
-    """A run's report and inputs, as an item of ``Books.told``."""
+    """A run's report and inputs, as an item of ``Books.report_entries``."""
 
     report: ProgramRun
     inputs: Inputs
@@ -64,7 +64,10 @@ def environment_of(place: BlockContext) -> core.evm.Environment:
 def run(
     host: Host, place: BlockContext, kind: str, caller: bytes, message: core.evm.Message, base_gas: int = CALL_GAS
 ) -> ProgramRun:
-    """Run a message, whose gas includes ``base_gas``, and report it in ``Books.told``. A failed run writes nothing."""
+    """Run a message, whose gas includes ``base_gas``, and report it in ``Books.report_entries``.
+
+    A failed run writes nothing.
+    """
     books, budget, limit, program = host.books, place.gas, message.gas, host.programs[message.target]
     gas = limit - base_gas - BYTE_GAS * len(message.data)
     budget.charge(limit)
@@ -90,7 +93,7 @@ def run(
     report = ProgramRun(kind, program, caller, message.data, *ending)
     loads = [slot + value for slot, value in host.loads.items()]
     inputs = Inputs(message.sender, max(gas + 1, 0), message.code or b"", host.with_code, loads, host.answers)
-    books.told.append(Run(report, inputs))
+    books.report_entries.append(Run(report, inputs))
     return report
 
 
@@ -123,11 +126,13 @@ def _scanned(host: Host, place: BlockContext, creation: bytes, result: core.evm.
     scan = Scan(code, selectors_of(place.rules_version), result.gas_left // SCAN_GAS)
     gas_left = result.gas_left - SCAN_GAS * scan.steps
     result = result._replace(gas_left=max(gas_left, 0))
-    if has_returned and (scan.missing or gas_left < 0):
+    if has_returned and (scan.missing_feature or gas_left < 0):
         host.undo(0)
-        result = result._replace(status=statuses.UNAVAILABLE if scan.missing else statuses.OUT_OF_GAS, output=b"")
+        result = result._replace(
+            status=statuses.UNAVAILABLE if scan.missing_feature else statuses.OUT_OF_GAS, output=b""
+        )
     # A constructor that halts at a missing instruction leaves no gas for a scan.
-    need = scan.missing or (None if has_returned else missing_instruction(creation, result.pc))
+    need = scan.missing_feature or (None if has_returned else missing_instruction(creation, result.pc))
     return result, f"needs {need.name} at position {need.pc}" if need else ""
 
 

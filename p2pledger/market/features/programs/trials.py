@@ -90,12 +90,12 @@ def program_simulation(read: Reading, fields: Fields) -> ProgramSimulation:
         _require_storage(read, books)
     movements = [
         ProgramMovement(each.source, each.target, each.asset, read.decimals(each.asset), each.amount)
-        for each in books.told
+        for each in books.report_entries
         if not code and isinstance(each, Movement) and each.source and each.target and each.source != each.target
         if read.scope.may_read_any((each.source, each.target), each.asset)
         or (isinstance(operation, DeployProgram) and operation.id in (each.source, each.target))
     ]
-    runs = [each.report for each in runs_in(books.told, has_failed=bool(code))]
+    runs = [each.report for each in runs_in(books.report_entries, has_failed=bool(code))]
     return ProgramSimulation(place.time_ms, code, rule, tuple(runs), tuple(movements))
 
 
@@ -105,7 +105,7 @@ def program_trace(read: Reading, fields: Fields) -> ProgramTrace:
     tracer = Tracer(fields.integer("first", most=MAX_FIRST_STEP))
     _execute(books, _place(read, time_ms), operation)
     _require_storage(read, books)
-    if runs_in(books.told, has_failed=False):
+    if runs_in(books.report_entries, has_failed=False):
         with suppress(PageFull):
             _execute(Books(read.version), _place(read, time_ms, tracer.step), operation)
     return tracer.page()
@@ -141,7 +141,7 @@ class Tracer:
 
 def _require_storage(read: Reading, books: Books) -> None:
     """Refuse a reader who may not read every program that the run on these books has reached."""
-    for each in runs_in(books.told, has_failed=False):
+    for each in runs_in(books.report_entries, has_failed=False):
         if not all(map(read.scope.may_read, each.inputs.programs)):
             raise read.scope.refusal("the storage of a program that this run reaches")
 

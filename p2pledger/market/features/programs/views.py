@@ -87,7 +87,7 @@ def program_storage(read: Reading, fields: Fields) -> ProgramStorage:
 
 def program_receipt(read: Reading, fields: Fields) -> ProgramReceipt:
     """The receipt of a transaction with the gas, status and output of its runs, until the transaction expires."""
-    row = queries.remembered(read.version, fields.integer("valid_until"), fields.binary("transaction", 32))
+    row = queries.read_replay_row(read.version, fields.integer("valid_until"), fields.binary("transaction", 32))
     if row is None:
         raise NoView("unknown_transaction", "the transaction was not executed, or has expired since")
     return ProgramReceipt(row.height, row.code, row.operation, row.rule, tuple(RunReceipt(*run) for run in row.runs))

@@ -35,7 +35,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
-from p2pledger.primitives.policies import SUSPENDED, Policy
+from p2pledger.primitives.policies import SUSPENDED_POLICY, Policy
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
 
@@ -294,7 +294,7 @@ def _start(
         unschedule(books, earlier.effective_ms, DueKind.RECOVERY, account)
     if suspend and not suspended:
         suspended = (require_account(books, account).policy,)
-        _set_policy(books, account, SUSPENDED)
+        _set_policy(books, account, SUSPENDED_POLICY)
     row = RecoveryRow(number, by, _versions(books, by), document, operation.policy, effective_ms, suspended)
     books.put(RecoveryRow, RecoveryRow.key(account), row)
     schedule(books, effective_ms, DueKind.RECOVERY, account)

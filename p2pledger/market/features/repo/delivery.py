@@ -73,7 +73,7 @@ class Delivery:
         """Make all movements, for a scheduled task. If one fails, move nothing and return the cause and the sides that
         are short.
         """
-        mark, why, short, is_forbidden = books.mark(), "", set(), False
+        mark, why, short, is_forbidden = books.savepoint(), "", set(), False
         for movement in self._movements(books):
             try:
                 move(books, place, movement)
@@ -85,7 +85,7 @@ class Delivery:
                     is_forbidden = True
         if not why:
             return None
-        books.back_to(mark)
+        books.roll_back_to(mark)
         if is_forbidden and place.has(Gate.CONTRACT_CLOCKS_FOLLOW_FAULT):  # It would fail whatever the sides did.
             short.clear()
         return Delay(why, tuple(sorted(short)))

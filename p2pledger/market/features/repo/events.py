@@ -12,7 +12,7 @@ from p2pledger.engine.ledger.rule import (
     BlockContext,
     Refused,
     Rule,
-    require_room,
+    require_no_overflow,
 )
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.parties import holder_of
@@ -44,7 +44,6 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
-    Adjusted,
     ChangeRepoRate,
     DeliverRepoPart,
     EndRepo,
@@ -53,6 +52,7 @@ from p2pledger.primitives.market.repos import (
     PairOffRepos,
     RepoKind,
     RepriceRepo,
+    RepricingTarget,
     RollRepo,
     SubstituteRepo,
 )
@@ -100,7 +100,7 @@ def _with_collateral(prices: Prices, place: BlockContext, row: RepoRow, asset: b
     require_eligible(prices.books, place, prices.terms, row.seller, asset, 0)
     require(prices.of(asset), f"{asset_text(asset)} is worth nothing")
     units = units or max(1, ceil(row.cash / prices.of(asset)))
-    require_room(0, units)
+    require_no_overflow(0, units)
     more = units - row.units if asset == row.asset else units
     require_eligible(prices.books, place, prices.terms, row.seller, asset, max(0, more))
     return replace(row, asset=asset, units=units, outturns=(), is_replaced=row.is_replaced and asset == row.asset)
@@ -125,7 +125,7 @@ class RepriceRepoRule:
     def execute(self, books: Books, operation: RepriceRepo, place: BlockContext) -> None:
         row, prices = _open_repo(books, place, operation.repo, operation.code)
         delivery = Delivery(operation.code)
-        if operation.adjust is Adjusted.COLLATERAL:
+        if operation.adjust is RepricingTarget.COLLATERAL:
             _change(
                 books,
                 place,
@@ -140,13 +140,13 @@ class RepriceRepoRule:
         day = max(row.owed_day, prices.day) if row.is_running else row.owed_day
         owed = row.amount_due(place, day) + cash - row.cash
         require(min(cash, owed) > 0, f"{asset_text(row.asset)} is worth nothing")
-        require_room(0, max(cash, owed))
+        require_no_overflow(0, max(cash, owed))
         if cash > row.cash:
             require_unordered_side(books, place, prices.terms, row.seller)
         if row.is_running:
             delivery.transfer(row.money, row.buyer, row.seller, cash - row.cash)
-        after = replace(row.owing(owed), cash=cash, owed_day=day)
-        require_room(0, after.amount_due(place, row.rate_day))  # The successor's row must hold it.
+        after = replace(row.with_amount_owed(owed), cash=cash, owed_day=day)
+        require_no_overflow(0, after.amount_due(place, row.rate_day))  # The successor's row must hold it.
         _change(books, place, delivery, BusinessCause.REPO_REPRICING, row, after)
 
 
@@ -201,7 +201,7 @@ class ChangeRepoRateRule:
         require(row.start_day <= day < (row.end_day or day + 1), "the day is not within the term")
         require(not row.roll_to, "a roll is agreed: change the rate of the new repo")
         require_unordered_side(books, place, prices.terms, row.seller)
-        require_room(0, row.amount_due(place, day))  # The successor's row must hold it.
+        require_no_overflow(0, row.amount_due(place, day))  # The successor's row must hold it.
         put_repo(books, place, replace(row, rate_day=day, next_rate=operation.rate))
 
 
@@ -292,9 +292,9 @@ class DeliverRepoPartRule:
         shares = {each: each.units * units // row.units for each in row.outturns}
         outturns = tuple([replace(each, units=share) for each, share in shares.items() if share])
         others = tuple([replace(each, units=each.units - share) for each, share in shares.items()])
-        part = replace(row.owing(owed), units=units, cash=cash, paired_with=b"", outturns=outturns)
+        part = replace(row.with_amount_owed(owed), units=units, cash=cash, paired_with=b"", outturns=outturns)
         rest = replace(
-            part.owing(row.total_owed - owed),
+            part.with_amount_owed(row.total_owed - owed),
             id=operation.id,
             units=row.units - units,
             cash=row.cash - cash,

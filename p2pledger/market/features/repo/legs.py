@@ -133,9 +133,9 @@ def _after_backlog(
     ]
     if excused == group:
         return group, 0
-    mark = books.mark()
+    mark = books.savepoint()
     failure = _attempt(books, place, [with_late_days(each, day) for each in caught_up(books, place, excused)], day)
-    books.back_to(mark)
+    books.roll_back_to(mark)
     short = failure.short if failure else ()
     return [old if old.seller in short else new for old, new in zip(group, excused, strict=True)], _COST * len(group)
 
@@ -178,10 +178,12 @@ def step(place: BlockContext, row: RepoRow, today: int, delivery: Delivery, succ
         repaid = 0 if row.repo_kind is RepoKind.PLEDGE else -row.cash
     elif row.rate_day:
         day = max(row.rate_day, row.owed_day)
-        after = _renewed(successor, row, day, replace(row.owing(row.amount_due(place, day)), rate=row.next_rate))
+        after = _renewed(
+            successor, row, day, replace(row.with_amount_owed(row.amount_due(place, day)), rate=row.next_rate)
+        )
     elif row.roll_to:
         after = _renewed(
-            successor, row, row.end_day, replace(row.owing(row.cash), end_day=max(row.roll_to, row.end_day))
+            successor, row, row.end_day, replace(row.with_amount_owed(row.cash), end_day=max(row.roll_to, row.end_day))
         )
         repaid = row.amount_due(place, today) - row.cash
     else:
@@ -210,7 +212,7 @@ def release_idle_margin(books: Books, agreement: bytes, delivery: Delivery) -> b
 
 
 def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today: int) -> Delay | None:
-    mark, delivery = books.mark(), Delivery()
+    mark, delivery = books.savepoint(), Delivery()
     for row in group:
         for after in step(place, row, today, delivery, unused_id(books, row.id, b"next")):
             put_repo(books, place, since_agreed_start(books, place, row, after))
@@ -221,7 +223,7 @@ def _attempt(books: Books, place: BlockContext, group: Sequence[RepoRow], today:
         release_idle_margin(books, agreement, delivery)
     failure = delivery.attempt(books, place)
     if failure:
-        books.back_to(mark)
+        books.roll_back_to(mark)
     return failure
 
 

@@ -14,7 +14,7 @@ from p2pledger.engine.ledger.rule import (
     require_account,
     require_amount,
     require_asset,
-    require_room,
+    require_no_overflow,
 )
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
@@ -47,7 +47,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
-    IncomeTo,
+    IncomeRecipient,
     MoveRepoMargin,
     OpenRepo,
     RepoKind,
@@ -143,14 +143,16 @@ class OpenRepoRule:
         require_amount(units)
         require_eligible(books, place, terms, seller, asset, units)
         if operation.kind is RepoKind.TITLE_TRANSFER:
-            require(operation.income is IncomeTo.SELLER, "under a transfer of title the income goes to the seller")
+            require(
+                operation.income is IncomeRecipient.SELLER, "under a transfer of title the income goes to the seller"
+            )
         calendar, prices = require_calendar(books, terms.calendar), Prices(books, place, terms)
         start_day = require_day(calendar, place, operation.start_day)
         if operation.end_day:
             require(require_day(calendar, place, operation.end_day) > start_day, "the end is not after the start")
         cash = operation.cash or prices.worth(asset, units)
         require_amount(cash)
-        require_room(0, cash)
+        require_no_overflow(0, cash)
         require_covered(prices, cash - prices.worth(asset, units), "collateral after its haircut")
         permissions.require(books, place, seller, operation.code, asset=asset, amount=units)
         permissions.require(books, place, buyer, operation.code, asset=terms.money, amount=cash)

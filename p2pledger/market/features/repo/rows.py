@@ -9,6 +9,7 @@ from enum import IntEnum
 from itertools import islice
 from typing import Annotated, ClassVar, Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import (
     BlockContext,
@@ -22,19 +23,19 @@ from p2pledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.stop import CURE_MS, resumed_ms
 from p2pledger.primitives.chain.versions import Gate
-from p2pledger.primitives.codec import U64_MAX, big_bytes
+from p2pledger.primitives.codec import U64_MAX, encode_big_integer
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
-    IncomeTo,
+    IncomeRecipient,
     NovatedTerms,
     RepoKind,
     agreement_id,
 )
 from p2pledger.primitives.reasons import Reason
-from p2pledger.primitives.schema.forms import Formed, since
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
@@ -65,7 +66,7 @@ MOST_OPEN: Final = 256
 
 def split(total: int) -> tuple[int, bytes]:
     """Return as much of a number as a 64-bit field holds, and the excess in big-endian bytes."""
-    return min(total, U64_MAX), big_bytes(max(0, total - U64_MAX))
+    return min(total, U64_MAX), encode_big_integer(max(0, total - U64_MAX))
 
 
 def _joined(field: int, excess: bytes) -> int:
@@ -86,7 +87,7 @@ class RepoStatus(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Delay(Formed):
+class Delay(SchemaRecord):
     """Why a due step has not happened. ``short`` names the sides at fault, if any.
 
     ``is_overdue`` is set by a try that fails at or after the deadline, never by the clock alone.
@@ -146,7 +147,7 @@ class AgreementRow(PartRow):
 
 
 @dataclass(frozen=True, slots=True)
-class Collateral(Formed):
+class Collateral(SchemaRecord):
     """Units of one asset."""
 
     asset: bytes
@@ -172,7 +173,7 @@ class RepoRow(PartRow):
     year_days: int
     start_day: int
     end_day: int
-    income: IncomeTo
+    income: IncomeRecipient
     owed: int
     """The repo's cash amount plus the interest accrued up to ``owed_day``."""
     owed_day: int
@@ -218,7 +219,7 @@ class RepoRow(PartRow):
     def total_owed(self) -> int:
         return _joined(self.owed, self.owed_excess)
 
-    def owing(self, total: int) -> RepoRow:
+    def with_amount_owed(self, total: int) -> RepoRow:
         owed, excess = split(total)
         return replace(self, owed=owed, owed_excess=excess)
 
@@ -414,3 +415,6 @@ def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int
         raise Refused(Reason.BAD_REPO, f"more than {MOST_OPEN} repos would be open under the agreement")
     call = agreement.call.after_outage(books, place, agreement.next_ms)
     put_agreement(books, replace(agreement, open_count=agreement.open_count + opened, call=call), place.time_ms)
+
+
+add_released_names(__name__)

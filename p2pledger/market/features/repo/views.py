@@ -30,7 +30,14 @@ from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
 )
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.repos import MORE_COLLATERAL, AgreementLine, DebtLine, MarginLine, RepoLine, Repos
+from p2pledger.primitives.responses.repos import (
+    EXTRA_COLLATERAL_MARKER,
+    AgreementLine,
+    DebtLine,
+    MarginLine,
+    RepoLine,
+    Repos,
+)
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -85,12 +92,14 @@ def repo_line(read: Reading, row: RepoRow) -> RepoLine:
     day = row.end_day or calendar_under(read.books, row.agreement).day_of(read.place.time_ms)
     priced, text = row, _repo_text(read, row)
     if 0 < row.rate_day < day:
-        priced = replace(row.owing(row.amount_due(read.place, row.rate_day)), rate=row.next_rate, owed_day=row.rate_day)
+        priced = replace(
+            row.with_amount_owed(row.amount_due(read.place, row.rate_day)), rate=row.next_rate, owed_day=row.rate_day
+        )
     if (price := priced.amount_due(read.place, day)) > U64_MAX:
         text = f"{text or 'it has ended'}; the repurchase price is {_amount(read, row.money, price)}"
     if row.outturns:
         outturns = ", ".join(_amount(read, each.asset, each.units) for each in row.outturns)
-        text = f"{text or 'it has ended'}{MORE_COLLATERAL}{outturns}"
+        text = f"{text or 'it has ended'}{EXTRA_COLLATERAL_MARKER}{outturns}"
     return RepoLine(
         row.id,
         row.package,

@@ -17,7 +17,7 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, shortened
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, truncate_rule_name
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import Closure
@@ -147,7 +147,7 @@ def _exchange(
     If a guard refuses, move nothing and return the side that must drop out, with the reason.
     """
     payment = value_of(books, row, row.done + quantity) - value_of(books, row, row.done)
-    mark = books.mark()
+    mark = books.savepoint()
     for asset, amount, (reference, source), (_, target) in (
         (row.asset, quantity, seller, buyer),
         (row.money, payment, buyer, seller),
@@ -157,12 +157,12 @@ def _exchange(
             if amount:
                 move(books, place, Movement(asset, *route, amount, Cause.OWNER, 0, Purpose(row, source.sale)))
         except Refused as refusal:
-            books.back_to(mark)
+            books.roll_back_to(mark)
             if refusal.reason in _RECEIVERS_FAULT:
                 side = target.side
             else:  # An obstacle for all must not remove only the investors, who come before the founder.
                 side = source.side if refusal.reason is Reason.ORDER_STOPS else Side.BUY
-            return side, shortened(refusal.rule or refusal.reason.title)
+            return side, truncate_rule_name(refusal.rule or refusal.reason.title)
     return None, ""
 
 

@@ -8,7 +8,7 @@ converts every position at one price, in pages and without a signature. The buye
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_amount, require_no_overflow
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.certificates import class_of
 from p2pledger.market.conditions.held import disposable
@@ -105,7 +105,7 @@ class ProposeDragRule(SignedBy):
         restriction, quantity = require_restriction(books, asset), circulating(books, asset) + _options(books, asset)
         permissions.require(books, place, buyer, operation.code, asset=asset, amount=quantity)
         require_amount(quantity)
-        require_room(0, quantity)
+        require_no_overflow(0, quantity)
         require_new(books, place, operation)
         terms = restriction.company, asset, restriction.terms.money, quantity, operation.price
         row = SaleRow(holder_of(books, buyer), b"", buyer, *terms, Phase.HOLDERS_CONSENT, operation.expires_ms + 1)

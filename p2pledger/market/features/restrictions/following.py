@@ -12,7 +12,7 @@ from math import ceil
 from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.restrictions import (
     RestrictionRow,
@@ -59,7 +59,7 @@ def _check(books: Books, place: BlockContext, change: Change, key: bytes, row: R
     elif change.circulating > row.funded:
         raise Refused(Reason.BAD_SALE, "not funded: shares were issued after the bid")
     else:
-        require_room(require_asset(books, change.asset).issued, change.circulating)
+        require_no_overflow(require_asset(books, change.asset).issued, change.circulating)
 
 
 def _withdraw_later(books: Books, place: BlockContext, change: Change, key: bytes, row: RestrictionRow) -> bool:

@@ -15,7 +15,7 @@ from enum import IntEnum
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, require_no_overflow
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import missing
@@ -264,13 +264,13 @@ def join(books: Books, place: BlockContext, row: SaleRow, participant: Participa
     asset, amount = row.asset, participant.quantity
     if side is Side.BUY:
         asset, amount = row.money, value_of(books, row, amount, rounds_up=True)
-        require_room(0, amount)
+        require_no_overflow(0, amount)
     if amount:
         route, purpose = (account, FREE_SPOT, account, spot_of(reference)), Purpose(row, participant.sale)
         move(books, place, Movement(asset, *route, amount, Cause.OWNER, operation, purpose))
     books.put(Participant, Participant.key(reference), participant)
     books.put(Queued, participant.queue_key(reference), Queued())
-    require_room(row.weight_of(side), participant.weight)
+    require_no_overflow(row.weight_of(side), participant.weight)
     return row.with_weight(side, row.weight_of(side) + participant.weight)
 
 

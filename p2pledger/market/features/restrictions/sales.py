@@ -21,7 +21,7 @@ from p2pledger.engine.ledger.rule import (
     require_account,
     require_amount,
     require_asset,
-    require_room,
+    require_no_overflow,
 )
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.custody import allocated
@@ -146,7 +146,7 @@ class OfferSaleRule(SignedBy):
         require_unlocked(place, restriction, is_founder=holder in restriction.terms.founders)
         terms = restriction.company, asset, restriction.terms.money, quantity, operation.price
         row = SaleRow(holder, seller, buyer, *terms, Phase.OFFERED, operation.expires_ms + 1)
-        require_room(0, value_of(books, row, quantity, rounds_up=True))
+        require_no_overflow(0, value_of(books, row, quantity, rounds_up=True))
         _require_may_buy(books, place, row, buyer, quantity)
         participant = Participant(operation.id, seller, Side.SELL, LAST, quantity)
         put_sale(books, operation.id, join(books, place, row, participant, operation.code))

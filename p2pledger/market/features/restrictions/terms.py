@@ -68,7 +68,7 @@ class _ChangeOfTerms:
         if not same_party(books, operation.by, issuer):
             raise Refused(Reason.NOT_PERMITTED, "the company restricts its own shares")
         present = restriction_of(books, operation.asset)
-        if (Table.ISSUER_SERVICES, RestrictionRow.key(operation.asset)) in books.written():
+        if (Table.ISSUER_SERVICES, RestrictionRow.key(operation.asset)) in books.written_keys():
             # The signers were determined by the terms before this transaction.
             raise Refused(Reason.BAD_RESTRICTION, "the terms have changed in this transaction")
         representatives, threshold = (present.terms.representatives, present.terms.threshold) if present else ((), 0)

@@ -10,7 +10,7 @@ from p2pledger.market.conditions.retired import is_retired
 from p2pledger.market.features.retention.rows import RetiredRoot
 from p2pledger.market.reading.access import NoView, Reading
 from p2pledger.primitives.codec import Fields, Value
-from p2pledger.primitives.responses.history import UNKNOWN_RECORDS, Retirement
+from p2pledger.primitives.responses.history import UNKNOWN_RECORD_CODES, Retirement
 
 _ASK: Final = "ask a node with an index (--index)"
 MAY_HAVE_RETIRED: Final = f". It may have retired from the state: {_ASK}"
@@ -24,7 +24,7 @@ def retirement(read: Reading, fields: Fields) -> Retirement:
 
 def explained(refusal: NoView, books: Books, arguments: tuple[Value, ...]) -> NoView:
     """Return a view's refusal for an unknown record, with a remark added if that record has retired or may have."""
-    if refusal.code not in UNKNOWN_RECORDS or books.row(RetiredRoot, RetiredRoot.key()) is None:
+    if refusal.code not in UNKNOWN_RECORD_CODES or books.row(RetiredRoot, RetiredRoot.key()) is None:
         return refusal
     for identifier in arguments:
         if isinstance(identifier, bytes) and len(identifier) == 32 and is_retired(books, identifier):

@@ -205,7 +205,7 @@ class ExpelMintetteRule:
         offence = offence_of(operation.first, operation.second)
         if not offence:
             raise Refused(Reason.BAD_EVIDENCE, "the statements do not contradict each other")
-        if not (operation.first.is_by(mintette) and operation.second.is_by(mintette)):
+        if not (operation.first.is_signed_by(mintette) and operation.second.is_signed_by(mintette)):
             raise Refused(Reason.BAD_EVIDENCE, "not signed by the mintette")
         books.put(MintetteRow, key, MintetteRow(offence))
         books.put(Scheme, Scheme.key(scheme), replace(row, expelled=(*row.expelled, mintette)[-_LISTED_EXPULSIONS:]))

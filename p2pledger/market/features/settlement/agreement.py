@@ -28,7 +28,7 @@ from collections.abc import Callable, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset, shortened
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_account, require_asset, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.markets import first_attempt_ms, has_defaulted, market_of
 from p2pledger.market.conditions.membership import require_unexpelled
@@ -281,14 +281,14 @@ def _join_waiting(
 
     Return whether they were matched.
     """
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         require_unexpelled(books, [row.by, row.counterparty])
         if names_defaulter(books, place, identifier, row) or (found := find()) is None:
             return False
         _join(books, place, identifier, row, found)
     except Refused:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         return False
     return True
 
@@ -401,7 +401,9 @@ def close(
     if row.processing is Processing.ACCEPTED and row.matched is Matched.UNMATCHED and row.counterparty:
         stop_waiting(books, identifier, row)
     row = with_due(books, identifier, row, None, 0)
-    put_instruction(books, identifier, replace(row, processing=processing, reason=reason, rule=shortened(rule)))
+    put_instruction(
+        books, identifier, replace(row, processing=processing, reason=reason, rule=truncate_rule_name(rule))
+    )
 
 
 def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> int:

@@ -15,7 +15,7 @@ A postponement is not a settlement fail: the instruction stays *pending*.
 from __future__ import annotations
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, shortened
+from p2pledger.engine.ledger.rule import BlockContext, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.features.settlement.rows import (
     InstructionRow,
@@ -79,7 +79,7 @@ def foreseen(books: Books, row: InstructionRow) -> InstructionRow:
         later,
         due_ms=calendar.settlement_ms(calendar.business_day_from(closed.day)),
         reason=IsoReason.FUTU if waits else row.reason,
-        rule=shortened(closed.title) if waits else row.rule,
+        rule=truncate_rule_name(closed.title) if waits else row.rule,
     )
 
 

@@ -110,7 +110,7 @@ class InstructRule:
                 raise Refused(Reason.SELF_TRADE)
         calendar = require_calendar(books, operation.calendar)
         day, today = operation.settle_day, calendar.day_of(place.time_ms)
-        if place.effort.is_watching:
+        if place.effort.is_still_simple:
             is_odd = calendar.closed_day(day) is not None or (origin is Origin.VENUE and bool(operation.counterparty))
             is_odd |= bool(operation.counterparty) and is_program(books, operation.counterparty)
             place.effort.is_unusual |= is_odd or has_unusual_legs(books, operation.leg_count, operation.legs)
@@ -209,7 +209,7 @@ class AffirmRule:
             and operation.legs == digest_for(books, identifier, row, operation.account)
         ):
             raise Refused(Reason.BAD_LEGS)
-        if place.effort.is_watching:
+        if place.effort.is_still_simple:
             is_odd = operation.legs != row.legs_digest or bool(row.transformed_ms)
             place.effort.is_unusual |= is_odd or has_unusual_legs(books, row.leg_count, legs_of(books, identifier))
         if said.affirmed:

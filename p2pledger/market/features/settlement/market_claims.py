@@ -257,11 +257,11 @@ def _passes_on(books: Books, place: BlockContext, identifier: bytes, action: Act
         movement = Movement(
             money, claim.debtor, FREE_SPOT, claim.creditor, FREE_SPOT, amount, cause, 0, Purpose(claim, identifier)
         )
-        mark = books.mark()
+        mark = books.savepoint()
         try:
             move(books, place, movement)
         except Refused:
-            books.back_to(mark)
+            books.roll_back_to(mark)
             return False
     for account, units, got in ((claim.debtor, -claim.units, -amount), (claim.creditor, claim.units, amount)):
         key = Entitled.key(identifier, account)

@@ -27,7 +27,7 @@ from itertools import islice
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Effort
+from p2pledger.engine.ledger.rule import BlockContext, WorkMeter
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.features.settlement.matching import (
     MATCHING_FIELDS,
@@ -36,7 +36,7 @@ from p2pledger.market.features.settlement.matching import (
     Statement,
 )
 from p2pledger.market.holdings.due import DueKind, schedule
-from p2pledger.primitives.chain.work import LEGS_INCLUDED, SEARCH_STEP_WORK
+from p2pledger.primitives.chain.work import LEGS_IN_BASE_COST, SEARCH_STEP_WORK
 from p2pledger.primitives.codec import U64_MAX, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.hashing import MATCHING_TAG, tagged_hash
@@ -82,7 +82,7 @@ class _TooCostlyError(Exception):
 
 @dataclass(slots=True)
 class _Steps:
-    effort: Effort
+    effort: WorkMeter
     count: int = 0
 
     def take(self) -> None:
@@ -208,7 +208,8 @@ def _search(
                 if gap > reach or (best is not None and gap >= best[0]):
                     break
                 steps.take()
-                steps.effort.is_unusual |= _leg_count(other) > LEGS_INCLUDED  # Digests of terms can be made to collide.
+                # Digests of terms can be made to collide.
+                steps.effort.is_unusual |= _leg_count(other) > LEGS_IN_BASE_COST
                 if all(mine.agrees(other, field.name) for field in MATCHING_FIELDS):
                     apart = sum(abs(one - two) for one, two in zip(mine.amounts, other.amounts, strict=True))
                     if best is None or apart < best[0]:
@@ -253,7 +254,7 @@ def nearest(books: Books, mine: Statement, *, ends_at_large: bool = False) -> tu
     is read after one with more legs than an operation's charge covers.
     """
     parties, terms = _parties(mine, reverse=True), _terms(mine)
-    max_legs = max(LEGS_INCLUDED, _leg_count(mine))
+    max_legs = max(LEGS_IN_BASE_COST, _leg_count(mine))
 
     def first_rows(*prefixes: bytes) -> Iterator[_Row]:
         for prefix in prefixes:

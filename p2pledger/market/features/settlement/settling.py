@@ -36,7 +36,7 @@ from typing import Any, Final
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.chainspec import Chainspec
-from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, shortened
+from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_asset, truncate_rule_name
 from p2pledger.engine.ledger.tables import AssetFlag, Table
 from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
@@ -214,9 +214,9 @@ def lock_instruction(
     _reserve(books, place, identifier, legs, operation)
     if guarded:
         # The guards check each leg after the earlier legs have moved, as in settlement; then all is undone.
-        mark = books.mark()
+        mark = books.savepoint()
         _move_legs(books, place, identifier, legs, Cause.OWNER, operation, outturn_assets(books, identifier, row, legs))
-        books.back_to(mark)
+        books.roll_back_to(mark)
         for leg in legs:
             holders.promise(books, leg.asset, leg.taker, leg.amount)
     settle_from_ms = calendar.opening_ms(day)
@@ -342,7 +342,7 @@ def settle_part(
     # A limit on the size of a trade applies to the whole trade, not to the part.
     _judged(books, place, identifier, row, trade.legs)
     part = cut_off_part(books, identifier, row, trade, quantity)
-    books.told.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
+    books.report_entries.append(Note(part, Original(identifier, tuple(trade.numbers_in_piece(quantity)))))
     settle_instruction(books, place, part, require_instruction(books, part), operation)
     note_part(books, place, identifier, row)
 
@@ -402,7 +402,7 @@ class SettleRule:
         permissions.require(books, place, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         _require_part(books, identifier, operation.by)
-        if place.effort.is_watching:
+        if place.effort.is_still_simple:
             place.effort.is_unusual = is_unusual_settlement(books, identifier, row)
         charge_legs(place.effort, row)
         settle_instruction(books, place, identifier, row, operation.code)
@@ -459,11 +459,11 @@ def _closing_times(books: Books, asset: bytes) -> Iterator[int]:
 
 def _attempt(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> Refused | None:
     """Try to settle an instruction. On failure, write nothing and return the refusal."""
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         settle_instruction(books, place, identifier, row, 0)
     except Refused as refusal:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         # Its tracebacks would form a cycle with the caller's frame, which keeps this block's whole state in memory.
         refusal.__context__ = None
         return refusal.with_traceback(None)
@@ -492,12 +492,12 @@ def _settles_in_part(books: Books, place: BlockContext, identifier: bytes, row: 
     """Settle the largest part that is covered and allowed, and return whether there was one."""
     if books.is_empty(Table.FAILS):
         return False
-    mark = books.mark()
+    mark = books.savepoint()
     try:
         trade = trade_of(books, identifier, row)
         settle_part(books, place, identifier, row, trade, greatest_part(books, identifier, row, trade, place), 0)
     except Refused:
-        books.back_to(mark)
+        books.roll_back_to(mark)
         return False
     return True
 
@@ -508,7 +508,7 @@ def mark_failing(books: Books, place: BlockContext, identifier: bytes, row: Inst
     Every failed automatic attempt ends here. A ``LegRefused`` names the leg, and so the side, that is short. It never
     refuses.
     """
-    reason, rule = _iso_reason(refusal), shortened(refusal.rule)
+    reason, rule = _iso_reason(refusal), truncate_rule_name(refusal.rule)
     row, calendar = extended(books, row), require_calendar(books, row.calendar)
     if place.cut_off_ms:
         place = replace(place, time_ms=place.cut_off_ms)  # No units move from here on.

@@ -15,7 +15,7 @@ from collections.abc import Mapping, Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, shortened
+from p2pledger.engine.ledger.rule import BlockContext, truncate_rule_name
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, payable, redeeming_action
 from p2pledger.market.conditions.custody import allocated
@@ -33,9 +33,9 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instructions import MOST_LEGS
+from p2pledger.primitives.market.instructions import MAX_LEGS
 
-MAX_ALL_LEGS: Final = 8 * MOST_LEGS
+MAX_ALL_LEGS: Final = 8 * MAX_LEGS
 """The limit on the present and former legs of one instruction together."""
 
 Outturns = Mapping[int, Mapping[bytes, int]]
@@ -55,7 +55,7 @@ def obstacle(books: Books, identifier: bytes, row: InstructionRow, outturns: Out
     if any(amount > U64_MAX for each in outturns.values() for amount in each.values()):
         return "a leg would exceed 64 bits"
     stored = count + row.leg_count + len(former_legs(books, identifier, row))
-    return "too many legs" if stored > MAX_ALL_LEGS or (count > MOST_LEGS and not row.is_locked) else ""
+    return "too many legs" if stored > MAX_ALL_LEGS or (count > MAX_LEGS and not row.is_locked) else ""
 
 
 def transform(
@@ -86,7 +86,7 @@ def transform(
     former = [FormerLeg(leg, row.transformed_ms, record_ms, underfunded.get(leg.asset, b"")) for leg in old]
     put_former_legs(books, identifier, [*former_legs(books, identifier, row), *former])
     _drop_pending_penalties(books, place, identifier, row)
-    rule = shortened(f"transformed by the {cause}")
+    rule = truncate_rule_name(f"transformed by the {cause}")
     halves = {identifier: row} | ({row.pair: require_instruction(books, row.pair)} if row.pair else {})
     for key, half in halves.items():
         for at in range(len(successors), half.leg_count):

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import Effort, Refused
+from p2pledger.engine.ledger.rule import Refused, WorkMeter
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.concerns import (
@@ -24,7 +24,7 @@ from p2pledger.market.conditions.corporate_actions import ClaimDays
 from p2pledger.market.conditions.orders import OrderOver
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, leg_key, legs_of
-from p2pledger.primitives.chain.work import LEG_WORK, LEGS_INCLUDED
+from p2pledger.primitives.chain.work import LEG_WORK, LEGS_IN_BASE_COST
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.reasons import Reason
 
@@ -34,7 +34,7 @@ USUAL_SETTLED_LEGS: Final = 4
 
 def has_unusual_legs(books: Books, leg_count: int, legs: Sequence[Leg | LegRow]) -> bool:
     """Return whether the core leaves the entry and affirmation of an instruction with these legs to Python."""
-    is_large = not len(legs) == leg_count <= LEGS_INCLUDED
+    is_large = not len(legs) == leg_count <= LEGS_IN_BASE_COST
     return is_large or any(asset_flags(books, asset) & WATCHED_ASSET for asset in {leg.asset for leg in legs})
 
 
@@ -51,11 +51,11 @@ def is_unusual_settlement(books: Books, identifier: bytes, row: InstructionRow) 
     return any(_is_guarded(books, identifier, leg) or _may_bring_claim(books, row, leg.asset) for leg in legs)
 
 
-def charge_legs(effort: Effort, row: InstructionRow) -> None:
+def charge_legs(effort: WorkMeter, row: InstructionRow) -> None:
     """Charge a simple transaction for the legs that it settles, if neither its own charge nor ``DueBudget`` covers
     them.
     """
-    if effort.is_simple and USUAL_SETTLED_LEGS < row.leg_count <= LEGS_INCLUDED:
+    if effort.is_simple and USUAL_SETTLED_LEGS < row.leg_count <= LEGS_IN_BASE_COST:
         if not effort.has_room(row.leg_count * LEG_WORK):
             raise Refused(Reason.NOT_PERMITTED, "large operations need transactions of their own")
         effort.add(row.leg_count * LEG_WORK)

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.capacity import block_limits
-from p2pledger.engine.ledger.parameters_in_force import CHANGEABLE, settings
-from p2pledger.market.features.validators.elastic import PERIOD_MS, DecisionRow, Finding, attestations, period_of
+from p2pledger.engine.ledger.parameters_in_force import CHANGEABLE, parameters_by_name
+from p2pledger.market.features.validators.elastic import PERIOD_MS, DecisionRow, Finding, attestations, current_period
 from p2pledger.market.reading.access import Reading
 from p2pledger.primitives.chain.capacity import AttestationLine, Capacity, CapacityDecision, ParameterLine
 from p2pledger.primitives.codec import Fields
@@ -24,7 +24,7 @@ _WHY: Final = {
 
 def capacity(read: Reading, fields: Fields) -> Capacity:
     """The capacity of the next block, and the state of elastic capacity."""
-    limits, period, values = block_limits(read.version), period_of(read.books), settings(read.books)
+    limits, period, values = block_limits(read.version), current_period(read.books), parameters_by_name(read.books)
     attested = attestations(read.books, read.place) if limits.is_elastic else []
     lines = [AttestationLine(seat.name, seat.weight, latency_ms) for seat, latency_ms in attested]
     return Capacity(

@@ -20,10 +20,12 @@ from itertools import accumulate
 from typing import ClassVar, Final
 
 from p2pledger import core
-from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, Period, period_of
+from p2pledger._compat.aliases import add_released_names
+from p2pledger.engine.ledger.attestations import PERIOD_MS, Attested, Period
+from p2pledger.engine.ledger.attestations import current_period as current_period
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.capacity import limits_under
-from p2pledger.engine.ledger.parameters_in_force import KEYS, CapacityTerms, in_force
+from p2pledger.engine.ledger.capacity import compute_block_limits
+from p2pledger.engine.ledger.parameters_in_force import KEYS, CapacityTerms, parameters_and_terms
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import ParameterRow, PartRow, Table
 from p2pledger.primitives.chain.capacity import AttestLatency
@@ -42,7 +44,6 @@ __all__ = [
     "attestations",
     "count_block",
     "decide",
-    "period_of",
     "weighted_median",
 ]
 
@@ -91,13 +92,13 @@ class AttestLatencyRule:
         yield account_of_key(operation.validator)
 
     def execute(self, books: Books, operation: AttestLatency, place: BlockContext) -> None:
-        if books.validators_in_force(place.spec.epoch_of(place.height)).signer_of(operation.validator) is None:
+        if books.validators_in_force(place.spec.epoch_of(place.height)).signer_index(operation.validator) is None:
             raise Refused(Reason.NOT_PERMITTED, "validators attest their latency")
-        if operation.period != period_of(books).height:
+        if operation.period != current_period(books).height:
             raise Refused(Reason.WRONG_TIME, "an attestation is about the present period")
         row = Attested(operation.latency_ms)
         books.put(Attested, Attested.key(operation.validator), row)
-        books.told.append(row)
+        books.report_entries.append(row)
 
 
 def attestations(books: Books, place: BlockContext) -> list[tuple[Validator, int]]:
@@ -136,15 +137,15 @@ def decide(terms: CapacityTerms, size_bytes: int, period: Period, latency_ms: in
 
 def count_block(parent: Readable, branch: core.Branch, place: BlockContext, size_bytes: int, work: int) -> None:
     """Count a block at its end, and end the period if its time is over."""
-    before = in_force(parent)
+    before = parameters_and_terms(parent)
     if not before[1].elastic and branch.get(Table.PARAMETERS, KEYS["elastic"]) is None:
         return
-    parameters, terms = in_force(branch)
+    parameters, terms = parameters_and_terms(branch)
     if not before[1].elastic and not terms.elastic:
         return
-    books, limits = Books(branch), limits_under(*before)
-    old, fresh = period_of(books), Period(place.height, place.time_ms)
-    if not old.height or terms != before[1] or limits_under(parameters, terms) != limits:
+    books, limits = Books(branch), compute_block_limits(*before)
+    old, fresh = current_period(books), Period(place.height, place.time_ms)
+    if not old.height or terms != before[1] or compute_block_limits(parameters, terms) != limits:
         # A vote has changed the capacity, so the measurements so far are obsolete.
         _begin(books, fresh if terms.elastic else None)
     else:
@@ -172,3 +173,6 @@ def _end(books: Books, place: BlockContext, terms: CapacityTerms, size_bytes: in
     books.put(DecisionRow, DecisionRow.key(place.height.to_bytes(8, "big")), row)
     for key, _ in list(books.rows(DecisionRow))[:-_DECISIONS_KEPT]:
         books.put(DecisionRow, key, None)
+
+
+add_released_names(__name__)

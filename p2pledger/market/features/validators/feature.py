@@ -6,7 +6,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.elections.ranking import Ranked, Ranking, check_ranking
 from p2pledger.engine.ledger.elections.stake_total import StakeTotal, check_total
-from p2pledger.engine.ledger.queries import check_native
+from p2pledger.engine.ledger.queries import check_native_supply
 from p2pledger.engine.ledger.rules_in_force import RulesRow
 from p2pledger.engine.ledger.tables import (
     EvidenceRow,
@@ -77,7 +77,7 @@ VALIDATORS: Final = Feature(
         View("evidence", evidence, (Blob("after", 0, 40),), Tells.PUBLIC),
     ),
     indexes=(),
-    invariants=(check_native, check_ranking, check_total),
+    invariants=(check_native_supply, check_ranking, check_total),
     encumbrancers=_NO_UNITS,
     tasks=NotApplicable("nodes attest and report by themselves"),
     statement=_NO_UNITS,

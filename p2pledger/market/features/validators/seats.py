@@ -15,7 +15,7 @@ from p2pledger.engine.ledger.elections.ranking import rerank
 from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import Account, EvidenceRow, Staked, ValidatorsRow
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.chain.evidence import Culprit, EvidenceKind, check_evidence
+from p2pledger.primitives.chain.evidence import Equivocator, EvidenceKind, check_evidence
 from p2pledger.primitives.chain.validators import Validators
 from p2pledger.primitives.names import account_of_key
 from p2pledger.primitives.policies import Policy
@@ -50,7 +50,7 @@ class SetValidatorsRule:
             raise Refused(Reason.WRONG_ENGINE)
         if operation.epoch != epoch + EPOCHS_AHEAD or books.seats(operation.epoch) is not None:
             raise Refused(Reason.BAD_EPOCH)
-        if any(books.is_reported(seat.key) for seat in operation.seats):
+        if any(books.has_evidence_against(seat.key) for seat in operation.seats):
             raise Refused(Reason.BAD_SEATS)
         message = tx.approval_message(place.spec.network_id, operation.epoch, operation.seats)
         present = books.validators_in_force(epoch)
@@ -90,7 +90,7 @@ class ReportRule:
             return books.validators_in_force(epoch) if epoch < now + EPOCHS_AHEAD else None
 
         culprit = check_evidence(operation.first, operation.second, place.spec.network_id, validators_of)
-        if not isinstance(culprit, Culprit) or culprit.kind is not _EVIDENCE_OF[engine]:
+        if not isinstance(culprit, Equivocator) or culprit.kind is not _EVIDENCE_OF[engine]:
             raise Refused(Reason.BAD_EVIDENCE)
         if culprit.kind is EvidenceKind.SEALS and not (culprit.epoch == 0 and _is_member(books, engine, culprit.key)):
             raise Refused(Reason.BAD_EVIDENCE)
@@ -111,4 +111,4 @@ def _is_member(books: Books, engine: str, key: bytes) -> bool:
     """Return whether a key is a delegate with stake, or an authority. Equivocation by other keys is irrelevant."""
     if engine == "dpos":
         return books.staked(key) != Staked()
-    return books.validators_in_force(0).signer_of(key) is not None
+    return books.validators_in_force(0).signer_index(key) is not None

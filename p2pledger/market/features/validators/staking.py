@@ -23,8 +23,8 @@ from p2pledger.engine.ledger.rule import (
     Refused,
     require_account,
     require_amount,
-    require_native,
-    require_room,
+    require_native_balance,
+    require_no_overflow,
 )
 from p2pledger.engine.ledger.tables import Issued, PartRow, Stake, Staked, Table, engine_key
 from p2pledger.market.conditions.orders import NativeFreeze, name_of
@@ -94,7 +94,8 @@ def _require_remaining_stake(books: Books, stake: Stake) -> None:
         raise Refused(Reason.STAKE_NEEDED, rule=f"{needed:,} must stay staked")
     is_listed = stake.key in total.producers
     needed = max(
-        needed if total.producers and total.is_filling else 0,  # Until the list is full, any stake may be producing.
+        # Until the list is full, any stake may be producing.
+        needed if total.producers and total.has_too_few_producers else 0,
         max(1, -(-total.producing_average // MAX_SLOWDOWN)) if is_listed else 0,
     )
     if total.producing - stake.amount * is_listed < needed:
@@ -105,9 +106,9 @@ def issue_native(books: Books, account: bytes, amount: int) -> None:
     """Create native money in an account. Refuses ``unknown_account`` and ``overflow``."""
     require_account(books, account)
     issued = (books.row(Issued, engine_key(0)) or Issued(0)).amount
-    require_room(issued, amount)
+    require_no_overflow(issued, amount)
     books.put(Issued, engine_key(0), Issued(issued + amount))
-    books.put_native(account, books.native(account) + amount)
+    books.put_native_balance(account, books.native_balance(account) + amount)
 
 
 def _require_unfrozen(books: Books, place: BlockContext, account: bytes) -> None:
@@ -140,10 +141,10 @@ class PayRule:
         require_account(books, target)
         require_no_program(books, target)  # It has no way to spend native money.
         _require_unfrozen(books, place, source)
-        free, there = require_native(books, source, amount), books.native(target)
-        require_room(there, amount)
-        books.put_native(source, free - amount)
-        books.put_native(target, there + amount)
+        free, there = require_native_balance(books, source, amount), books.native_balance(target)
+        require_no_overflow(there, amount)
+        books.put_native_balance(source, free - amount)
+        books.put_native_balance(target, there + amount)
 
 
 class StakeRule:
@@ -172,10 +173,10 @@ class StakeRule:
         if (withdrawn := books.row(WithdrawnStake, WithdrawnStake.key(operation.id))) and withdrawn.amount != amount:
             raise Refused(Reason.STAKE_EXISTS, rule="withdrawn recently: use another salt")
         _require_unfrozen(books, place, account)
-        free = require_native(books, account, amount)
+        free = require_native_balance(books, account, amount)
         behind = books.staked(key)
-        require_room(behind.amount, amount)
-        books.put_native(account, free - amount)
+        require_no_overflow(behind.amount, amount)
+        books.put_native_balance(account, free - amount)
         books.put_stake(operation.id, Stake(account, amount, place.height, key))
         books.put_staked(key, Staked(behind.amount + amount, behind.rows + 1))
         rerank(books, key, behind.amount)
@@ -202,13 +203,13 @@ class UnstakeRule:
         row = books.stake(operation.stake)
         if row is None or row.account != operation.account:
             raise Refused(Reason.UNKNOWN_STAKE)
-        free, behind = books.native(row.account), books.staked(row.key)
-        require_room(free, row.amount)
+        free, behind = books.native_balance(row.account), books.staked(row.key)
+        require_no_overflow(free, row.amount)
         _require_remaining_stake(books, row)
         books.put_stake(operation.stake, None)
         books.put_staked(row.key, Staked(behind.amount - row.amount, behind.rows - 1))
         rerank(books, row.key, behind.amount)
         add_to_total(books, row.key, -row.amount, coin_age(row, place.height, place.spec.parameters.coin_age_cap))
-        books.put_native(row.account, free + row.amount)
+        books.put_native_balance(row.account, free + row.amount)
         if place.spec.engine == "pos" and place.has(Gate.STAKES_KEEP_THEIR_AMOUNT):
             _remember_withdrawal(books, place, operation.stake, row.amount)

@@ -33,7 +33,14 @@ from typing import IO, Final
 from p2pledger import core
 from p2pledger.engine.ledger import proofs
 from p2pledger.engine.ledger.books import Books, Readable
-from p2pledger.engine.ledger.finality import Finality, FinalityProof, Trusted, Turn, check_finality, turn_of
+from p2pledger.engine.ledger.finality import (
+    Finality,
+    FinalityProof,
+    TrustedGenesis,
+    ValidatorSetProof,
+    build_validator_proof,
+    check_finality,
+)
 from p2pledger.engine.ledger.receipts import Receipt
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import KEY_WIDTHS, Table
@@ -141,7 +148,7 @@ def provable_height(past: Past) -> int:
     if past.genesis.engine != "simplex":
         what = f"under {past.genesis.engine} blocks have no finality certificates"
         raise InvalidInput(what, hint="The trail can be shown without a proof", code="wrong_engine")
-    return next((height - 1 for height in range(past.finals.newest(), 0, -1) if _certificate(past, height)), 0)
+    return next((height - 1 for height in range(past.finals.newest_height(), 0, -1) if _certificate(past, height)), 0)
 
 
 def proved_period(past: Past, read: Reading, subject: Subject, after: int = 0) -> tuple[Reading, int]:
@@ -192,7 +199,7 @@ def _indexed_records(past: Past, read: Reading, subject: Subject, after: int) ->
     last, index, turns, followed = read.place.height, past.index, past.turns(), set[_Place]()
     steps, trees = indexed_evidence(past, read, subject, after), Trees(index, after, last)
     evidence = next(steps, None)
-    for height in range(after + 1, past.finals.newest() + 1):
+    for height in range(after + 1, past.finals.newest_height() + 1):
         header = past.header(height)
         yield "header", header.values()
         if evidence and evidence.header.height == height - 1:
@@ -221,7 +228,7 @@ def _closing_records(
         yield "ends", opening(*place), closing(*place)
 
 
-def _final_record(past: Past, header: Header, turns: Sequence[Turn], certificate: bytes) -> _Record:
+def _final_record(past: Past, header: Header, turns: Sequence[ValidatorSetProof], certificate: bytes) -> _Record:
     needed = tuple(turns[: max(0, header.epoch - 1)])
     return "final", FinalityProof(past.genesis.encode(), needed, (header.encode(),), certificate).encode()
 
@@ -230,10 +237,10 @@ def _replayed_records(past: Past, read: Reading, subject: Subject, after: int) -
     last, turns, followed = read.place.height, past.turns(), set[_Place]()
     opening: core.Version | None = None
     below: Replayed | None = None
-    for block in replay(past, past.finals.newest(), after):
+    for block in replay(past, past.finals.newest_height(), after):
         header = block.header
         if header.epoch == len(turns) + 1 and (certificate := _certificate(past, header.height)):
-            turns.append(turn_of(block.before, [header], Certificate.decode(certificate)))
+            turns.append(build_validator_proof(block.before, [header], Certificate.decode(certificate)))
         if header.height <= after:
             continue
         yield "header", header.values()
@@ -277,7 +284,7 @@ def _step_record(
 # --- checking ---------------------------------------------------------------------------------------------------------
 
 
-def check_trail(file: IO[bytes], genesis_hash: Trusted = None) -> ProvedTrail:
+def check_trail(file: IO[bytes], genesis_hash: TrustedGenesis = None) -> ProvedTrail:
     """Verify a file against a trusted genesis hash. With None, the file's own genesis is accepted.
 
     Raises PeerFault with a code of ``check_finality``, or ``damaged``, ``bad_proof``, ``bad_signature``,

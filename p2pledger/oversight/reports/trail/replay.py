@@ -10,7 +10,7 @@ from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass
 
 from p2pledger import core
-from p2pledger.engine.ledger.books import Written
+from p2pledger.engine.ledger.books import RowWritten
 from p2pledger.engine.ledger.chainspec import Chainspec
 from p2pledger.engine.ledger.outcome import Outcome
 from p2pledger.engine.storage.errors import DamagedStore
@@ -85,4 +85,4 @@ def _touches(item: object, subject: Subject, changed: Collection[Place]) -> bool
     if isinstance(item, Movement):
         references = item.source_spot.reference, item.target_spot.reference
         return subject.is_in(item.asset, item.source, item.target, *references)
-    return isinstance(item, Written) and (item.table, item.key) in changed
+    return isinstance(item, RowWritten) and (item.table, item.key) in changed

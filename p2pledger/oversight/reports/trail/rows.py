@@ -19,7 +19,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.text.amounts import amount_of
 from p2pledger.primitives.text.dates import day_text, time_text
-from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.display import to_json_value
 from p2pledger.primitives.text.prices import price_text
 from p2pledger.primitives.text.rates import rate_text
 
@@ -210,7 +210,7 @@ def units_text(books: Books, units: int, asset: bytes) -> str:
 
 def _parts(table: Table, key: bytes, kind: type[Any]) -> list[bytes]:
     if issubclass(kind, PartRow):
-        is_of_asset = "@" in plain_of(key[1:17])
+        is_of_asset = "@" in to_json_value(key[1:17])
         cut = (key[1:17], key[17:49], key[49:]) if is_of_asset else (key[1:33], key[33:65], key[65:])
         return [part for part in cut if any(part)]
     parts = []
@@ -250,7 +250,9 @@ def _text(books: Books, name: str, value: Any, asset: Any = b"") -> str:
         case bytes() if name == "terms":
             return terms_text(value)
         case bytes():
-            return "" if not any(value) else account_text(books, value) if len(value) == 32 else str(plain_of(value))
+            return (
+                "" if not any(value) else account_text(books, value) if len(value) == 32 else str(to_json_value(value))
+            )
         case Moment():
             return f"height {value.height}" if value.height else ""
         case tuple():

@@ -23,7 +23,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.transactions import SignedTransaction
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.drafts import ExecuteDraft
-from p2pledger.primitives.notation.operations import operation_plain
+from p2pledger.primitives.notation.operations import format_operation_fields
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 from p2pledger.primitives.schema.forms import operation_name
@@ -151,7 +151,7 @@ def _action(executed: Executed, before: Books, after: Books) -> Action:
     names = _Names(decimals=_Decimals(after), books=after)
     accounts, operations = [signed.transaction.fee_payer], []
     for operation in signed.transaction.operations:
-        plain = dict(operation_plain(operation, names))
+        plain = dict(format_operation_fields(operation, names))
         if isinstance(terms := getattr(operation, "terms", None), bytes):
             plain["terms"] = terms_text(terms)
         operations.append(f"{operation_name(type(operation))}: {_words(plain)}")

@@ -27,10 +27,10 @@ from p2pledger.oversight.reports.trail.rows import account_text
 from p2pledger.oversight.reports.trail.trading import is_order, order_in
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.notation.descriptions import meant
+from p2pledger.primitives.notation.descriptions import suggest_closest
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.storage import Pruned
-from p2pledger.primitives.text.display import plain_of
+from p2pledger.primitives.text.display import to_json_value
 
 __all__ = ["BOOKKEEPING", "KINDS", "OF_INSTRUCTIONS", "RECORDS", "Subject", "find_subject", "subject_of"]
 
@@ -104,7 +104,7 @@ def subject_of(books: Books, kind: str, marks: Sequence[bytes]) -> Subject:
     """
     first = marks[0]
     if kind == "instrument":
-        return Subject(kind, plain_of(first), (first,))
+        return Subject(kind, to_json_value(first), (first,))
     if kind == "party":
         owned = [account for account in marks[1:] if holder_of(books, account) == first]
         return Subject(kind, account_text(books, first), (first, *owned))
@@ -150,7 +150,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
         known = [*assets, *(each.partition("@")[0] for each in assets), *(row.name for _, row in books.rows(Party))]
         rows = islice(books.rows(InstructionRow), _MAX_SUGGESTED) if kind in ("", "instruction") else ()
         references = {row.reference for key, row in rows if concerns(read, key, row)}
-        hint = meant(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or a reference"
+        hint = suggest_closest(text, [*known, *references - {""}]) or "Give an ISIN, a party's name or a reference"
         what = (
             f"there is no {kind or 'instrument, party, instruction or contract'} {text!r} at height {read.place.height}"
         )
@@ -158,7 +158,7 @@ def find_subject(read: Reading, text: str, kind: str = "", past: Past | None = N
         why = f"this index begins at height {base}, and knows no instruction that had retired by then" if base else ""
         raise InvalidInput(what, why=why, hint=hint, code="unknown_subject")
     if len(found) > 1:
-        why = ", ".join(f"{each.kind} {plain_of(each.marks[0])[:17]}" for each in found[:_MOST_NAMED])
+        why = ", ".join(f"{each.kind} {to_json_value(each.marks[0])[:17]}" for each in found[:_MOST_NAMED])
         hint = "Say which with --kind, or give the first digits of the identifier"
         raise InvalidInput(
             f"{text!r} matches {len(found)} different subjects", why=why, hint=hint, code="ambiguous_subject"

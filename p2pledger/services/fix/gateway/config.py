@@ -16,7 +16,7 @@ from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
 from p2pledger.engine.storage.files import read_bounded
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
-from p2pledger.primitives.text.saved_text import text_of, toml_of
+from p2pledger.primitives.text.saved_text import decode_text, parse_toml_file
 from p2pledger.primitives.text.toml_tables import TomlTable
 from p2pledger.services.fix.dictionary import FIX44, FIXT11, Dictionary
 from p2pledger.services.fix.quickfix import read_dictionary
@@ -161,11 +161,11 @@ class _Table(TomlTable):
 def load_config(path: Path) -> Config:
     """Read and check a file, and the dictionaries that it names. Raises BadConfiguration."""
     try:
-        text = text_of(read_bounded(path), str(path), error=BadConfiguration)
+        text = decode_text(read_bounded(path), str(path), error=BadConfiguration)
     except OSError as error:
         why, hint = error.strerror or str(error), "Make one with: p2pledger fix init"
         raise BadConfiguration("the configuration cannot be read", where=str(path), why=why, hint=hint) from None
-    return config_of(toml_of(text, str(path), "the configuration", error=BadConfiguration), path)
+    return config_of(parse_toml_file(text, str(path), "the configuration", error=BadConfiguration), path)
 
 
 def config_of(values: Mapping[str, Any], path: Path) -> Config:

@@ -15,11 +15,11 @@ import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.events import Stream, read_entry
-from p2pledger.client.api.index import Index
-from p2pledger.engine.rpc.queries import reply_of
+from p2pledger.client.api.index import IndexClient
+from p2pledger.engine.rpc.queries import decode_reply
 from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.codec import Value
-from p2pledger.primitives.responses.executions import LABEL_FIELDS, BookLabel, ExecutionEntry, ExecutionKind
+from p2pledger.primitives.responses.executions import LABEL_FIELD_COUNT, BookLabel, ExecutionEntry, ExecutionKind
 from p2pledger.primitives.responses.history import WHOLE_BLOCK, BlockEntries, EventsAnswer, Position
 from p2pledger.primitives.text.prices import PRICE_SCALE, price_text
 from p2pledger.services.fix.gateway.market import Market
@@ -107,7 +107,9 @@ cached_price_text: Final = lru_cache(maxsize=4_096)(price_text)
 async def _ask_node(client: Client, account: bytes, position: Position) -> EventsAnswer:
     place = position.height, position.block, position.skip
     with allow_stale():  # Entries are final, and the client leaves a stale node if it knows a better one.
-        return reply_of(EventsAnswer, "recent", await client.query("recent", "executions", account, *place, MAX_PAGE))
+        return decode_reply(
+            EventsAnswer, "recent", await client.query("recent", "executions", account, *place, MAX_PAGE)
+        )
 
 
 async def begin_window(client: Client, account: bytes) -> None:
@@ -140,7 +142,7 @@ class LiveExecutions(Stream[Any]):
             self._save(f"{at.height}-{at.block[:8].hex()}-{at.skip}" if at.block else str(at.height))
             self._saved_height, self._saved_s = at.height, now_s
 
-    async def _ask(self, account: bytes, asset: bytes) -> EventsAnswer:
+    async def _request_page(self, account: bytes, asset: bytes) -> EventsAnswer:
         self._save_progress()
         if not self._is_connected:
             await self._node.reconnect()
@@ -151,28 +153,28 @@ class LiveExecutions(Stream[Any]):
             if refusal.code not in ("not_recent", "unknown_query"):
                 raise
             self._is_connected, self._has_window = True, refusal.code == "not_recent"
-            return await super()._ask(account, asset)
+            return await super()._request_page(account, asset)
         self._is_connected = True
-        self._note(None)
+        self._set_staleness(None)
         self.close()
         if not answer.blocks:
             await trio.sleep_until(asked_s + _PAUSE_S)
         return answer
 
-    async def _fetch(self, index: Index, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
+    async def _fetch(self, index: IndexClient, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
         position = self._position
         answer = await index.executions(account, position, limit=MAX_PAGE, wait_ms=0 if self._has_window else wait_ms)
         if answer.blocks or not self._has_window:
             return answer
         if (answer.height, WHOLE_BLOCK) > (position.height, position.skip):
             return EventsAnswer(answer.height, Position(answer.height, b"", WHOLE_BLOCK), ())
-        await index.reach(answer.height + 1, wait_ms=_REACH_MS)
+        await index.wait_for_height(answer.height + 1, wait_ms=_REACH_MS)
         return answer
 
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Execution]:
         ids, found = dict(block.ids), []
         for entry in block.entries:
-            own, label = entry[: len(_TYPES)], entry[-LABEL_FIELDS:]
+            own, label = entry[: len(_TYPES)], entry[-LABEL_FIELD_COUNT:]
             if tuple(map(type, own)) != _TYPES or own[3] not in range(len(ExecutionKind)):
                 read_entry(ExecutionEntry, own[1:])  # It names the fault.
             book = self._books.get(label) or await self._book(label)
@@ -181,7 +183,7 @@ class LiveExecutions(Stream[Any]):
 
     async def _book(self, values: tuple[Value, ...]) -> Book:
         label = read_entry(BookLabel, values)
-        await self._know((), (label.security, label.money))
+        await self._ensure_names((), (label.security, label.money))
         if len(self._books) >= _MAX_BOOKS:
             self._books.clear()
         assets = *self._assets[label.security], *self._assets[label.money]

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from p2pledger.primitives.market.trading import EnterTradingOrder, Side
-from p2pledger.primitives.names import isin_is_valid, object_id
+from p2pledger.primitives.names import is_valid_isin, object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.executions import ExecutionKind, execution_id
 from p2pledger.services.fix.dictionary import FIX44, FIXT11
@@ -293,7 +293,7 @@ def _terms_on_ledger(execution: Execution) -> Message:
     terms: dict[int, Value] = {
         Tag.ClOrdID: wire_text(execution.reference),
         Tag.Symbol: book.symbol,
-        **({Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if isin_is_valid(code) else {}),
+        **({Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if is_valid_isin(code) else {}),
         Tag.Side: "1" if execution.side == Side.BUY else "2",
         Tag.OrderQty: amount_text(execution.quantity, book.unit_decimals),
         Tag.OrdType: LIMIT,

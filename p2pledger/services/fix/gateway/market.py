@@ -11,9 +11,9 @@ import trio
 
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client, ConnectionLost
-from p2pledger.client.api.ledger import all_decimals, all_names
+from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.names import rows_of_kind
-from p2pledger.client.api.paging import all_pages
+from p2pledger.client.api.paging import fetch_all_pages
 from p2pledger.client.api.signing import keys_for
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import StorageFailed
@@ -23,7 +23,7 @@ from p2pledger.market.reading.days import calendar_of
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES
-from p2pledger.primitives.names import asset_text, isin_is_valid, suggestion
+from p2pledger.primitives.names import asset_text, is_valid_isin, suggest_name
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.trading import BookLine
 from p2pledger.services.fix.gateway.config import ALL, SessionConfig, TenantConfig
@@ -81,7 +81,7 @@ class Market:
 
         Raises InvalidInput if the ledger lacks a name of the configuration, or the key cannot sign.
         """
-        market = cls(client, config, await all_names(client))
+        market = cls(client, config, await fetch_all_names(client))
         market.is_venue = "venue" in (await client.party(market.party)).roles and market._venue in (b"", market.party)
         signers = [market.party]
         if market.is_venue:
@@ -95,12 +95,12 @@ class Market:
         assets = [asset_text(asset) for asset in market._names.decimals]
         for name in config.assets:
             if name not in assets:
-                raise BadConfiguration(f"there is no asset {name!r}", hint=suggestion(name, assets))
+                raise BadConfiguration(f"there is no asset {name!r}", hint=suggest_name(name, assets))
         return market
 
     def _configured(self, name: str) -> bytes:
         if (account := self._names.find_account(name)) is None:
-            hint = suggestion(name, list(self._names.accounts))
+            hint = suggest_name(name, list(self._names.accounts))
             raise BadConfiguration(f"there is no party or account {name!r}", hint=hint)
         return account
 
@@ -117,7 +117,7 @@ class Market:
     async def _fresh_names(self) -> Names:
         if self._names_s < self._round_s:
             began_s = trio.current_time()
-            self._names, self._names_s = await all_names(self.client), began_s
+            self._names, self._names_s = await fetch_all_names(self.client), began_s
             self._called = {account: name for name, account in self._names.accounts.items()}
             self._described, self._found = {}, {}
         return self._names
@@ -147,7 +147,7 @@ class Market:
     def instrument_of(self, line: BookLine) -> dict[int, Value]:
         """Return the fields that name a book, in the specification's order."""
         code = code_of(line.security)
-        isin: dict[int, Value] = {Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if isin_is_valid(code) else {}
+        isin: dict[int, Value] = {Tag.SecurityID: code, Tag.SecurityIDSource: ISIN} if is_valid_isin(code) else {}
         return {Tag.Symbol: line.symbol, **isin, Tag.SecurityExchange: self.code_of(line.venue)}
 
     async def patiently(self, ask: Callable[[], Awaitable[_T]]) -> _T:
@@ -265,7 +265,7 @@ class Market:
         return found
 
     async def _pages(self, venue: bytes, security: bytes, symbol: str) -> list[BookLine]:
-        found = await all_pages(partial(self.client.books, venue=venue, security=security, symbol=symbol))
+        found = await fetch_all_pages(partial(self.client.books, venue=venue, security=security, symbol=symbol))
         return [line for line in found.statement.lines if symbol in ("", line.symbol)]
 
     async def _assets(self, text: str) -> list[bytes]:

@@ -19,7 +19,7 @@ from typing import Final, TypeAlias, TypeVar
 import trio
 
 from p2pledger.client.api.queries import Viewed
-from p2pledger.client.api.retired import history_of
+from p2pledger.client.api.retired import open_history
 from p2pledger.primitives.responses.executions import TapeLine
 from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth
 from p2pledger.services.fix.gateway.field_table import named
@@ -330,7 +330,7 @@ async def _tapes(market: Market, watches: Iterable[_Watch], views: _Views) -> _T
     tapes: _Tapes = {}
 
     async def read() -> None:
-        async with history_of(market.client, max(wanted.values())) as past:
+        async with open_history(market.client, max(wanted.values())) as past:
             for book, since in wanted.keys() - tapes.keys():
                 lines, after, height = list[TapeLine](), b"", wanted[book, since]
                 while len(lines) <= _MAX_TRADES:

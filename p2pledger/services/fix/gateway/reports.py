@@ -7,7 +7,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from p2pledger.client.api.client import Outcome
-from p2pledger.primitives.reasons import Reason, sentence_of
+from p2pledger.primitives.reasons import Reason, reason_message
 from p2pledger.primitives.responses.views import InstructionStatement
 from p2pledger.services.fix.dictionary import FIX44
 from p2pledger.services.fix.gateway.fields import NO_SYMBOL, Cause, Refusal, wire_text
@@ -105,7 +105,7 @@ PENDING: Final = {"D": PENDING_NEW, "F": PENDING_CANCEL, "G": PENDING_REPLACE}
 def explained(code: int, rule: str) -> str:
     """Format the ledger's reason for the Text field: its stable name, its description and the refusing rule."""
     name = next((each.title for each in Reason if each == code), f"reason_{code}")
-    return f"{name}: {sentence_of(code).rstrip('.')}" + (f" ({rule})" if rule else "")
+    return f"{name}: {reason_message(code).rstrip('.')}" + (f" ({rule})" if rule else "")
 
 
 def refusal_by_ledger(outcome: Outcome) -> Refusal:

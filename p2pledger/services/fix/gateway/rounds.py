@@ -45,8 +45,8 @@ import trio
 from p2pledger import core
 from p2pledger.client.api.client import Outcome, RequestFailed
 from p2pledger.client.api.executions import Executions
-from p2pledger.client.api.outbox import Kept
-from p2pledger.client.api.queries import Questions
+from p2pledger.client.api.outbox import OutboxEntry
+from p2pledger.client.api.queries import Queries
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction, Transaction
 from p2pledger.primitives.codec import encode
@@ -301,7 +301,7 @@ class Rounds:
         for key in self._tenant.identifiers[self._session].lost_keys(request):
             original = replace(entered, salt=salt_of(request.session, request.kind, key))
             try:  # The node's own view, so that no resend waits for an index.
-                await Questions.view(self._market.client, TradingOrderLine, "trading_order", original.id)
+                await Queries.view(self._market.client, TradingOrderLine, "trading_order", original.id)
             except RequestFailed as error:
                 if error.code == "unknown_trading_order":
                     continue
@@ -311,8 +311,8 @@ class Rounds:
 
     async def _submit(self, signed: Sequence[Request]) -> None:
         market = self._market
-        transactions = [Kept(each.transaction_id, each.signed) for each in signed]
-        outcomes = await market.client.submit_kept(transactions, timeout_s=_PATIENCE_S)
+        transactions = [OutboxEntry(each.transaction_id, each.signed) for each in signed]
+        outcomes = await market.client.submit_outbox_entries(transactions, timeout_s=_PATIENCE_S)
         if refusals := {outcome.code for outcome in outcomes} - {Reason.OK}:
             self._draft = None
         if Reason.IDENTIFIER_USED in refusals:

@@ -23,9 +23,17 @@ from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import ClusterState, is_institution
 from p2pledger.client.access.keyfiles import KeyFile
 from p2pledger.client.access.remote import HOST
-from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, NodeRefused, Place
-from p2pledger.client.api.index import index_of
-from p2pledger.engine.server.monitoring import Metrics, Probe, Status, blocked, label_set, ledger_faults, serving
+from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, NodeRefused
+from p2pledger.client.api.index import connect_index
+from p2pledger.engine.server.monitoring import (
+    Metrics,
+    Probe,
+    Status,
+    blocked_status,
+    find_ledger_faults,
+    label_set,
+    serving_status,
+)
 from p2pledger.engine.storage.errors import StorageFailed
 from p2pledger.primitives.backoff import Backoff
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
@@ -121,11 +129,11 @@ def _report(config: Config, runners: list[_Runner], probe: Probe) -> None:
     expiries = {name: expiry_of(path) for name, path in files.items() if path}
 
     async def check() -> Status:
-        faults = await ledger_faults({runner.where: runner.final_height for runner in runners})
+        faults = await find_ledger_faults({runner.where: runner.final_height for runner in runners})
         if len(faults) == len(runners):
-            return blocked(*faults.values())
+            return blocked_status(*faults.values())
         has_expired = expiries.get("certificate", inf) < time.time()
-        return serving(*faults.values(), "its TLS certificate has expired" if has_expired else "")
+        return serving_status(*faults.values(), "its TLS certificate has expired" if has_expired else "")
 
     def measure(metrics: Metrics) -> None:
         logged_on, waiting, received, sent = {}, {}, {}, {}
@@ -141,7 +149,7 @@ def _report(config: Config, runners: list[_Runner], probe: Probe) -> None:
         ends = {label_set(file=name): end_s for name, end_s in expiries.items()}
         metrics.add("certificate_expiry_timestamp_seconds", "Earliest expiry in a file of TLS certificates.", ends)
 
-    probe.watch(check, measure)
+    probe.set_callbacks(check, measure)
 
 
 class _Runner:
@@ -206,11 +214,11 @@ class _Runner:
         A newly followed account's stream starts at the current height, before any order is signed.
         """
         tenant, records = self.tenant, self.tenant.records
-        client.submitted_at_once = MAX_ROUND
+        client.submit_batch_size = MAX_ROUND
         market = await Market.open(client, tenant.config, self._keypair)
         accounts = followed_accounts(tenant, market)
         if new := [account for account in accounts if not records.cursor(account)]:
-            (await index_of(client)).hang_up()
+            (await connect_index(client)).disconnect()
         for account in list(accounts)[:1]:
             await begin_window(client, account)
         height = await client.final_height()
@@ -282,10 +290,10 @@ async def _at_cluster(
     genesis = load_genesis(directory)
     running_state(directory)
 
-    def places() -> list[Place]:
+    def places() -> list[Endpoint]:
         state = ClusterState.load(directory)
         nodes = [node for node in (state.nodes if state else ()) if node.is_alive and node.port]
-        return [Place(HOST, node.port, bytes.fromhex(node.key)) for node in nodes]
+        return [Endpoint(HOST, node.port, bytes.fromhex(node.key)) for node in nodes]
 
     failure: P2PLedgerError = CannotConnect("no node is running", where=str(directory))
     for at in places():

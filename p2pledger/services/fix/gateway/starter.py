@@ -11,7 +11,7 @@ import trio
 
 from p2pledger.client.access.consortium import has_genesis
 from p2pledger.client.access.keyfiles import KeyFile, key_path
-from p2pledger.client.access.remote import Remote, load_consortium
+from p2pledger.client.access.remote import RemoteNetwork, load_consortium
 from p2pledger.engine.storage.files import write_durably
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.toml_tables import toml_value
@@ -110,7 +110,7 @@ def _is_venue(directory: Path, party: str) -> bool:
     """Ask the ledger whether a party has the role of a venue. Without a ledger, return True."""
     if not has_genesis(directory):
         return True
-    remote = Remote(directory)
+    remote = RemoteNetwork(directory)
     account = remote.consortium.account(party)
 
     async def ask() -> bool:

@@ -28,7 +28,7 @@ if step := os.environ.get("KILL_AT"):
 
     from p2pledger.client.confidential.channel import Channel
 
-    ask = Channel.ask
+    ask = Channel.send_request
 
     async def ask_and_die(channel, request, kind):
         name = type(request).__name__
@@ -42,4 +42,4 @@ if step := os.environ.get("KILL_AT"):
             os.kill(os.getpid(), signal.SIGKILL)
         return response
 
-    Channel.ask = ask_and_die
+    Channel.send_request = ask_and_die

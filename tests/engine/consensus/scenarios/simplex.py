@@ -44,14 +44,14 @@ from dataclasses import dataclass, field
 
 from p2pledger.engine.consensus.engine import (
     BlockArrived,
+    BlockBuilt,
+    BlockChecked,
     BlockRef,
     Broadcast,
-    Build,
-    Built,
+    BuildBlock,
     CertificateArrived,
     CertificateWanted,
-    Check,
-    Checked,
+    CheckBlock,
     Contradiction,
     Effect,
     EpochEnded,
@@ -71,7 +71,7 @@ from p2pledger.engine.consensus.engine import (
     WantCertificates,
     WorkChanged,
 )
-from p2pledger.engine.consensus.simplex import Recovered, Simplex
+from p2pledger.engine.consensus.simplex import RecoveredState, Simplex
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.records import BlockRecord, CertificateRecord, Record, VoteRecord
 from p2pledger.primitives.chain.validators import Validator, Validators
@@ -96,7 +96,7 @@ class Seat:
     final: BlockRef
     disk: list[Record] = field(default_factory=list)
     timer_ms: int | None = None
-    build: Build | None = None
+    build: BuildBlock | None = None
 
 
 class SimplexDriver:
@@ -135,7 +135,7 @@ class SimplexDriver:
             validators=validators,
             last_height=self._last_height(validators.epoch),
             keypair=self.keypairs[number],
-            recovered=Recovered.of(final, disk),
+            recovered=RecoveredState.from_records(final, disk),
             view_timeout_ms=TIMEOUT_MS,
             view_timeout_cap_ms=CAP_MS,
         )
@@ -222,9 +222,9 @@ class SimplexDriver:
                 return f"fetch {self._name(block)} from {' '.join(self.keys[key] for key in signers)}"
             case SetTimer(at_ms):
                 return "timer off" if at_ms is None else f"timer at {at_ms}"
-            case Check(block):
+            case CheckBlock(block):
                 return f"check {self._name(block.id)}"
-            case Build(view, parent, needed):
+            case BuildBlock(view, parent, needed):
                 kind = ", an empty closing block" if effect.closing else ", even an empty block" if needed else ""
                 return f"build in view {view} on {self._name(parent.id)}{kind}"
             case Notarised(ref, _):
@@ -262,18 +262,18 @@ class SimplexDriver:
                 case Broadcast(message):
                     self._send(number, sorted(self.seats), message)
                 case Send(to, message):
-                    self._send(number, [self.validators.signer_of(to)], message)
+                    self._send(number, [self.validators.signer_index(to)], message)
                 case WantCertificates(from_view, to_view):
                     asked = CertificateWanted(self.keypairs[number].public_key, from_view, to_view)
                     self._send(number, sorted(self.seats), asked)
                 case SetTimer(at_ms):
                     seat.timer_ms = at_ms
-                case Build():
+                case BuildBlock():
                     seat.build = effect
                 case Finalised(ref, _):
                     seat.final = ref
-                case Check(block) if "check" in self.at_once:
-                    answers.append(Checked(block.header.view, block.id, True))
+                case CheckBlock(block) if "check" in self.at_once:
+                    answers.append(BlockChecked(block.header.view, block.id, True))
                 case WantBlock(name, _) if "fetch" in self.at_once:
                     answers.append(BlockArrived(next(block for block in self.blocks.values() if block.id == name)))
                 case _:
@@ -318,12 +318,12 @@ class SimplexDriver:
         if asked is None:
             raise ScenarioError(f"{node} was not asked to build")
         block = None if name == "nothing" else self._new_block(name, asked.view, asked.parent, seat.engine.validators)
-        self._inject(number, Built(asked.view, block))
+        self._inject(number, BlockBuilt(asked.view, block))
 
     def _check(self, verdict: str, name: str, nodes: str) -> None:
         block = self._block(name)
         for number in self._engines(nodes):
-            self._inject(number, Checked(block.header.view, block.id, verdict == "check"))
+            self._inject(number, BlockChecked(block.header.view, block.id, verdict == "check"))
 
     def _give(self, name: str, nodes: str) -> None:
         for number in self._engines(nodes):
@@ -342,7 +342,7 @@ class SimplexDriver:
             validators = Validators(seat.engine.validators.epoch + 1, self.validators.members)
             if validators.epoch > self.validators.epoch:
                 self.validators = validators
-            seat.engine = seat.engine.succeed(validators, self._last_height(validators.epoch))
+            seat.engine = seat.engine.next_epoch_engine(validators, self._last_height(validators.epoch))
             self._apply(number, seat.engine.start(self.now_ms))
 
     def _wait(self, milliseconds: str) -> None:

@@ -10,7 +10,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger.engine.ledger.elections import dpos
-from p2pledger.engine.ledger.elections.dpos import Delegate, Schedule, shuffled
+from p2pledger.engine.ledger.elections.dpos import Delegate, Schedule, shuffle_keys
 from p2pledger.engine.ledger.queries import stakes_owned_by
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain import transactions as tx
@@ -53,17 +53,17 @@ def without(chain: Chain, name: str, until: int) -> None:
 
 @given(st.lists(st.binary(min_size=32, max_size=32), min_size=1, max_size=40, unique=True), st.integers(0, 2**40))
 def test_an_order_is_a_permutation(keys: list[bytes], round_number: int) -> None:
-    order = shuffled(sorted(keys), b"s" * 32, round_number)
+    order = shuffle_keys(sorted(keys), b"s" * 32, round_number)
     assert sorted(order) == sorted(keys)
-    assert order == shuffled(sorted(keys), b"s" * 32, round_number)
+    assert order == shuffle_keys(sorted(keys), b"s" * 32, round_number)
 
 
 def test_every_order_is_as_likely_as_any_other() -> None:
     """Six orders of three keys in 6,000 rounds; the chance of a fair shuffle to miss by so much is below 1 in 10^6."""
-    counts = Counter(shuffled(LETTERS[:3], b"seed" * 8, round_number) for round_number in range(6_000))
+    counts = Counter(shuffle_keys(LETTERS[:3], b"seed" * 8, round_number) for round_number in range(6_000))
     assert set(counts) == set(itertools.permutations(LETTERS[:3]))
     assert sum((count - 1_000) ** 2 / 1_000 for count in counts.values()) < 36
-    first = Counter(shuffled(LETTERS, b"seed" * 8, round_number)[0] for round_number in range(7_000))
+    first = Counter(shuffle_keys(LETTERS, b"seed" * 8, round_number)[0] for round_number in range(7_000))
     assert sum((count - 1_000) ** 2 / 1_000 for count in first.values()) < 40
 
 
@@ -78,7 +78,7 @@ def test_delegate_order_matches_a_worked_example() -> None:
         assert word < 2**64 - 2**64 % (last + 1)
         at = word % (last + 1)
         expected[at], expected[last] = expected[last], expected[at]
-    assert shuffled(LETTERS[:5], b"s" * 32, 9) == tuple(expected)
+    assert shuffle_keys(LETTERS[:5], b"s" * 32, 9) == tuple(expected)
 
 
 def test_the_seed_is_made_of_the_secrets_of_the_round_before() -> None:
@@ -99,7 +99,9 @@ def test_the_seed_is_made_of_the_secrets_of_the_round_before() -> None:
         schedule = schedule_of(chain)
         assert (schedule.slot, schedule.seed, schedule.round) == (slot, seed, slot // 4)
         assert dict(schedule.revealed) == revealed
-        assert schedule.order(schedule.round) == shuffled(sorted(KEYS[name] for name in PRODUCERS), seed, slot // 4)
+        assert schedule.producer_order(schedule.round) == shuffle_keys(
+            sorted(KEYS[name] for name in PRODUCERS), seed, slot // 4
+        )
 
 
 def test_one_secret_more_or_less_changes_every_later_order() -> None:
@@ -118,11 +120,11 @@ def test_rounds_without_blocks_keep_the_seed_and_have_orders_of_their_own() -> N
     chain = chain_of()
     chain.run(10)
     schedule = schedule_of(chain)
-    orders = [schedule.order(round_number) for round_number in range(3, 40)]
+    orders = [schedule.producer_order(round_number) for round_number in range(3, 40)]
     assert len(set(orders)) > 10
     chain.block(at=chain.header(4 * 30 + 1))
     assert schedule_of(chain).seed == schedule.next_seed
-    assert schedule_of(chain).order(30) == orders[27]
+    assert schedule_of(chain).producer_order(30) == orders[27]
 
 
 # The election.
@@ -131,13 +133,13 @@ def test_rounds_without_blocks_keep_the_seed_and_have_orders_of_their_own() -> N
 def test_the_delegates_with_most_stake_are_elected() -> None:
     """The genesis stakes 1,000 to 4,000 behind the four; with three places the first of them has none."""
     chain = chain_of(delegates=3)
-    assert schedule_of(chain).serving(1) == tuple(sorted(KEYS[name] for name in PRODUCERS[1:]))
+    assert schedule_of(chain).delegates_at(1) == tuple(sorted(KEYS[name] for name in PRODUCERS[1:]))
     stake = tx.Stake(ALICE, 2_500, b"s" * 16, KEYS["candidate"])
     assert chain.titles(chain.signed(stake, "alice")) == ["ok"]
     chain.run(7)
     assert chain.slot == 8, "the last one of the epoch"
-    assert KEYS["candidate"] not in schedule_of(chain).serving(8)
-    assert schedule_of(chain).serving(9) == tuple(sorted([KEYS["candidate"], KEYS["node-2"], KEYS["node-3"]]))
+    assert KEYS["candidate"] not in schedule_of(chain).delegates_at(8)
+    assert schedule_of(chain).delegates_at(9) == tuple(sorted([KEYS["candidate"], KEYS["node-2"], KEYS["node-3"]]))
     chain.run(1)
     assert set(records(chain)) == {"candidate", "node-2", "node-3"}
     epoch, past = dpos.last_epoch(chain.version)
@@ -150,7 +152,7 @@ def test_equal_stakes_are_ranked_by_key_and_those_without_any_do_not_serve() -> 
     assert chain.titles(chain.signed(stakes, "alice")) == ["ok"]
     chain.run(10)
     better = min(KEYS["candidate"], KEYS["node-0"])
-    serving = schedule_of(chain).serving(12)
+    serving = schedule_of(chain).delegates_at(12)
     assert better in serving
     assert len({KEYS["candidate"], KEYS["node-0"]} & set(serving)) == 1
     assert KEYS["rich candidate"] not in serving
@@ -159,7 +161,7 @@ def test_equal_stakes_are_ranked_by_key_and_those_without_any_do_not_serve() -> 
 def test_fewer_delegates_than_seats_repeat_their_order() -> None:
     chain = chain_of(delegates=10)
     schedule = schedule_of(chain)
-    order = schedule.order(3)
+    order = schedule.producer_order(3)
     assert len(order) == 4
     assert [schedule.producer(30 + place) for place in range(10)] == [order[place % 4] for place in range(10)]
 
@@ -193,7 +195,9 @@ def test_votes_replace_no_more_seats_in_one_epoch_than_a_quorum_can_spare() -> N
         last_slot = (chain.slot // 4 + 1) * 4 - 1
         while chain.slot < last_slot:
             chain.run(1)
-        assert set(schedule_of(chain).serving(last_slot + 1)) == serving, "the most votes come first, the fewest go"
+        assert set(schedule_of(chain).delegates_at(last_slot + 1)) == serving, (
+            "the most votes come first, the fewest go"
+        )
         chain.run(1)
         assert {delegate.key for delegate in schedule_of(chain).delegates} == serving
 
@@ -210,7 +214,7 @@ def test_a_delegate_without_votes_may_serve_one_more_epoch() -> None:
     first = max(KEYS["node-2"], KEYS["node-3"])
     while chain.slot < 3:
         chain.run(1)
-    assert set(schedule_of(chain).serving(4)) == {KEYS[name] for name in PRODUCERS} - {first}
+    assert set(schedule_of(chain).delegates_at(4)) == {KEYS[name] for name in PRODUCERS} - {first}
     while chain.slot < 8:
         chain.run(1)
     assert set(records(chain)) == {"node-0", "node-1"}
@@ -221,7 +225,7 @@ def test_empty_seats_are_not_filled_all_at_once() -> None:
     chain = chain_of(delegates=10, epoch_rounds=1)
     newcomers = buy_seats(chain, *[1] * 6)
     first = min(newcomers)
-    assert set(schedule_of(chain).serving(10)) == {KEYS[name] for name in PRODUCERS} | {first}
+    assert set(schedule_of(chain).delegates_at(10)) == {KEYS[name] for name in PRODUCERS} | {first}
 
 
 # Silence.
@@ -266,17 +270,17 @@ def test_missing_exactly_half_the_slots_is_not_a_fault() -> None:
 def test_no_more_than_a_third_is_suspended_the_worst_first() -> None:
     """A halt of the network makes all silent; nobody may take their places for that."""
     records = [Delegate(letter, made=1, missed=3 + number) for number, letter in enumerate(LETTERS)]
-    assert dpos.suspended(records) == (LETTERS[6], LETTERS[5])
+    assert dpos.suspended_keys(records) == (LETTERS[6], LETTERS[5])
     records[1] = replace(records[1], withheld=1)
-    assert dpos.suspended(records) == (LETTERS[1], LETTERS[6])
-    assert dpos.suspended(records[:2]) == (LETTERS[1],)
-    assert dpos.suspended([Delegate(letter, made=3, missed=3) for letter in LETTERS]) == ()
-    assert dpos.suspended([]) == ()
+    assert dpos.suspended_keys(records) == (LETTERS[1], LETTERS[6])
+    assert dpos.suspended_keys(records[:2]) == (LETTERS[1],)
+    assert dpos.suspended_keys([Delegate(letter, made=3, missed=3) for letter in LETTERS]) == ()
+    assert dpos.suspended_keys([]) == ()
     chain = chain_of(delegates=4)
     stakes = [tx.Stake(ALICE, 1, bytes(15) + bytes([9 + at]), letter) for at, letter in enumerate(LETTERS)]
     assert chain.titles(chain.signed(stakes, "alice")) == ["ok"]
     chain.block(at=chain.header(12 * 7))
-    assert len(set(schedule_of(chain).serving(chain.slot)) & {KEYS[name] for name in PRODUCERS}) == 3
+    assert len(set(schedule_of(chain).delegates_at(chain.slot)) & {KEYS[name] for name in PRODUCERS}) == 3
 
 
 def test_suspended_delegates_serve_if_there_is_no_replacement() -> None:

@@ -28,20 +28,20 @@ def test_coin_age_saturates_at_128_bits_in_comparisons() -> None:
     age = pos.coin_age(whale, 2**63, 2**63 - 1)
     assert age == U64_MAX * (2**63 - 1)
     assert 2**126 < age < 2**127
-    assert pos.wins(b"\xff" * 32, 2**256 - 1, age), "capped at 2^256 - 1, not wrapped"
-    assert not pos.wins(bytes(32), 2**256 - 1, 0), "without age nothing wins"
+    assert pos.kernel_wins(b"\xff" * 32, 2**256 - 1, age), "capped at 2^256 - 1, not wrapped"
+    assert not pos.kernel_wins(bytes(32), 2**256 - 1, 0), "without age nothing wins"
 
 
 def test_a_draw_wins_up_to_the_target_times_the_age() -> None:
     kernel = (5_000).to_bytes(32, "big")
-    assert pos.wins(kernel, 1_000, 5)
-    assert not pos.wins(kernel, 999, 5)
-    assert pos.wins(kernel, 999, 6)
+    assert pos.kernel_wins(kernel, 1_000, 5)
+    assert not pos.kernel_wins(kernel, 999, 5)
+    assert pos.kernel_wins(kernel, 999, 6)
 
 
 def test_the_kernel_hashes_modifier_stake_and_slot() -> None:
     expected = hashlib.sha256(b"p2pl.kn1" + b"m" * 32 + b"s" * 32 + b"\0\0\0\0\0\0\1\2").digest()
-    assert pos.kernel(b"m" * 32, b"s" * 32, 258) == expected
+    assert pos.kernel_hash(b"m" * 32, b"s" * 32, 258) == expected
 
 
 def test_the_genesis_sets_target_and_modifier() -> None:
@@ -49,7 +49,7 @@ def test_the_genesis_sets_target_and_modifier() -> None:
     total = 1_000 + 2_000 + 3_000 + 4_000
     difficulty = 4 * total * 99 // 100
     assert pos.base_target(chain.version, chain.spec.parameters) == 2**256 // difficulty - 1
-    assert pos.modifier(chain.version) == hashlib.sha256(b"p2pl.md1" + chain.genesis.hash).digest()
+    assert pos.stake_modifier(chain.version) == hashlib.sha256(b"p2pl.md1" + chain.genesis.hash).digest()
     # So at height 1, where every stake has waited one height, about one slot in four is won by somebody.
     chance = pos.base_target(chain.version, chain.spec.parameters) * total / 2**256
     assert 0.25 < chance < 0.26
@@ -79,9 +79,9 @@ def test_a_new_stake_has_no_age_in_its_own_block() -> None:
 
 def test_modifiers_are_fixed_some_blocks_before_they_are_used() -> None:
     chain = Chain(network("pos", modifier_depth=3))
-    modifiers, used = [pos.modifier(chain.version)], []
+    modifiers, used = [pos.stake_modifier(chain.version)], []
     for _ in range(8):
-        drawn_with = pos.modifier(chain.version)
+        drawn_with = pos.stake_modifier(chain.version)
         used.append(drawn_with)
         chain.run(1)
         kernel = hashlib.sha256(

@@ -19,7 +19,7 @@ from p2pledger.engine.ledger.tables import Stake
 from p2pledger.engine.storage.snapshots import Snapshots
 from p2pledger.primitives.chain import genesis
 from p2pledger.primitives.chain import transactions as tx
-from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, encoded
+from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, encode_operations
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.engine.ledger.elections.staking import ALICE, PRODUCER, founded, send, stake, total
@@ -117,7 +117,7 @@ def test_the_reference_core_gives_the_same_roots():
 
 
 def test_stakes_count_as_producing_while_the_total_is_incomplete(monkeypatch):
-    monkeypatch.setattr(stake_total, "KEY_PAGE", 1)
+    monkeypatch.setattr(stake_total, "KEYS_PER_PAGE", 1)
     chain, _ = founded(1_000, rules_version=4)
     send(chain, *(stake(1, number, bytes([number]) * 32) for number in range(10)))
     chain.rules_version = 5
@@ -136,7 +136,7 @@ def test_a_freeze_leaves_the_producing_stake_and_its_withdrawal_lowers_it():
 
 def test_neither_a_draft_nor_a_new_account_key_avoids_the_limit():
     chain, (last,) = founded(1_000)
-    draft = PostDraft(ALICE, bytes(16), encoded([last]), chain.header().time_ms + 10**7)
+    draft = PostDraft(ALICE, bytes(16), encode_operations([last]), chain.header().time_ms + 10**7)
     assert send(chain, stake(5_000, 0, IDLE_KEY), draft) == ["ok", "ok"]
     assert send(chain, [ExecuteDraft(draft.id, ALICE), last]) == ["stake_needed"]
     assert send(chain, tx.SetPolicy(ALICE, replace(Policy.of(key("bob").public_key), version=2))) == ["ok"]

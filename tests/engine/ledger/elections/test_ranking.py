@@ -41,7 +41,7 @@ def test_an_upgraded_network_elects_the_same_delegates() -> None:
 
 def test_an_election_keeps_the_delegates_until_the_ranking_is_built(monkeypatch) -> None:
     """Stakes behind new keys just beyond the cursor do not delay that."""
-    monkeypatch.setattr(ranking, "KEY_PAGE", 2)
+    monkeypatch.setattr(ranking, "KEYS_PER_PAGE", 2)
     chain = Chain(network("dpos", delegates=4, epoch_rounds=1), rules_version=4)
     assert set(chain.titles(*(chain.signed(stake(99 + at, at, 1), "alice") for at in range(20)))) == {"ok"}
     chain.rules_version = 5
@@ -52,7 +52,7 @@ def test_an_election_keeps_the_delegates_until_the_ranking_is_built(monkeypatch)
         if row.is_complete:
             break
         state = Metered(chain.version)
-        assert set(Schedule.read(state, chain.spec.parameters).serving(chain.slot + 8)) == before
+        assert set(Schedule.read(state, chain.spec.parameters).delegates_at(chain.slot + 8)) == before
         assert state.rows < 20
         keys = [(int.from_bytes(row.after) + at).to_bytes(32) for at in (1, 2, 3)]
         stakes = [tx.Stake(ALICE, 1, bytes((1, number, at)).ljust(16), key) for at, key in enumerate(keys)]
@@ -66,7 +66,7 @@ def test_an_election_reads_as_many_rows_among_many_candidates() -> None:
         chain = Chain(network("dpos", delegates=4, epoch_rounds=3), rules_version=5)
         assert set(chain.titles(*(chain.signed(stake(99 + at, at, 1), "alice") for at in range(count)))) == {"ok"}
         state = Metered(chain.version)
-        Schedule.read(state, chain.spec.parameters).serving(12)
+        Schedule.read(state, chain.spec.parameters).delegates_at(12)
         return state.rows
 
     assert rows_read(400) == rows_read(20) < 50

@@ -75,7 +75,7 @@ def test_earlier_rules_and_dpos_allow_withdrawing_the_last_stake(engine, rules_v
 
 
 def test_after_an_upgrade_the_stakes_are_added_up_a_page_at_a_time(monkeypatch):
-    monkeypatch.setattr(module, "KEY_PAGE", 3)
+    monkeypatch.setattr(module, "KEYS_PER_PAGE", 3)
     chain, (first, _) = founded(1_000, 1_000, rules_version=4)
     send(chain, *dust(10))
     chain.rules_version = 5

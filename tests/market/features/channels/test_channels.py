@@ -13,10 +13,10 @@ from p2pledger.market.features.channels.views import log_entries, log_head
 from p2pledger.market.overview import views
 from p2pledger.market.serving.contents import concerns
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.codec import decode_own, encode
+from p2pledger.primitives.codec import decode_trusted, encode
 from p2pledger.primitives.market.channels import AppendEntry, CloseChannel, OpenChannel
 from p2pledger.primitives.market.orders import StopMarket
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
 from p2pledger.primitives.responses.channels import Channels
 from p2pledger.primitives.responses.packing import unpack
 from tests.market.closing import close
@@ -63,7 +63,7 @@ def test_the_row_commits_to_the_entries_that_succeeded(world):
         ),
         world.signed([payment, entry(data=b"two")], "bob"),
     )
-    told = [decode_own(record, what="entry") for record in records]
+    told = [decode_trusted(record, what="entry") for record in records]
     assert [each[4:] for each in told] == [(ALICE, b"", b"one", ()), (BOB, b"", b"two", ((BOB, ALICE, CASH, 5),))]
     assert {each[1:3] for each in told} == {(world.height, world.now_ms)}
     assert (row(world).count, row(world).running_hash) == (2, reduce(hash_after, records, bytes(32)))
@@ -158,7 +158,7 @@ def test_a_channel_that_is_opened_again_in_one_block_begins_empty(world):
 
 
 def test_permissions_and_a_stop_apply(world):
-    denied = SetPermission(account("operator"), "quiet", Effect.DENY, RoleNumber(0), BOB, (AppendEntry.code,))
+    denied = SetPermission(account("operator"), "quiet", PermissionEffect.DENY, RoleNumber(0), BOB, (AppendEntry.code,))
     world.do(denied, "operator")
     world.refuse("not_permitted", entry(), "bob", rule="quiet")
     world.do(StopMarket(account("regulator"), account("court"), bytes(16), world.now_ms + 10**6), "regulator", "court")
@@ -167,7 +167,11 @@ def test_permissions_and_a_stop_apply(world):
 
 
 def test_rules_version_5_has_no_channels():
-    assert (OPEN.needed_rules(), entry().needed_rules(), CloseChannel(ALICE, "store").needed_rules()) == (6, 6, 6)
+    assert (OPEN.min_rules_version(), entry().needed_rules(), CloseChannel(ALICE, "store").min_rules_version()) == (
+        6,
+        6,
+        6,
+    )
 
 
 def test_a_closed_network_shows_a_channel_only_to_its_members(world):

@@ -7,7 +7,7 @@ import pytest
 from p2pledger import core
 from p2pledger.client.confidential import notes as sealing
 from p2pledger.client.confidential.legs import prove_leg
-from p2pledger.client.confidential.notes import Contents
+from p2pledger.client.confidential.notes import NoteContents
 from p2pledger.engine.ledger.queries import rows
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.pools import pool_of
@@ -185,15 +185,15 @@ def test_proofs_of_another_transaction_are_refused_although_both_are_remembered(
 
 
 def test_a_note_that_nobody_could_seize_is_refused(monkeypatch):
-    world, halves = pooled(), Contents.halves.fget
+    world, halves = pooled(), NoteContents.halves.fget
 
     def cancelling(contents):
         low, high = halves(contents)
         return replace(low, blinder=scalar(-(2**32) * int.from_bytes(high.blinder, "little"))), high
 
-    outputs = [Contents.new(notes.ticket("alice"), amount) for amount in (1, 2)]
+    outputs = [NoteContents.new(notes.ticket("alice"), amount) for amount in (1, 2)]
     with monkeypatch.context() as patch:
-        patch.setattr(sealing.Contents, "halves", property(cancelling))
+        patch.setattr(sealing.NoteContents, "halves", property(cancelling))
         entry = EnterPool(ALICE, BOND, 3, prove_leg({}, outputs, notes.first_keys(), entering=3))
     world.refuse("bad_leg", entry, "alice", "csdc", rule="a note has no blinder")
 

@@ -21,7 +21,7 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.board import RequestQuotes, SendQuote
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
-from p2pledger.primitives.market.drafts import PostDraft, encoded
+from p2pledger.primitives.market.drafts import PostDraft, encode_operations
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
@@ -285,7 +285,7 @@ def resting(world, action):
     request = RequestQuotes(BOB, salt(), Side.BUY, SHARE, 100, CASH, at(DUE), (ALICE,))
     quote = SendQuote(ALICE, salt(), request.id, Side.SELL, SHARE, 100, 10**8, CASH, at(DUE))
     contents = Transfer(ALICE, BOB, SHARE, 100), replace(orders[0], salt=salt())
-    drafts = [PostDraft(ALICE, salt(), encoded([each]), at(DUE)) for each in contents]
+    drafts = [PostDraft(ALICE, salt(), encode_operations([each]), at(DUE)) for each in contents]
     call = SetBookPhase(SSE, BOOK.id, BookPhase.LOCKED_CALL)
     world.do([call, *orders, *offers, request, quote, *drafts], "alice", "bob", "sse")
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.client.api.proposals import ProposalFile, change_plain, change_text
+from p2pledger.client.api.proposals import ProposalFile, change_text, change_to_table
 from p2pledger.engine.ledger.tables import Table, ValidatorsRow, validators_key
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.cross_ledger import light_client
@@ -276,7 +276,7 @@ def test_a_link_needs_a_vote_and_sound_terms():
 
 def test_a_link_is_written_in_a_proposal_file():
     change, names = unlinked("B").link(caps=(AssetCap(CASH, 150),)), Names(decimals={CASH: 2})
-    table = change_plain(change.encode(), names)
+    table = change_to_table(change.encode(), names)
     made = ProposalFile({"title": "a link", "change": [table]}).proposal(bytes(32), bytes(16), names)
     assert made.options[0].changes == (change.encode(),)
     assert "caps=CNY@ICBC:1.50" in change_text(change.encode(), names)

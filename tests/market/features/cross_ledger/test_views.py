@@ -103,10 +103,12 @@ def test_a_closed_network_discloses_votes_but_no_legs():
         (link,) = ask(a, responses.LedgerLinks, "ledger_links", who=who).lines
         assert [each.earmarked for each in link.assets] == amounts
     stranger = Reader(a.version, key("dave").public_key)
-    stranger.require_proofs([proofs.shown_by(a.proof(each)) for each in (vote_key(terms.id), checkpoint_key(b.hash))])
+    stranger.require_proofs(
+        [proofs.proved_keys(a.proof(each)) for each in (vote_key(terms.id), checkpoint_key(b.hash))]
+    )
     for hidden in (trade_key(terms.id), vote_key(bytes(32))):  # The second would show its neighbour.
         with pytest.raises(NotEntitled):
-            stranger.require_proofs([proofs.shown_by(a.proof(hidden))])
+            stranger.require_proofs([proofs.proved_keys(a.proof(hidden))])
 
 
 def test_the_cash_ladder_deducts_an_earmarked_payment_once():

@@ -4,22 +4,22 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.engine.ledger.queries import check_native
+from p2pledger.engine.ledger.queries import check_native_supply
 from p2pledger.market.conditions.custody import entitlement
 from p2pledger.market.reading.days import calendar_of
 from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Pay, Release, Transaction, Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.calendars import CloseDay
-from p2pledger.primitives.market.changes import Method, Question
+from p2pledger.primitives.market.changes import Question, VotingMethod
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instruments import Accredit
 from p2pledger.primitives.market.links import AgreeLink, EndLink
 from p2pledger.primitives.market.netting import LeaveMarket, NettingMode
 from p2pledger.primitives.market.parties import (
     DropPermission,
-    Effect,
     IssueClaim,
+    PermissionEffect,
     RegisterParty,
     RevokeClaim,
     RoleNumber,
@@ -27,7 +27,7 @@ from p2pledger.primitives.market.parties import (
     TrustIssuer,
 )
 from p2pledger.primitives.names import AssetKind, asset_id
-from p2pledger.primitives.notation.operations import Names, operation_of
+from p2pledger.primitives.notation.operations import Names, parse_operation
 from p2pledger.primitives.reasons import Reason
 from tests.market.features.governance.council import (
     VOTERS,
@@ -54,7 +54,7 @@ ACROSS = asset_id("DE0005140008@CCDC")
 
 
 def made(operation, **fields):
-    return operation_of(operation, fields, Names(), salt())
+    return parse_operation(operation, fields, Names(), salt())
 
 
 def calendar(by, name):
@@ -113,7 +113,7 @@ def test_it_takes_version_5_a_vote_and_its_time_lock(change):
     world = council()
     world.rules_version = 4
     powers = (Question.MEMBERS, Question.PARAMETERS, Question.PERMISSIONS)
-    lock = to.SetVotingRule(Question.GOVERNANCE, Method.THRESHOLD, time_lock_s=3_600)
+    lock = to.SetVotingRule(Question.GOVERNANCE, VotingMethod.THRESHOLD, time_lock_s=3_600)
     enact(world, EXPEL, lock, to.DesignateOperator(account("dealer"), powers, world.now_ms + DAY_MS))
     world.refuse("bad_proposal", proposal(change), "csdc", rule="a change is malformed")
     world.rules_version = 5
@@ -129,7 +129,9 @@ def test_it_takes_version_5_a_vote_and_its_time_lock(change):
 def test_the_successor_has_every_function_and_the_expelled_keeper_none():
     world = council()
     investor = RegisterParty(CCDC, account("dave"), "dave", "", "DE", (RoleNumber.INVESTOR,))
-    permission = SetPermission(CCDC, "none", Effect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,), "", b"CCDC")
+    permission = SetPermission(
+        CCDC, "none", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,), "", b"CCDC"
+    )
     netting = made("set_netting", by=CCDC, market="IB", mode="cash", money=CASH)
     world.do([calendar(CCDC, "IB"), netting, investor, permission], "ccdc", "dave")
     world.do([Accredit(CCDC, ISSUER, 0), link(b"CCDC", b"CSDC")], "ccdc", "csdc")
@@ -214,4 +216,4 @@ def test_a_network_without_money_votes_for_fees_and_can_always_vote_again():
     world.refuse("fee_too_low", proposal(fee, by="bob"), "bob")
     enact(world, to.SetParameter("least_fee", 0))
     world.do(Transfer(BOB, ALICE, BOND, 1), "bob")
-    assert check_native(world.version) == []
+    assert check_native_supply(world.version) == []

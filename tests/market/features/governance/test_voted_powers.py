@@ -14,8 +14,8 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS, SetValidators
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.changes import Method, Question
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.changes import Question, VotingMethod
+from p2pledger.primitives.market.orders import RegulatoryPower
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.responses.governance import Proposals
 from p2pledger.primitives.schema.forms import operation_name
@@ -38,7 +38,7 @@ OFFICES = (
 def without(world, *names, by=VOTERS):
     epoch = world.spec.epoch_of(world.height + 1) + 2
     seats = [seat for seat in world.books.validators_in_force(epoch).members if seat.name not in names]
-    return SetValidators.approved(world.spec.network_id, epoch, seats, [key(f"node {name}") for name in by])
+    return SetValidators.with_approvals(world.spec.network_id, epoch, seats, [key(f"node {name}") for name in by])
 
 
 def newest(world):
@@ -74,7 +74,7 @@ def test_turning_it_on_suspends_sponsored_regulators_until_a_vote_confirms_them(
 
     def taking():
         terms = {"account": account("alice"), "asset": BOND, "quantity": 5, "target": account("operator")}
-        return replace(by_authority(power=Power.FORCED_TRANSFER, **terms), authority=one, approver=two)
+        return replace(by_authority(power=RegulatoryPower.FORCED_TRANSFER, **terms), authority=one, approver=two)
 
     world.do(taking(), *signers)
     enact(
@@ -134,22 +134,24 @@ def test_node_keys_pass_the_voting_rule_and_the_checks_of_a_proposal():
         ("bad_proposal", lambda seat: replace(seat, name="") if seat.name == "icbc" else seat),
     ):
         same = without(world)
-        world.refuse(reason, SetValidators.approved(network, same.epoch, map(changed, same.seats), keys), "alice")
+        world.refuse(reason, SetValidators.with_approvals(network, same.epoch, map(changed, same.seats), keys), "alice")
 
 
 def test_node_keys_activate_rules_after_the_time_lock():
     world = guarded()
     enact(world, lock(Question.RULES))
     keys = [key(f"node {name}") for name in VOTERS]
-    world.refuse("bad_proposal", ActivateRules.approved(world.spec.network_id, NEWEST_RULES + 1, 2**40, keys), "alice")
-    world.do(ActivateRules.approved(world.spec.network_id, NEWEST_RULES + 1, 900, keys), "alice")
+    world.refuse(
+        "bad_proposal", ActivateRules.with_approvals(world.spec.network_id, NEWEST_RULES + 1, 2**40, keys), "alice"
+    )
+    world.do(ActivateRules.with_approvals(world.spec.network_id, NEWEST_RULES + 1, 900, keys), "alice")
     assert activations(world.version) == {}
     world.wait_until(newest(world).unlocked_ms)
     assert activations(world.version) == {NEWEST_RULES + 1: 900}
 
 
 @pytest.mark.parametrize(
-    "change", [to.SetVotingRule(Question.VALIDATORS, Method.THRESHOLD), to.SetParameter("voted_powers", 0)]
+    "change", [to.SetVotingRule(Question.VALIDATORS, VotingMethod.THRESHOLD), to.SetParameter("voted_powers", 0)]
 )
 def test_a_time_lock_delays_its_own_removal(change):
     world = guarded()

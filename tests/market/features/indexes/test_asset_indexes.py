@@ -55,7 +55,7 @@ def watch_unlisted_rows(monkeypatch):
                 trial = Books(books._state)
                 change = followers.Change(trial, row.terms, row.circulating)
                 assert not follower.visit(trial, place, change, key, trial.row(follower.row, key))
-                assert all(trial.read(*each) == books.read(*each) for each in trial.written()), follower
+                assert all(trial.read(*each) == books.read(*each) for each in trial.written_keys()), follower
                 unlisted[follower.row.__name__] += 1
         return candidates(catalogue, books, place, follower, row, limit)
 

@@ -5,7 +5,7 @@ from dataclasses import replace
 import pytest
 
 from p2pledger import core
-from p2pledger.client.api.block_contents import taken_in
+from p2pledger.client.api.block_contents import fetch_taken_offers
 from p2pledger.market.features.offers.ended import EndedOffer, forget_ended_offers
 from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
@@ -127,5 +127,5 @@ async def test_a_taking_is_listed_with_the_terms_in_force_at_its_place_in_the_bl
     taking = TakeOffer(made.id, CAROL, 1)
     steps = [(made, "alice"), (taking, "carol"), (replace(made, takes_amount=700), "alice"), (taking, "carol")]
     block = [(SignedTransaction.decode(world.signed(*step)), 0) for step in steps]
-    lines = await taken_in(None, None, 1, block, {})
+    lines = await fetch_taken_offers(None, None, 1, block, {})
     assert [line.amount for line in lines if line.asset == CASH] == [100, 700]

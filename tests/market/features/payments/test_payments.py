@@ -24,7 +24,7 @@ from p2pledger.primitives.market.money import (
     Quarantine,
     ReleasePayment,
 )
-from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
 from tests.market.features.payments.payments import CMBC, ICBC, PBOC, pay
@@ -112,7 +112,7 @@ def test_what_a_payment_across_is_refused_for(world: World) -> None:
 def test_a_permission_of_either_banks_register_may_limit_payments(world: World, bank: str) -> None:
     register = bank.upper().encode()
     limit = SetPermission(
-        account("operator"), "small payments", Effect.ALLOW, RoleNumber.ANYBODY, b"", (67,), "", register, 100
+        account("operator"), "small payments", PermissionEffect.ALLOW, RoleNumber.ANYBODY, b"", (67,), "", register, 100
     )
     world.do(limit, "operator")
     world.do(pay("alice", "dave", 100), "alice")
@@ -299,7 +299,7 @@ def test_due_work_about_a_payment_that_is_over_does_nothing(world: World) -> Non
     books = world.books
     assert retry_payment(books, world.place, paid.id) == 1
     assert retry_payment(books, world.place, b"?" * 32) == 1
-    assert books.mark() == {}
+    assert books.savepoint() == {}
 
 
 def test_a_long_queue_is_no_long_agenda(short: World) -> None:

@@ -6,7 +6,13 @@ from dataclasses import replace
 import pytest
 
 from p2pledger.client.api.program_calls import prepare_deployment
-from p2pledger.client.programs.compiler import SUPERSEDED, TEMPLATE_FOLDER, TEMPLATES, compile_file, compile_source
+from p2pledger.client.programs.compiler import (
+    SUPERSEDED_TEMPLATES,
+    TEMPLATE_FOLDER,
+    TEMPLATES,
+    compile_file,
+    compile_source,
+)
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.gas import GasBudget
 from p2pledger.engine.ledger.rule import Refused
@@ -70,7 +76,7 @@ def test_code_that_needs_a_missing_feature_is_refused_by_name_and_takes_nothing(
     operation = deployment(world, LACKING[name], asm.take(CASH, 500), allowances=(Allowance(CASH, 500),))
     assert world.refuse("program_fault", operation, "broker").startswith(f"needs {name}")
     assert world.free("broker", CASH) == 500
-    assert scan_deployment(operation.bytecode).missing.name.startswith(name)
+    assert scan_deployment(operation.bytecode).missing_feature.name.startswith(name)
 
 
 @pytest.mark.parametrize("name", WORKING)
@@ -101,7 +107,7 @@ def test_code_that_a_constructor_computes_is_checked(world):
 
 def test_clients_find_code_that_is_returned_from_free_memory():
     creation = assemble("64 MLOAD 1 @end 1 ADD DUP3 CODECOPY 1 SWAP1 RETURN end:")  # As Solidity's IR pipeline does.
-    assert scan_deployment(creation + b"\xff").missing.name.startswith("SELFDESTRUCT")
+    assert scan_deployment(creation + b"\xff").missing_feature.name.startswith("SELFDESTRUCT")
 
 
 def gas_used(world, operation):
@@ -157,7 +163,7 @@ def test_the_scan_of_any_code_ends_within_steps_in_proportion():
             words.insert(draw.randrange(len(words)), f"GAS @l{label} {draw.choice(['JUMPI', 'JUMPI', 'JUMP', ''])}")
         code = assemble(" ".join(words))
         scan = Scan(code, ())
-        assert scan.missing is None
+        assert scan.missing_feature is None
         assert scan.steps < 8 * len(code)
 
 
@@ -165,15 +171,15 @@ def test_clients_know_the_functions_of_the_ledger():
     assert {name: each.gate for name, each in SYSTEM_FUNCTIONS.items()} == LEDGER_FUNCTIONS
 
 
-@pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED])
+@pytest.mark.parametrize("name", [*TEMPLATES, *SUPERSEDED_TEMPLATES])
 def test_a_template_needs_nothing_that_is_missing(name):
     scan = scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode)
-    assert (scan.missing, scan.zeros) == (None, {})
+    assert (scan.missing_feature, scan.always_zero_reads) == (None, {})
     assert scan.steps > 400
-    [(start, end)] = Scan(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode, selectors_of(6)).returned
+    [(start, end)] = Scan(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode, selectors_of(6)).returned_ranges
     # Code of this kind deploys at the largest size too, and leaves gas for its constructor.
     assert SCAN_GAS * scan.steps * MAX_CODE_BYTES // (end - start) < MAX_GAS - 500_000
-    assert scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode, 5).missing is None
+    assert scan_deployment(compile_file(TEMPLATE_FOLDER / f"{name}.vy").bytecode, 5).missing_feature is None
 
 
 SOURCE = """{pragma}

@@ -10,7 +10,7 @@ from p2pledger.primitives.keys import verify
 from p2pledger.primitives.market.changes import SeatValidator
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.recovery import CancelRecovery, OrderRecovery, SetRecovery, StartRecovery
-from p2pledger.primitives.policies import SUSPENDED, Policy
+from p2pledger.primitives.policies import SUSPENDED_POLICY, Policy
 from p2pledger.primitives.responses.keys import Recovery
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.market.closing import close
@@ -90,7 +90,7 @@ def test_suspension_stops_the_present_keys_at_once_and_can_be_undone() -> None:
 
 
 def test_the_key_of_a_suspended_account_is_no_point_of_the_curve() -> None:
-    [(public, _)] = SUSPENDED.keys
+    [(public, _)] = SUSPENDED_POLICY.keys
     prime, y = 2**255 - 19, int.from_bytes(public, "little")
     x_squared = (y * y - 1) * pow(-121665 * pow(121666, -1, prime) * y * y + 1, -1, prime)
     assert pow(x_squared, (prime - 1) // 2, prime) == prime - 1

@@ -14,7 +14,7 @@ from p2pledger.market.reading.access import NoView
 from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.orders import RegulatoryPower
 from p2pledger.primitives.market.restrictions import (
     AcceptSale,
     ApproveSale,
@@ -23,7 +23,7 @@ from p2pledger.primitives.market.restrictions import (
     LiftRestrictions,
     TagAlong,
 )
-from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.restrictions import Restrictions, SaleLine, Sales
 from p2pledger.primitives.text.rates import read_rate
@@ -235,7 +235,7 @@ def test_the_representatives_amend_and_lift_and_an_accepted_sale_keeps_its_right
 def test_a_crowd_shares_in_pages_and_each_is_within_one_share_of_its_proportion(side):
     rng, world, policy = random.Random(5), unrestricted(), Policy.of(key("bob").public_key)
     opens = [Open(BOB, salt(), policy) for _ in range(2 * PAGE + 5)]
-    crowd = {account_opened(BOB, each.salt, policy.values()): rng.randint(1, 400) for each in opens}
+    crowd = {opened_account_id(BOB, each.salt, policy.values()): rng.randint(1, 400) for each in opens}
     world.do(opens, "bob")
     issues = [Issue(asset, each, units) for each in crowd for asset, units in ((SHARE, crowd[each]), (CASH, 10**6))]
     world.do(issues, "issuer", "icbc")
@@ -262,18 +262,18 @@ def test_a_crowd_shares_in_pages_and_each_is_within_one_share_of_its_proportion(
 @pytest.mark.parametrize(
     ("power", "who", "asset", "status", "after"),
     [
-        (Power.FREEZE, BOB, SHARE, "completed", (500, 300, 100, 100, 0)),
-        (Power.FREEZE, ALICE, SHARE, "failed", (600, 266, 100, 34, 0)),
-        (Power.FREEZE, DAVE, CASH, "failed", UNCHANGED[0]),
-        (Power.CLAWBACK, BOB, SHARE, "completed", (500, 0, 400, 100, 0)),
-        (Power.FORCED_TRANSFER, ALICE, SHARE, "failed", (0, 300, 700, 0, 0)),
+        (RegulatoryPower.FREEZE, BOB, SHARE, "completed", (500, 300, 100, 100, 0)),
+        (RegulatoryPower.FREEZE, ALICE, SHARE, "failed", (600, 266, 100, 34, 0)),
+        (RegulatoryPower.FREEZE, DAVE, CASH, "failed", UNCHANGED[0]),
+        (RegulatoryPower.CLAWBACK, BOB, SHARE, "completed", (500, 0, 400, 100, 0)),
+        (RegulatoryPower.FORCED_TRANSFER, ALICE, SHARE, "failed", (0, 300, 700, 0, 0)),
     ],
 )
 def test_a_regulatory_order_takes_out_only_its_participant(power, who, asset, status, after):
     world = restricted()
     sale = accepted(world)
     send(world, TagAlong(BOB, sale, SHARE))
-    target = {} if power is Power.FREEZE else {"target": CAROL}
+    target = {} if power is RegulatoryPower.FREEZE else {"target": CAROL}
     world.do(by_authority(power=power, account=who, asset=asset, **target), "regulator", "court")
     assert (run_to(world, sale), shares(world), sum(gains(world))) == (status, after, 0)
     assert not world.version.count(Table.ENCUMBRANCES)

@@ -24,7 +24,7 @@ from p2pledger.primitives.chain.genesis import Genesis, Member, Register
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, delivery_versus_payment
 from p2pledger.primitives.chain.validators import Validator
-from p2pledger.primitives.names import AssetKind, account_named, asset_id
+from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
 from tests.market.small_market import header, key
@@ -54,7 +54,7 @@ LIMITS = core.Limits(100_000, 512, 16, PARAMETERS.max_transaction_bytes, PARAMET
 
 def signed(operations: tuple[Operation, ...], *signers: str) -> bytes:
     salt = hashlib.sha256(repr(operations).encode()).digest()[:16]
-    body = Transaction(SPEC.network_id, 100, salt, account_named(signers[0]), operations, 0)
+    body = Transaction(SPEC.network_id, 100, salt, genesis_account_id(signers[0]), operations, 0)
     return body.sign([key(name) for name in signers])
 
 
@@ -70,12 +70,12 @@ def founded() -> core.Version:
     """Everybody has bonds and money, the house more of both."""
     holders = (HOUSE, *MEMBERS)
     define = (
-        Define(BOND, int(AssetKind.SECURITY), 0, account_named("issuer"), "Bond"),
-        Define(CASH, int(AssetKind.MONEY), 2, account_named("icbc"), "Yuan"),
+        Define(BOND, int(AssetKind.SECURITY), 0, genesis_account_id("issuer"), "Bond"),
+        Define(CASH, int(AssetKind.MONEY), 2, genesis_account_id("icbc"), "Yuan"),
     )
     issue = (
-        *(Issue(BOND, account_named(name), STOCK) for name in holders),
-        *(Issue(CASH, account_named(name), PURSE) for name in holders),
+        *(Issue(BOND, genesis_account_id(name), STOCK) for name in holders),
+        *(Issue(CASH, genesis_account_id(name), PURSE) for name in holders),
     )
     transactions = [signed(define, "csdc", "issuer", "icbc"), signed(issue, "issuer", "icbc")]
     outcome = execute_block(genesis_state(GENESIS), [columns("csdc", transactions)], header=at(1), spec=SPEC)
@@ -89,11 +89,11 @@ def at(height: int) -> Header:
 
 def test_twenty_thousand_trades_of_fifty_members_with_one_counterparty() -> None:
     chance = random.Random(5)
-    house = account_named(HOUSE)
+    house = genesis_account_id(HOUSE)
     bonds, money = dict.fromkeys(MEMBERS, STOCK), dict.fromkeys(MEMBERS, PURSE)
     batches = []
     for name in MEMBERS:
-        member, trades = account_named(name), []
+        member, trades = genesis_account_id(name), []
         for number in range(EACH):
             quantity, price = chance.randrange(1, 100), 10_000 * number + chance.randrange(1, 10_000)
             sells = chance.random() < 0.5
@@ -122,7 +122,7 @@ def test_twenty_thousand_trades_of_fifty_members_with_one_counterparty() -> None
     for version in ends:
         assert check_conservation(version) == []
         for name in MEMBERS:
-            assert holding_of(version, BOND, account_named(name)).free == bonds[name]
-            assert holding_of(version, CASH, account_named(name)).free == money[name]
+            assert holding_of(version, BOND, genesis_account_id(name)).free == bonds[name]
+            assert holding_of(version, CASH, genesis_account_id(name)).free == money[name]
         spare = len(MEMBERS) * STOCK - sum(bonds.values())
         assert holding_of(version, BOND, house).free == STOCK + spare

@@ -7,9 +7,9 @@ from p2pledger.engine.ledger.elections import pos
 from p2pledger.market.conditions.orders import NativeFreeze
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Appeal, Power
-from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
-from p2pledger.primitives.names import account_opened
+from p2pledger.primitives.market.orders import Appeal, RegulatoryPower
+from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from tests.engine.ledger.engines import network
 from tests.market.authority import by_authority, release
@@ -36,7 +36,7 @@ def test_a_frozen_party_stakes_neither_itself_nor_through_another_until_it_is_re
     [
         {"rules_version": 4},
         {"asset": BOND},
-        {"power": Power.PARTIAL_FREEZE, "asset": BOND, "quantity": 1},
+        {"power": RegulatoryPower.PARTIAL_FREEZE, "asset": BOND, "quantity": 1},
         {"consumes": (Bucket.SETTLING,), "catches_later": True},
     ],
 )
@@ -59,9 +59,9 @@ def test_an_existing_stake_produces_blocks_and_can_be_withdrawn():
 
 def test_a_frozen_party_pays_the_fee_of_its_appeal():
     chain, order = frozen()
-    before = Books(chain.version).native(ALICE)
+    before = Books(chain.version).native_balance(ALICE)
     assert chain.titles(chain.signed(Appeal(order.id, ALICE, bytes(range(32))), "alice")) == ["ok"]
-    assert Books(chain.version).native(ALICE) == before - chain.spec.parameters.least_fee
+    assert Books(chain.version).native_balance(ALICE) == before - chain.spec.parameters.least_fee
 
 
 def test_an_expired_freeze_leaves_no_row():
@@ -75,13 +75,13 @@ def test_an_expired_freeze_leaves_no_row():
 def test_a_freeze_of_a_party_reaches_its_money_when_its_securities_lie_in_another_account():
     chain, order = frozen()
     opening = tx.Open(ALICE, bytes(16), Policy.of(key("alice").public_key))
-    depot = account_opened(ALICE, opening.salt, opening.policy.values())
+    depot = opened_account_id(ALICE, opening.salt, opening.policy.values())
     for operation, signers in (
         (release(order), "bob regulator court"),
         (opening, "alice"),
-        (RegisterAccount(depot, ALICE, account("csdc"), Tier.BROKER, AccountKind.OWN), "alice csdc"),
+        (RegisterAccount(depot, ALICE, account("csdc"), CustodyTier.BROKER, AccountKind.OWN), "alice csdc"),
         ([tx.Transfer(ALICE, depot, BOND, 10), tx.Pay(ALICE, depot, 9)], "alice"),
-        (by_authority(power=Power.FREEZE, party=ALICE), "bob regulator court"),
+        (by_authority(power=RegulatoryPower.FREEZE, party=ALICE), "bob regulator court"),
     ):
         assert chain.titles(chain.signed(operation, *signers.split())) == ["ok"]
     assert attempts(chain) == ["order_stops", "order_stops"]

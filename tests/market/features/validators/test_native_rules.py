@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2pledger.engine.ledger.queries import check_native, native_of, stakes_owned_by
+from p2pledger.engine.ledger.queries import check_native_supply, native_balance, stakes_owned_by
 from p2pledger.engine.ledger.tables import Account, Stake, Staked, Table
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import Operation
@@ -21,10 +21,10 @@ FEE = 2
 def test_money_is_paid_and_every_operation_charged() -> None:
     chain = Chain(network("pow"))
     assert chain.titles(chain.signed((tx.Pay(ALICE, CAROL, 70), tx.Pay(CAROL, BOB, 20)), "alice", "carol")) == ["ok"]
-    assert native_of(chain.version, ALICE) == 100_000 - 70 - 2 * FEE
-    assert native_of(chain.version, CAROL) == 50
-    assert native_of(chain.version, BOB) == 100_020
-    assert check_native(chain.version) == []
+    assert native_balance(chain.version, ALICE) == 100_000 - 70 - 2 * FEE
+    assert native_balance(chain.version, CAROL) == 50
+    assert native_balance(chain.version, BOB) == 100_020
+    assert check_native_supply(chain.version) == []
 
 
 def test_an_account_may_pay_with_what_it_receives_but_not_the_fee() -> None:
@@ -41,8 +41,8 @@ def test_a_failed_transaction_costs_its_fee_and_nothing_else() -> None:
     assert chain.titles(chain.signed((tx.Pay(ALICE, BOB, 5), tx.Pay(ALICE, BOB, 10**9)), "alice")) == [
         "insufficient_native"
     ]
-    assert native_of(chain.version, ALICE) == 100_000 - 2 * FEE
-    assert native_of(chain.version, BOB) == 100_000
+    assert native_balance(chain.version, ALICE) == 100_000 - 2 * FEE
+    assert native_balance(chain.version, BOB) == 100_000
 
 
 def test_all_that_one_has_can_be_spent_and_leaves_no_row() -> None:
@@ -59,12 +59,12 @@ def test_a_stake_is_made_and_taken_back_whole(engine: str) -> None:
     name = stake_id(ALICE, SALT)
     assert dict(stakes_owned_by(chain.version, ALICE))[name] == Stake(ALICE, 500, chain.height, NODE)
     assert chain.version.get(Table.STAKED, NODE) == Staked(before.amount + 500, before.rows + 1).encode()
-    assert native_of(chain.version, ALICE) == 99_500 - FEE
-    assert check_native(chain.version) == []
+    assert native_balance(chain.version, ALICE) == 99_500 - FEE
+    assert check_native_supply(chain.version) == []
     assert chain.titles(chain.signed(tx.Unstake(ALICE, name), "alice")) == ["ok"]
     assert chain.version.get(Table.STAKES, name) is None
     assert chain.version.get(Table.STAKED, NODE) == before.encode()
-    assert native_of(chain.version, ALICE) == 100_000 - 2 * FEE
+    assert native_balance(chain.version, ALICE) == 100_000 - 2 * FEE
 
 
 def test_the_last_stake_behind_a_key_leaves_no_row() -> None:
@@ -130,7 +130,7 @@ def test_each_rule_refuses_with_its_reason(
     [receipt] = chain.block(chain.signed(operations, "alice"))
     assert (receipt.reason, receipt.operation) == (reason, at)
     assert chain.version.table_root(Table.STAKED) == stakes
-    assert check_native(chain.version) == []
+    assert check_native_supply(chain.version) == []
 
 
 def test_the_issuer_says_when_holders_may_rely_on_a_block() -> None:
@@ -148,6 +148,6 @@ def test_a_free_network_stakes_without_fees() -> None:
     chain = Chain(network("dpos", "consortium"))
     own = [name for name, stake in stakes_owned_by(chain.version, ALICE)]
     assert chain.titles(chain.signed(tx.Unstake(ALICE, own[0]), "alice", max_fee=0)) == ["ok"]
-    amount = native_of(chain.version, ALICE)
+    amount = native_balance(chain.version, ALICE)
     assert chain.titles(chain.signed(tx.Stake(ALICE, amount, SALT, NODE), "alice", max_fee=0)) == ["ok"]
-    assert (chain.version.count(Table.NATIVE), check_native(chain.version)) == (0, [])
+    assert (chain.version.count(Table.NATIVE), check_native_supply(chain.version)) == (0, [])

@@ -7,7 +7,7 @@ import pytest
 from p2pledger.engine.ledger.books import validators_in_force
 from p2pledger.engine.ledger.elections import poa
 from p2pledger.engine.ledger.elections.dpos import Schedule
-from p2pledger.engine.ledger.queries import account_of, native_of
+from p2pledger.engine.ledger.queries import account_of, native_balance
 from p2pledger.engine.ledger.tables import EvidenceRow, Table, evidence_key
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import SetValidators
@@ -27,7 +27,7 @@ def chain_of(engine: str = "simplex") -> Chain:
 
 
 def approved(chain: Chain, epoch: int, *names: str, seats: tuple[Validator, ...] = SEATS) -> SetValidators:
-    return SetValidators.approved(chain.spec.network_id, epoch, seats, [key(name) for name in names])
+    return SetValidators.with_approvals(chain.spec.network_id, epoch, seats, [key(name) for name in names])
 
 
 def test_a_quorum_seats_the_validators_of_the_epoch_after_the_next() -> None:
@@ -54,7 +54,7 @@ def test_approvals_are_counted_once_by_weight_and_only_if_they_are_valid() -> No
     forged = replace(enough, approvals=(*enough.approvals[:2], (enough.approvals[2][0], bytes(64))))
     other_seats = replace(enough, seats=enough.seats[:1])
     other_epoch = replace(approved(chain, 3, *PRODUCERS[:3]), epoch=2)
-    elsewhere = SetValidators.approved(b"elsewher", 2, SEATS, [key(name) for name in PRODUCERS])
+    elsewhere = SetValidators.with_approvals(b"elsewher", 2, SEATS, [key(name) for name in PRODUCERS])
     too_few = (approved(chain, 2, *PRODUCERS[:2]), strangers, forged, other_seats, other_epoch, elsewhere)
     titles = chain.titles(*(chain.signed(operation, "alice") for operation in too_few))
     assert titles == ["too_few_approvals"] * len(too_few)
@@ -70,7 +70,7 @@ def test_the_present_and_the_next_epoch_are_fixed_and_the_one_after_is_set_once(
     assert chain.titles(chain.signed(others, "alice")) == ["bad_epoch"]
     with_both = (approved(chain, 3, *PRODUCERS), tx.Pay(ALICE, BOB, 1))
     assert chain.titles(chain.signed(with_both, "alice")) == ["bad_epoch"]
-    assert native_of(chain.version, BOB) == 100_000
+    assert native_balance(chain.version, BOB) == 100_000
 
 
 def test_who_signs_two_blocks_of_a_view_is_out_from_the_next_open_epoch_on() -> None:
@@ -80,8 +80,8 @@ def test_who_signs_two_blocks_of_a_view_is_out_from_the_next_open_epoch_on() -> 
     assert chain.titles(chain.signed(tx.Report(first, second), "alice")) == ["ok"]
     row = chain.version.get(Table.EVIDENCE, evidence_key(culprit, 0))
     assert row == EvidenceRow(height=1, kind=1, view=7).encode()
-    assert validators_in_force(chain.version, 1).signer_of(culprit) is not None
-    assert validators_in_force(chain.version, 2).signer_of(culprit) is None
+    assert validators_in_force(chain.version, 1).signer_index(culprit) is not None
+    assert validators_in_force(chain.version, 2).signer_index(culprit) is None
     assert len(validators_in_force(chain.version, 2)) == 3
     # Once is enough, whichever view and order; and it is not seated again.
     again = (tx.Report(second, first), tx.Report(*votes_against(chain, "node-1", 0, 9)))
@@ -122,7 +122,7 @@ def test_an_authority_that_seals_two_blocks_of_a_slot_has_no_turn_any_more() -> 
     assert len(poa.authorities(chain.version)) == 4
     assert chain.titles(chain.signed(tx.Report(*seals_against(chain, "node-1", 5)), "alice")) == ["ok"]
     left = poa.authorities(chain.version)
-    assert (len(left), left.signer_of(key("node-1").public_key)) == (3, None)
+    assert (len(left), left.signer_index(key("node-1").public_key)) == (3, None)
     for name in PRODUCERS:
         chain.block(chain.signed(tx.Report(*seals_against(chain, name, 5)), "alice"))
     assert len(poa.authorities(chain.version)) == 4, "somebody must go on"
@@ -134,7 +134,7 @@ def test_a_delegate_that_seals_two_blocks_of_a_slot_is_elected_no_more(rules_ver
     chain.rules_version = rules_version
     culprit = key("node-3").public_key
     assert chain.titles(chain.signed(tx.Report(*seals_against(chain, "node-3", 5)), "alice")) == ["ok"]
-    serving = [Schedule.read(chain.version, chain.spec.parameters).serving(slot) for slot in (7, 8)]
+    serving = [Schedule.read(chain.version, chain.spec.parameters).delegates_at(slot) for slot in (7, 8)]
     assert [culprit in keys for keys in serving] == [True, False]
 
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator
 
-from p2pledger.engine.ledger.parameters_in_force import settings
+from p2pledger.engine.ledger.parameters_in_force import parameters_by_name
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Pay, Stake, Unstake
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.orders import Order, RegulatoryPower
 from p2pledger.primitives.names import AssetKind
 from tests.market.walk.books.records import Block
 
@@ -45,9 +45,9 @@ class FrozenStakes:
 
     def block(self, block: Block) -> Iterator[str]:
         for each in block.operations if block.rules_version >= 5 else ():
-            if isinstance(each, Order) and each.power is Power.RELEASE:
+            if isinstance(each, Order) and each.power is RegulatoryPower.RELEASE:
                 self._freezes.pop(each.lifts, None)
-            elif isinstance(each, Order) and each.power is Power.FREEZE and not each.asset:
+            elif isinstance(each, Order) and each.power is RegulatoryPower.FREEZE and not each.asset:
                 if not each.consumes or Bucket.FREE in each.consumes:
                     self._freezes[each.id] = each
             elif isinstance(each, Pay | Stake):
@@ -67,7 +67,7 @@ def _reaches(block: Block, order: Order, account: bytes) -> bool:
 
 def undescribed_issues(block: Block, counts: Counter[str]) -> Iterator[str]:
     states = block.before, block.after
-    if not all(settings(books).get("accredited_issuers") for books in states):
+    if not all(parameters_by_name(books).get("accredited_issuers") for books in states):
         return
     counts["blocks under accredited_issuers"] += 1
     for each in block.movements:

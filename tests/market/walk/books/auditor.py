@@ -148,7 +148,7 @@ class Auditor:
         """Take the registers of the record dates that have waited, or that a late bond announces only now."""
         before = _snapshot(books)
         cost, ended = end(books, place), set()
-        task = Task(None, b"", place.time_ms, before, books, [], [], books.mark())
+        task = Task(None, b"", place.time_ms, before, books, [], [], books.savepoint())
         with self._containing():
             for key, was, row in task.changed(ActionRow) if place.rules_version >= 6 else ():
                 if was is None and row.is_drawn:
@@ -176,11 +176,11 @@ class Auditor:
             self.counts["reorganisations: tasks that were postponed"] += 1
             return cost
         self.has_runs |= books.has_runs
-        was, changes, written = self._debts.open, [], books.mark()
+        was, changes, written = self._debts.open, [], books.savepoint()
         if written.get(Obligation.table):
             self._debts.open = dict(books.rows(Obligation))
             changes = differences(was, self._debts.open)
-        movements = [each for each in books.told if isinstance(each, Movement)]
+        movements = [each for each in books.report_entries if isinstance(each, Movement)]
         task = Task(kind, reference, place.time_ms, before, books, movements, changes, written, place.rules_version)
         self.counts["changes of debts by scheduled tasks"] += len(task.debts)
         with self._containing():
@@ -199,10 +199,10 @@ class Auditor:
         return cost
 
     def _close_out(self, books: Books, operation: CloseOutRepos, place: BlockContext) -> None:
-        before, told = _snapshot(books), len(books.told)
+        before, told = _snapshot(books), len(books.report_entries)
         RULES[CloseOutRepos].execute(books, operation, place)
         changes = differences(dict(before.rows(Obligation)), dict(books.rows(Obligation)))
-        movements = [each for each in books.told[told:] if isinstance(each, Movement)]
+        movements = [each for each in books.report_entries[told:] if isinstance(each, Movement)]
         if place.rules_version >= 5 and not books.assets_read(AssetFlag.CLOSED):
             with self._containing():
                 task = Task(None, b"", place.time_ms, before, books, movements, changes, {})
@@ -285,5 +285,5 @@ class Auditor:
 def _snapshot(books: Books) -> Books:
     """Return books that go on reading what these read now."""
     before = copy(books)
-    before.back_to(books.mark())  # A journal of its own.
+    before.roll_back_to(books.savepoint())  # A journal of its own.
     return before

@@ -145,7 +145,7 @@ async def test_a_subscription_ends_without_its_trades_or_room_and_the_others_go_
         one.market_data("N", 0)
         await one.expect("Y", "MaxMessageSize (383)", MDReqRejReason=5)
 
-        monkeypatch.setattr(market_data, "history_of", no_index)
+        monkeypatch.setattr(market_data, "open_history", no_index)
         monkeypatch.setattr(market, "PATIENCE_S", 3)
         await site.enter("broker-2", "sell", 1, "9")
         await screen.follow(one, await site.levels())

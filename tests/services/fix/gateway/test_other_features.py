@@ -11,7 +11,7 @@ import trio
 from p2pledger import Cluster
 from p2pledger.client.access.remote import TableReader, table_rows
 from p2pledger.client.api.client import Client
-from p2pledger.client.api.transaction_lookup import judged
+from p2pledger.client.api.transaction_lookup import classify_refusal
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.transactions import Pay
@@ -155,7 +155,7 @@ async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_la
             (await client.transact([payment], payment.source, [names.keypair(source)])).check()
 
         books = Books(TableReader((await table_rows(client, [Table.NATIVE]))[1]))
-        await pay("broker-1", "broker-2", books.native(names.account("broker-1")) - 1)
+        await pay("broker-1", "broker-2", books.native_balance(names.account("broker-1")) - 1)
         tenant = site.tenant("broker-1", session("ONE", ["broker-1"]), venue=VENUE)
         async with site.gateway(tenant), site.trader("ONE", "broker-1") as one:
             one.order("A", "buy", 1, "10")
@@ -169,7 +169,7 @@ async def test_an_order_without_its_fee_waits_because_anybody_could_submit_it_la
             await pay("broker-2", "broker-1", 10)
             [paid] = await client.submit_and_wait([signed])
             assert paid.ok, "a client must not repeat the first copy's refusal"
-            assert (await judged(client, replace(unpaid, open_until=0), signed)).ok
+            assert (await classify_refusal(client, replace(unpaid, open_until=0), signed)).ok
             await one.report("A", "0", "0", 0, 1)
             await one.expect_nothing_more()
 

@@ -17,7 +17,7 @@ pytestmark = pytest.mark.slow
 @contextmanager
 def reversed_round(monkeypatch):
     """The first round of several transactions is executed backwards, each in its own block."""
-    submit = Client.submit_kept
+    submit = Client.submit_outbox_entries
 
     async def backwards(client, transactions, **more):
         if len(transactions) == 1:
@@ -25,9 +25,9 @@ def reversed_round(monkeypatch):
         monkeypatch.undo()
         return [(await submit(client, [each], **more))[0] for each in reversed(transactions)][::-1]
 
-    monkeypatch.setattr(Client, "submit_kept", backwards)
+    monkeypatch.setattr(Client, "submit_outbox_entries", backwards)
     yield
-    assert Client.submit_kept is submit, "no round had several transactions"
+    assert Client.submit_outbox_entries is submit, "no round had several transactions"
 
 
 async def test_a_change_that_overtakes_its_order_is_signed_again(site, monkeypatch):
@@ -72,13 +72,13 @@ async def test_a_transaction_that_expired_is_signed_again(site, monkeypatch):
 
 async def test_a_full_queue_pauses_the_connection(site, monkeypatch):
     monkeypatch.setattr(intake, "MAX_WAITING", 10)
-    submit, sizes = Client.submit_kept, []
+    submit, sizes = Client.submit_outbox_entries, []
 
     async def counting(client, transactions, **more):
         sizes.append(len(transactions))
         return await submit(client, transactions, **more)
 
-    monkeypatch.setattr(Client, "submit_kept", counting)
+    monkeypatch.setattr(Client, "submit_outbox_entries", counting)
     async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
         for number in range(200):
             one.order(f"N{number}", "sell", 1, "15")

@@ -9,10 +9,10 @@ import pytest
 import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.index import Index, index_of
+from p2pledger.client.api.index import IndexClient, connect_index
 from p2pledger.engine.node import recent_streams
-from p2pledger.engine.rpc.queries import reply_of
-from p2pledger.primitives.names import account_named
+from p2pledger.engine.rpc.queries import decode_reply
+from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.responses.history import WHOLE_BLOCK, EventsAnswer, Position
 from p2pledger.services.fix.gateway.executions import LiveExecutions, amount_text, begin_window
@@ -42,7 +42,7 @@ async def test_an_index_that_does_not_answer_delays_no_report(site, monkeypatch)
     async def silent(*_, **__):
         await trio.sleep_forever()
 
-    monkeypatch.setattr(Index, "executions", silent)
+    monkeypatch.setattr(IndexClient, "executions", silent)
     async with site.gateway(site.tenant(VENUE, session("ONE", ["broker-1"]))), site.trader("ONE") as one:
         await trade_and_read_back(site, one)
 
@@ -59,20 +59,22 @@ async def test_a_node_without_the_query_leaves_the_reports_to_its_index(site, mo
 
 
 async def test_node_and_index_agree_from_every_position(site):
-    client, venue = site.ledger.client, account_named(VENUE)
+    client, venue = site.ledger.client, genesis_account_id(VENUE)
     await begin_window(client, venue)
     start = Position(await client.final_height(), b"", WHOLE_BLOCK)
     for side, quantity in ("sell", 1), ("sell", 2), ("buy", 5):
         await site.enter("broker-1" if side == "buy" else "broker-2", side, quantity, "10")
-    index = await index_of(client)
-    await index.reach(await client.final_height(), wait_ms=20_000)
+    index = await connect_index(client)
+    await index.wait_for_height(await client.final_height(), wait_ms=20_000)
     everything = await index.executions(venue, start)
     positions = [Position(block.height, block.block, x[0]) for block in everything.blocks for x in block.entries]
     assert len(positions) == 7
     for position in [start, *positions[:-1]]:
         for limit in (1, 2, 1_000):
             place = position.height, position.block, position.skip
-            answer = reply_of(EventsAnswer, "recent", await client.query("recent", "executions", venue, *place, limit))
+            answer = decode_reply(
+                EventsAnswer, "recent", await client.query("recent", "executions", venue, *place, limit)
+            )
             assert answer.blocks == (await index.executions(venue, position, limit=limit)).blocks
     for name, position, code in [
         ("executions", Position(), "not_recent"),
@@ -87,7 +89,7 @@ async def test_node_and_index_agree_from_every_position(site):
 @pytest.mark.parametrize("bound", ["_MAX_ENTRIES", "_MAX_BLOCKS"])
 async def test_a_reader_that_falls_out_of_the_window_misses_nothing(site, monkeypatch, bound):
     monkeypatch.setattr(recent_streams, bound, 2)
-    client, fetch, fetched = site.ledger.client, Index.executions, []
+    client, fetch, fetched = site.ledger.client, IndexClient.executions, []
 
     async def counted(*arguments, **more):
         fetched.append(await fetch(*arguments, **more))
@@ -96,11 +98,14 @@ async def test_a_reader_that_falls_out_of_the_window_misses_nothing(site, monkey
     async def names(fresh):
         return Names({}, (await site.ledger.names()).decimals)
 
-    await begin_window(client, account_named(VENUE))
+    await begin_window(client, genesis_account_id(VENUE))
     height, found = await client.final_height(), []
     market = SimpleNamespace(client=client, names_of_assets=names)
-    with monkeypatch.context() as patch, closing(LiveExecutions(market, account_named(VENUE), str(height))) as stream:
-        patch.setattr(Index, "executions", counted)
+    with (
+        monkeypatch.context() as patch,
+        closing(LiveExecutions(market, genesis_account_id(VENUE), str(height))) as stream,
+    ):
+        patch.setattr(IndexClient, "executions", counted)
         for trades in (1, 5, 1, 4):
             wanted = len(found) + 4 * trades
             for number in range(trades):
@@ -118,7 +123,7 @@ async def test_a_reader_that_falls_out_of_the_window_misses_nothing(site, monkey
 
 async def test_a_quiet_stream_survives_a_restart_after_the_index_was_pruned(site, monkeypatch):
     monkeypatch.setattr(recent_streams, "_MAX_BLOCKS", 2)
-    fetch, query, base, has_passed = Index.executions, Client.query, inf, trio.Event()
+    fetch, query, base, has_passed = IndexClient.executions, Client.query, inf, trio.Event()
 
     async def pruned(index, account, position, **more):
         assert position.height >= base, "the index would refuse this position as pruned"
@@ -140,7 +145,7 @@ async def test_a_quiet_stream_survives_a_restart_after_the_index_was_pruned(site
     await site.enter("broker-1", "buy", 1, "9")
     for _ in range(4):
         await site.enter("broker-2", "sell", 1, "11")
-    monkeypatch.setattr(Index, "executions", pruned)
+    monkeypatch.setattr(IndexClient, "executions", pruned)
     async with site.gateway(tenant), site.trader("ONE", "broker-1") as one:
         one.order("A", "buy", 1, "10")
         await one.report("A", "0", "0", 0, 1)

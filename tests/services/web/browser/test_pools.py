@@ -7,7 +7,7 @@ from p2pledger.client.access.consortium import MemberPlan
 from p2pledger.cluster.index_folder import folder_of
 from p2pledger.primitives.chain.transactions import Transaction
 from p2pledger.primitives.market.confidential import EnterPool
-from p2pledger.primitives.names import account_named, asset_id
+from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.sync import Cluster
 from tests.client.confidential.cheap import cheap_leg
 from tests.market.features.confidential import notes
@@ -22,8 +22,8 @@ def test_a_pool_shows_its_totals_and_an_entry_its_cause(driver: Chrome) -> None:
     with Cluster(1, seed=7, index=True, processes=False, members=members) as cluster:
         ledger, money = cluster.ledger("broker-1"), asset_id(CNY)
         leg, _ = cheap_leg({}, [(notes.ticket("alice"), 70), (notes.ticket("alice"), 30)], notes.first_keys())
-        operations = notes.opening(money), EnterPool(account_named("broker-1"), money, 100, leg)
-        body = Transaction(cluster.genesis.network_id, 100, bytes(16), account_named("ICBC"), operations)
+        operations = notes.opening(money), EnterPool(genesis_account_id("broker-1"), money, 100, leg)
+        body = Transaction(cluster.genesis.network_id, 100, bytes(16), genesis_account_id("ICBC"), operations)
         signed = body.sign(map(cluster.inner.consortium.keypair, ("ICBC", "regulator", "broker-1")))
         [outcome] = ledger.portal.call(ledger.inner.client.submit_and_wait, [signed])
         with served(folder_of(cluster.directory)) as web:

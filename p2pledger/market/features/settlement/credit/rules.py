@@ -169,10 +169,10 @@ class ReserveUnitsRule:
                 raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(asset)}")
             position.set_aside(books, place, row, missing, code)
         # Units that were frozen after they were set aside cannot be promised: try what settlement will do.
-        mark = books.mark()
+        mark = books.savepoint()
         position.give_back(books, place, row, needed, code)
         position.set_aside(books, place, row, needed, code)
-        books.back_to(mark)
+        books.roll_back_to(mark)
         position.write(books, replace(row, reserved=row.reserved + operation.amount))
 
 

@@ -23,7 +23,7 @@ from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext, Refused, require_room
+from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.limits import LimitRow, limit_key, require_within
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position, new_position
@@ -280,7 +280,7 @@ def _commit_outturn(
     position.write(books, row)
     move(books, place, Movement(leg.asset, account, commitment.spot, account, FREE_SPOT, amount, Cause.RETURN, 0))
     try:  # By way of the free units, where a regulatory order that waits for them takes them.
-        require_room(row.used, amount)
+        require_no_overflow(row.used, amount)
         move(books, place, Movement(leg.asset, account, FREE_SPOT, account, row.spot, amount, Cause.SETTLEMENT, 0))
     except Refused:
         return 0
@@ -331,16 +331,16 @@ def recommit(books: Books, place: BlockContext, identifier: bytes, row: Instruct
     for index, leg, use in _uses(books, identifier):
         if use.drawn:
             position, commitment = _position_for(books, row, leg, use)
-            mark, amount = books.mark(), use.drawn
+            mark, amount = books.savepoint(), use.drawn
             try:
                 # This is no new use, so a quarantine or suspension that began during the close does not stop it.
                 back = Movement(
                     leg.asset, leg.giver, FREE_SPOT, leg.giver, commitment.spot, amount, Cause.SETTLEMENT, 0
                 )
-                require_room(commitment.used, amount)
+                require_no_overflow(commitment.used, amount)
                 move(books, place, back)
             except Refused:
-                books.back_to(mark)
+                books.roll_back_to(mark)
                 amount = 0
             position.write(books, replace(_used(commitment, amount), freed=max(0, commitment.freed - amount)))
             _put_use(books, identifier, index, replace(use, committed=amount, drawn=0))

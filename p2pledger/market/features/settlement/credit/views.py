@@ -22,7 +22,7 @@ from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.responses.credit import MOST_CHECKS, ChecksAnswer, CheckVerdict, LimitLine, Limits
+from p2pledger.primitives.responses.credit import MAX_CHECKS, ChecksAnswer, CheckVerdict, LimitLine, Limits
 from p2pledger.primitives.responses.views import TaskLine
 from p2pledger.primitives.text.amounts import amount_text
 
@@ -99,10 +99,10 @@ def check_trades(version: core.Version, height: int, time_ms: int, fields: Field
 
     The core reveals nothing about an account that has neither authorised the venue nor committed units to it.
     """
-    venue, accounts = fields.binary("venue", 32), fields.binary("accounts", most=32 * MOST_CHECKS)
+    venue, accounts = fields.binary("venue", 32), fields.binary("accounts", most=32 * MAX_CHECKS)
     count, odd = divmod(len(accounts), 32)
     if odd or not count:
-        raise NoView("bad_arguments", f"a check needs 1 to {MOST_CHECKS} accounts of 32 bytes each")
+        raise NoView("bad_arguments", f"a check needs 1 to {MAX_CHECKS} accounts of 32 bytes each")
     assets, amounts = fields.binary("assets", 16 * count), fields.binary("amounts", 8 * count)
     if not has_role(Books(version), venue, Role.VENUE):
         raise NoView("bad_arguments", "the account given as the venue is not a venue")

@@ -71,7 +71,7 @@ def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> in
         if amount <= 0:
             after = b""
             break
-        mark, purpose = books.mark(), Purpose(penalty, debt.penalty[1:33])
+        mark, purpose = books.savepoint(), Purpose(penalty, debt.penalty[1:33])
         try:
             move(
                 books,
@@ -79,7 +79,7 @@ def collect_penalties(books: Books, place: BlockContext, reference: bytes) -> in
                 Movement(money, account, FREE_SPOT, penalty.creditor, FREE_SPOT, amount, Cause.OWNER, 0, purpose),
             )
         except Refused:
-            books.back_to(mark)
+            books.roll_back_to(mark)
             continue
         debited += amount
         books.put(Penalty, debt.penalty, replace(penalty, paid=penalty.paid + amount))

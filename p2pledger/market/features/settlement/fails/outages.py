@@ -25,7 +25,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.schema.forms import Formed
+from p2pledger.primitives.schema.forms import SchemaRecord
 
 _MINUTE_MS: Final = 60_000
 MAX_DELAY_MS: Final = 15 * _MINUTE_MS
@@ -36,7 +36,7 @@ _MAX_CALENDARS: Final = 256
 
 
 @dataclass(frozen=True, slots=True)
-class Outage(Formed):
+class Outage(SchemaRecord):
     first_day: int
     last_day: int
 

@@ -72,11 +72,11 @@ def _retry(books: Books, place: BlockContext, identifier: bytes) -> int:
             put_instruction(books, identifier, with_due(books, identifier, row, DueKind.RECYCLE, place.as_of_ms))
     elif _may_settle_gross(books, market, legs):
         # A RECYCLE task would close a cycle. A gross shortfall blames nobody, since only nets need funding here.
-        mark = books.mark()
+        mark = books.savepoint()
         try:
             settle_instruction(books, place, identifier, row, 0)
         except Refused as refusal:
-            books.back_to(mark)
+            books.roll_back_to(mark)
             attempted = replace(place, time_ms=place.as_of_ms)
             if (short_leg := short_leg_of(refusal)) is not None:
                 wait_for_units(books, attempted, identifier, row, short_leg)
