@@ -19,7 +19,7 @@ from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.versions import Gate
 from tests.market.small_market import copy_into
-from tests.released.history import RECORDED
+from tests.released.history import NEWEST_RULES_OF, RECORDED
 from tests.released.recorder.chain_file import Block, Recording, height, operation_codes, rules_version, with_rows
 
 RELEASES = sorted(path.parent.name for path in RECORDED.glob("*/quick.xz"))
@@ -30,7 +30,11 @@ EXECUTORS = {
     "python": (core, execute_block_in_python),
 }
 """Both cores with their bulk paths; and the rules in Python alone, since a bulk path hides them for plain cases."""
-RELEASED_COUNTS = {"e67925b": ((1, 3, 4), 113, 25), "8f7fdf91": ((1, 3, 4, 5), 194, 59)}
+RELEASED_COUNTS = {
+    "e67925b": ((1, 3, 4), 113, 25),
+    "8f7fdf91": ((1, 3, 4, 5), 194, 59),
+    "c7905d87": ((1, 3, 4, 5, 6), 201, 60),
+}
 """Release -> its rules versions, and the numbers of its operations and of its kinds of scheduled tasks."""
 UNRECORDED_REASONS = {
     "restricted": "no rule gives it any more",
@@ -39,9 +43,15 @@ UNRECORDED_REASONS = {
     "too_many_refusals": "it takes over a thousand refusals of one party",
 }
 UNRECORDED_GATES = {
-    "FAULTS_ARE_CONTAINED": "it takes a bug",
-    "PAGED_EXPIRY": "it takes over 65,536 transactions",
-    "RETENTION": "it only admits a parameter of the genesis, which some chains set",
+    "8f7fdf91": {
+        "FAULTS_ARE_CONTAINED": "it takes a bug",
+        "PAGED_EXPIRY": "it takes over 65,536 transactions",
+        "RETENTION": "it only admits a parameter of the genesis, which some chains set",
+    },
+    "c7905d87": {
+        "FAULTS_END_NO_CONTRACT": "it takes a bug",
+        "POOLS_HAVE_NO_LEGS": "a chain has the refusal, but the recorder cannot switch off a gate of the compiled core",
+    },
 }
 
 
@@ -137,12 +147,14 @@ def test_the_quick_chains_use_every_operation_task_and_reason(release: str) -> N
     assert any({*map(rules_version, chain.blocks)} == {*recording.rules_versions} for chain in recording.chains)
 
 
-def test_a_recorded_result_depends_on_every_gate_of_rules_version_5() -> None:
-    recordings = [recording_of("8f7fdf91", size) for size in ("quick", "long")]
-    gates = {gate.name for gate in Gate if gate.since == 5}
+@pytest.mark.parametrize("release", UNRECORDED_GATES)
+def test_a_recorded_result_depends_on_every_gate_of_a_release(release: str) -> None:
+    recordings = [recording_of(release, size) for size in ("quick", "long")]
+    gates = {gate.name for gate in Gate if gate.since == NEWEST_RULES_OF[release]}
     assert gates == {*recordings[0].gates}, "a new gate belongs to the newest rules version"
     chains = [chain for recording in recordings for chain in recording.chains]
-    assert gates - {name for chain in chains for block in chain.blocks for name in block.gates} == {*UNRECORDED_GATES}
+    recorded = {name for chain in chains for block in chain.blocks for name in block.gates}
+    assert gates - recorded == {*UNRECORDED_GATES[release]}
 
 
 @pytest.mark.parametrize("executor", EXECUTORS)

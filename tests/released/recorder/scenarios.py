@@ -36,6 +36,7 @@ from p2pledger.primitives.chain.work import COSTS, LEAST_BLOCK_WORK
 from p2pledger.primitives.market import changes
 from p2pledger.primitives.market.actions import ServiceBond
 from p2pledger.primitives.market.calendars import CloseDay
+from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.market.contracts import ExerciseContract, PublishValue, SecureContract
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import SignDraft
@@ -68,7 +69,9 @@ from p2pledger.primitives.names import AssetKind, account_of_key, asset_id, asse
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.forms import operation_name
 from tests.core import form_values
+from tests.engine.ledger.elections import test_stake_total as staking
 from tests.market.authority import by_authority, release
+from tests.market.confidential.test_legs import pooled
 from tests.market.governance.council import accept, enact, propose
 from tests.market.market_world import (
     BOND,
@@ -86,10 +89,11 @@ from tests.market.netting import house
 from tests.market.test_bounded import with_pool
 from tests.market.test_contracts import agreed, forward, loan, option
 from tests.market.test_drafts import TRADE, posted
+from tests.market.test_match_index import side, upload
 from tests.market.test_parked_tasks import escrow, parked
 from tests.market.test_redemption import called
 from tests.market.test_servicing import announced, fund, market
-from tests.market.trading import TODAY, at, calendar, dvp, matched
+from tests.market.trading import TODAY, at, calendar, dvp, instruct, matched
 from tests.market.walk import stage
 from tests.market.walk.room import SeededDice
 from tests.market.walk.tally import Tally
@@ -616,7 +620,7 @@ def test_quick_encumbrances_are_summed_in_pages_after_the_upgrade():
     ]
     do_all(world, escrows, "alice")
     world.do(by_authority(power=Power.FREEZE, account=BOB), *REGULATORS)
-    world.rules_version = 5
+    world.rules_version = NEWEST_RULES
     world.wait_until(at(TODAY, 2))
     assert DueKind.SUM_BUCKETS in {key[8] for key, _ in rows(world.version, Table.DUE)}
     house.run(world, 0)
@@ -648,6 +652,36 @@ def test_long_the_number_of_markets_is_limited():
     ]
     do_all(world, [each for pair in markets[1:] for each in pair], "sse")
     world.refuse("bad_netting", markets[0], "sse")
+
+
+# Rules that the release tests only under version 5, or on rows written by hand
+
+
+def test_quick_waiting_instructions_are_reindexed_after_the_upgrade():
+    world = founded(rules_version=4, due_per_block=2)
+    upload(world, "alice", [side("alice", 900 + number) for number in range(12)])
+    world.rules_version = NEWEST_RULES
+    upload(world, "bob", [side("bob", 900 + number) for number in range(4)])
+    for _ in range(12):
+        world.block()
+
+
+def test_quick_enough_stake_stays_and_a_withdrawal_is_remembered():
+    chain, (first, second, _) = staking.founded(9_000, 900, 100, rules_version=NEWEST_RULES)
+    assert staking.send(chain, first, second) == ["ok", "stake_needed"]
+    chain.slot += 10**6
+    staking.send(chain)
+
+
+def test_quick_a_freeze_adds_no_surcharge_in_other_assets():
+    world = founded()
+    vote(world, block_work=250_000)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), *REGULATORS)
+    assert titles(world, *(world.signed([PAYMENT] * 64, "alice") for _ in range(9))) == ["ok"] * 9
+
+
+def test_quick_an_instruction_has_no_leg_of_a_pool():
+    pooled().refuse("pool_account", instruct("issuer", [Leg(ISSUER, pool_account(BOND), BOND, 1)], "bob"), "issuer")
 
 
 # Seeded walks
