@@ -146,7 +146,7 @@ def extend(parent, name, header, batches, parked_rows=()):
     tasks = tuple(sorted({key[8] for key in before - after}))
     block = Block(header.encode(), batches, *outcome.roots, receipts, tasks, bool(before & after), (), parked_rows)
 
-    found |= {("task", kind) for kind in tasks} | {("engine", spec.engine)}
+    found |= {("task", kind) for kind in tasks} | {("engine", spec.engine), ("batches", len(batches) > 1)}
     for index, (codes, (reason, _, _)) in enumerate(zip(operation_codes(block), receipts, strict=True)):
         found.add(("reason", reason))
         if not reason:
@@ -296,7 +296,7 @@ def choose(folder, nodes, ends):
         if QUICK.search(name) and sum(node.cost for node in end.path()) <= MAX_QUICK_CHAIN_COST:
             quick.update(end.path())
     everything = bits_of(list(BITS))
-    cover(nodes, features_of("operation", "task", "reason", "engine"), quick)
+    cover(nodes, features_of("operation", "task", "reason", "engine", "batches"), quick)
     cover(nodes, everything, quick, QUICK_BUDGET)
     both = quick | {node for name, end in ends.items() if LONG.search(name) for node in end.path()}
     cover(nodes, features_of("gate"), both)
