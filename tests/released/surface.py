@@ -274,13 +274,20 @@ def parameter_faults(where: str, before: list[list[Any]] | None, now: list[list[
             here = here or there
         if here is not None and optional and not here[2]:
             yield f"{where}(): {name} may not be left out any more"
-        elif here is not None and optional and default and default[0] != here[3]:
+        elif (
+            here is not None and optional and default and without_enum_class(default[0]) != without_enum_class(here[3])
+        ):
             yield f"{where}(): {name} was {default[0]} where it is left out, and is {here[3]}"
     known = {item[0] for item in before}
     places = sum(item[1] in BY_POSITION for item in before)
     for place, (name, kind, optional, _) in enumerate(now):
         if not optional and not kind.startswith("VAR_") and name not in known and place >= places:
             yield f"{where}() wants {name}, which nobody gave"
+
+
+def without_enum_class(default: str | None) -> str | None:
+    """Return ``<BID: 1>`` for ``<Side.BID: 1>``, since an enumeration may be renamed."""
+    return default and re.sub(r"<\w+\.(?=\w+: )", "<", default)
 
 
 def command_faults(path: str, before: Description | list[str], now: Description) -> Iterator[str]:

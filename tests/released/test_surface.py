@@ -75,6 +75,7 @@ ENUM = "from enum import Enum\nclass thing(Enum):\n    BID = {}\n    ASK = 2"
 RECORD = "from dataclasses import dataclass\n@dataclass\nclass thing:\n    {}"
 METHOD = "class thing:\n    {}"
 INIT = "class thing:\n    def __init__(self, other=None):\n        {}"
+ENUM_DEFAULT = "from enum import IntEnum\ndef thing(a=IntEnum({!r}, 'BID ASK').{}): ..."
 ERROR = "class thing(Exception):\n    code = {!r}"
 
 
@@ -106,6 +107,7 @@ ERROR = "class thing(Exception):\n    code = {!r}"
         (INIT.format("self.a, self.b = other"), INIT.format("self.a, self._b = other"), "b is gone"),
         (INIT.format("def later(): self.a = 1"), INIT.format("def later(): self.b = 1"), "a is gone"),
         (INIT.format("self.a = 1\nclass thing(thing): ..."), INIT.format("..."), "a is gone"),
+        (ENUM_DEFAULT.format("Side", "BID"), ENUM_DEFAULT.format("Side", "ASK"), "a was <Side.BID: 1>"),
         (ERROR.format("late"), ERROR.format("too_late"), "code was late and is too_late"),
     ],
 )
@@ -124,6 +126,7 @@ def test_a_breach_is_seen(before: str, now: str, fault: str) -> None:
         (RECORD.format("a: int"), RECORD.format("a: int; b: int = 0")),
         (METHOD.format("def a(self): ..."), METHOD.format("def a(self, b=1): ...\n    def c(self): ...")),
         (ENUM.format(1), ENUM.format(1) + "\n    CROSS = 3"),
+        (ENUM_DEFAULT.format("Side", "BID"), ENUM_DEFAULT.format("Direction", "BID")),
         (INIT.format("self.a = self._b = 1"), INIT.format("self.c = 1\n    a = property(id)")),
     ],
 )
