@@ -39,7 +39,8 @@ def alias_members(base: type[Any], names: Mapping[str, str]) -> None:
     own_hook = vars(base).get("__init_subclass__")
 
     def link_all(cls: type[Any]) -> None:
-        for old, new in names.items():
+        # A member may have two old names. The one that this class overrides has to be linked first.
+        for old, new in sorted(names.items(), key=lambda pair: pair[0] not in vars(cls)):
             _link(cls, old, new)
         for subclass in cls.__subclasses__():
             link_all(subclass)
@@ -54,8 +55,11 @@ def alias_members(base: type[Any], names: Mapping[str, str]) -> None:
 
 
 def find_poll(peer: object) -> Callable[[int], Any] | None:
-    """Return a peer's ``poll`` method. A user's peer that inherits from none of our classes has no alias for it."""
-    return getattr(peer, "poll", None) or getattr(peer, "look_around", None)
+    """Return a peer's ``poll`` method. A user's peer that inherits from none of our classes has no alias for it.
+
+    Released names come first, since such a peer may forward unknown names to a ``Peer`` that it wraps.
+    """
+    return getattr(peer, "look_around", None) or getattr(peer, "settle", None) or getattr(peer, "poll", None)
 
 
 def _link(cls: type[Any], old: str, new: str) -> None:

@@ -64,8 +64,6 @@ class HistoryGaps(PeerProtocol):
         self.due_ms = host.now_ms + _POLL_INTERVAL_MS if ahead or is_asking or height != self._height else None
         self._height = height
 
-    look = poll  # its earlier name
-
     def on_answer(self, session: PeerSession, answer: Answer) -> None:
         """Handle a peer's answer. Raises PeerFault if it was not requested, or has an invalid validator-set proof."""
         if answer.request not in session.questions:

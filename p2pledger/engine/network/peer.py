@@ -413,8 +413,6 @@ class Peer:
         effects, self._out = self._out, []
         return effects
 
-    settle = poll  # its earlier name
-
     def configure(self, setting: Setting) -> None:
         """Apply a setting, at any time between two steps."""
         match setting:

@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.messages import ProgressStatus, RuleNamesByIndex
 from p2pledger.primitives.chain.records import Record
 from p2pledger.primitives.deferred import dataclass
 
-__all__ = ["Compute", "Effect", "Halt", "Log", "Persist", "Settle", "Stage", "StreamBatch", "WantBatches"]
+__all__ = ["Compute", "Effect", "Halt", "Log", "Persist", "Stage", "StreamBatch", "WantBatches"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,9 +138,6 @@ class ReportFinal(Effect):
     ids: bytes
     codes: bytes
     rules: RuleNamesByIndex = ()
-
-
-Settle = ReportFinal  # its earlier name
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,7 +25,6 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from operator import attrgetter
 from typing import Any, Final
 
 from p2pledger import core
@@ -497,9 +496,6 @@ class Node:
         self.is_dirty = False
         self.out.inline_left_us = self.inline_us
         return self.out.drain()
-
-    settle = make_progress  # its earlier name, and that of ``is_dirty``
-    is_unsettled = property(attrgetter("is_dirty"))
 
     @property
     def is_tracing(self) -> bool:

@@ -246,8 +246,6 @@ class SubmissionTracker:
                         told.append(ReportFinal(client, height, time_ms, identifier, code, named))
         return told
 
-    settle = report_final  # its earlier name
-
     def report_expired(self, held: HeldBatch, root: Entry) -> list[ReportFinal]:
         """Report ``expired`` to the clients of one of this node's batches that was never ordered."""
         expired = Reason.EXPIRED.to_bytes(2, "big") + WHOLE_TRANSACTION.to_bytes(2, "big")

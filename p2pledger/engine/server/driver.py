@@ -111,10 +111,6 @@ class SteppablePeer(Protocol):
     def step(self, event: Event, now_ms: int, *, more: bool = False) -> list[Effect]: ...
     def poll(self, now_ms: int) -> list[Effect]: ...
 
-    def settle(self, now_ms: int) -> list[Effect]:
-        """The earlier name of ``poll``."""
-        return self.poll(now_ms)
-
 
 @dataclass(slots=True)
 class _CommitGroup:
@@ -176,8 +172,7 @@ class Driver:
         flush: Callable[[int], None] = lambda session: None,
     ) -> None:
         self._peer = peer
-        # A peer that somebody has written for an earlier release has the earlier name only.
-        self._poll_peer: Callable[[int], list[Effect]] = find_poll(peer) or peer.settle
+        self._poll_peer: Callable[[int], list[Effect]] = find_poll(peer) or peer.poll
         self._clock = clock
         self._commit = commit
         self._send = send

@@ -37,6 +37,7 @@ from typing import Final, NamedTuple, Protocol, overload
 
 import trio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.rpc.send_window import MIN_WINDOW, SendWindow
 from p2pledger.lab.load.orders import Order
 from p2pledger.lab.load.timer import SleepUntil
@@ -572,8 +573,6 @@ class Generator:
                 if outcome is not None:
                     self.seen_final(outcome)
 
-    settle_late = find_late  # its earlier name
-
 
 class Load(Generator):
     """A generator that keeps each order with its state, code, height and latency, by its number."""
@@ -642,3 +641,6 @@ class Load(Generator):
             last_final_s=max(0.0, self.last_final_s - self.started_s),
             lags_s=self.lags_s,
         )
+
+
+add_released_names(__name__)
