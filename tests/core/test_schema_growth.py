@@ -249,7 +249,7 @@ def test_a_name_of_more_than_64_bytes_needs_rules_version_4(kind):
     for name, version in (("x" * 64, 1), ("中" * 21 + "xx", 4), ("x" * 200, 4)):
         values = form_values.values(kind.form, random.Random(1))
         values[at] = name
-        assert kind(*values).needed_rules() == version
+        assert kind(*values).min_rules_version() == version
 
 
 def record(annotations, *bases, **defaults):

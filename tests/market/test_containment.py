@@ -151,7 +151,7 @@ def test_a_faulted_transaction_pays_its_fee_and_is_remembered(faulty):
     world.version = altered(world.version, Table.PARAMETERS, _number_of("least_fee"), encode((1, 3)))
     signed = Transaction(world.spec.network_id, 500, bytes(16), ISSUER, (ISSUE,), 3).sign([key("issuer")])
     assert [each.reason for each in world.block(signed, signed)] == [Reason.INTERNAL_FAULT, Reason.DUPLICATE]
-    assert world.books.native(ISSUER) == 7
+    assert world.books.native_balance(ISSUER) == 7
 
 
 def _number_of(parameter):

@@ -24,7 +24,7 @@ def market_modules_after(code):
 
 
 def test_core_operations_import_none_of_the_market():
-    code = "one = NAMES['pay'](bytes(32), bytes(32), 5); assert t.read_operation(one.values()) == one"
+    code = "one = OPERATIONS_BY_NAME['pay'](bytes(32), bytes(32), 5); assert t.read_operation(one.values()) == one"
     assert market_modules_after(code) == []
 
 
@@ -36,8 +36,8 @@ def test_a_market_module_does_not_import_the_others():
     "code",
     [
         "assert type(t.OPERATIONS) is dict and t.OPERATIONS[253].__name__ == 'StopMarket'",
-        "assert t.operation_with_code(253) is NAMES['stop_market'] and t.operation_with_code(0) is None",
-        "assert list(NAMES.values()) == list(t.OPERATIONS.values())",
+        "assert t.operation_with_code(253) is OPERATIONS_BY_NAME['stop_market'] and t.operation_with_code(0) is None",
+        "assert list(OPERATIONS_BY_NAME.values()) == list(t.OPERATIONS.values())",
         "assert type(t.read_operation((52, bytes(32), bytes(32), bytes(32)))).__name__ == 'Affirm'",
     ],
 )

@@ -119,14 +119,14 @@ def test_a_spent_budget_defers_flagged_transactions_and_no_others(costly):
     assert "block_full" not in titles[:5]
     assert titles[5:] == ["block_full", "block_full", "ok", "insufficient_free", "ok"]
     assert world.version.count(Table.REPLAY) == rows + 8
-    assert not core.compiled or world.last.report_entries.keys() == {0, 1, 2, 3, 4, 9}
+    assert not core.compiled or world.last.told.keys() == {0, 1, 2, 3, 4, 9}
     assert run(world, ("csdc", flood[5:] + late)) == [*titles[:2], "ok"]
 
 
 def test_transfers_that_the_rules_allow_bear_no_surcharge():
     world = narrow_world(8_000)
     assert set(run(world, ("csdc", sent(world, *[ALLOWED, Transfer(ALICE, BOB, PERMISSIONED, 1)] * 20)))) == {"ok"}
-    assert not core.compiled or not world.last.report_entries
+    assert not core.compiled or not world.last.told
 
 
 def test_a_flood_through_one_node_leaves_the_others_their_share():
@@ -198,7 +198,7 @@ def test_a_simple_transaction_makes_at_most_128_matches(quantity, title):
     world = exchange(240_000, resting=150)
     order = bid("bob", quantity, 100, time_in_force=TimeInForce.FOK)
     assert run(world, ("csdc", [world.signed(order, "bob")])) == [title]
-    assert not core.compiled or bool(world.last.report_entries) == (title != "ok")
+    assert not core.compiled or bool(world.last.told) == (title != "ok")
 
 
 def test_an_order_beyond_its_effort_continues_as_a_task():
@@ -248,7 +248,7 @@ def test_the_search_for_a_mismatch_ends_at_a_large_instruction(rules_version, re
     similar = instruct("alice", dvp(), "bob", settle_day=TODAY + 1, reference="a")
     run(world, ("csdc", [*sent(world, large, similar), world.signed(instruct("bob", dvp(), "alice"), "bob")]))
     assert [str(state(world, each.id).reason) for each in (similar, large)] == reasons
-    assert not core.compiled or world.last.report_entries.keys() == {0}
+    assert not core.compiled or world.last.told.keys() == {0}
 
 
 def test_a_search_beyond_its_effort_continues_as_a_task(monkeypatch):

@@ -167,7 +167,7 @@ def test_permissions_and_a_stop_apply(world):
 
 
 def test_rules_version_5_has_no_channels():
-    assert (OPEN.min_rules_version(), entry().needed_rules(), CloseChannel(ALICE, "store").min_rules_version()) == (
+    assert (OPEN.min_rules_version(), entry().min_rules_version(), CloseChannel(ALICE, "store").min_rules_version()) == (
         6,
         6,
         6,

@@ -210,9 +210,9 @@ def test_a_network_without_money_votes_for_fees_and_can_always_vote_again():
     outcome = world.outcome([paid(Transfer(ALICE, BOB, BOND, 1), "alice"), paid(Transfer(BOB, ALICE, BOND, 1), "bob")])
     assert [receipt.code for receipt in outcome.receipts()] == [Reason.OK, Reason.CANNOT_PAY_FEE]
     assert not outcome.told, "the core executed both in bulk"
-    assert world.books.native(ALICE) == 198
+    assert world.books.native_balance(ALICE) == 198
     world.block(*[paid(Pay(account(name), ALICE, 198), name) for name in VOTERS])
-    assert not any(world.books.native(account(name)) for name in VOTERS)
+    assert not any(world.books.native_balance(account(name)) for name in VOTERS)
     world.refuse("fee_too_low", proposal(fee, by="bob"), "bob")
     enact(world, to.SetParameter("least_fee", 0))
     world.do(Transfer(BOB, ALICE, BOND, 1), "bob")
