@@ -70,15 +70,15 @@ from p2pledger.primitives.market.instructions import (
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer
-from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
-    CustodyTier,
-    PermissionEffect,
+    Effect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
+    Tier,
 )
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.names import register_code
@@ -180,7 +180,7 @@ def at_the_limits() -> list[Case]:
         more = [AddLegs(made.id, ALICE, first, made.legs) for first in range(512, count, 512)]
         stories += [[made, *more, last(made.id, ALICE)] for last in (Settle, LockInstruction)]
     stories.append([calendar("LONG", holidays=tuple(range(30_000, 34_096)))])
-    freeze = Order(account("regulator"), account("court"), bytes(16), RegulatoryPower.FREEZE, account("giant"))
+    freeze = Order(account("regulator"), account("court"), bytes(16), Power.FREEZE, account("giant"))
     stories.append([*(Transfer(ALICE, opened(name), CASH, 1) for name in crowd()), freeze])
     cases = [case for story in stories for case in timed(stage, story, must_succeed=True)]
     with stage.version.branch() as branch:
@@ -211,9 +211,7 @@ def with_permissions(world: World) -> World:
     """The most permissions that a ledger may have. All cover every bulk operation, and all must be weighed."""
     codes, operator = (1, 2, 34, 50, 52, 56, 57, 58, 74, 165), account("operator")
     for number in range(MOST_PERMISSIONS - 1):
-        world.do(
-            SetPermission(operator, f"rule {number}", PermissionEffect.DENY, RoleNumber.AUDITOR, b"", codes), "operator"
-        )
+        world.do(SetPermission(operator, f"rule {number}", Effect.DENY, RoleNumber.AUDITOR, b"", codes), "operator")
     return world
 
 
@@ -283,7 +281,7 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     world.do([SetVenue(csdc, RULED, SSE, True), replace(TERMS, security=RULED)], "sse", "csdc")
     world.do([SetHolderRules(csdc, RULED, most_holders=9), AgreeLink(b"CSDC", ccdc, BOND[:12], 10**9)], "csdc", "ccdc")
     world.do(
-        [RegisterAccount(broker, broker, csdc, CustodyTier.BROKER, AccountKind.OMNIBUS), Issue(RULED, broker, 10**6)],
+        [RegisterAccount(broker, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS), Issue(RULED, broker, 10**6)],
         "broker",
         "csdc",
         "issuer",
@@ -291,7 +289,7 @@ def worst_dealings(world: World) -> Iterator[tuple[str, list[core.Columns]]]:
     world.do([AuthoriseVenue(each, SSE, True) for each in (ALICE, CAROL)], "alice", "carol")
     for holder, asset in (BOB, CASH), (ALICE, PERMISSIONED):
         world.do(
-            by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=holder, asset=asset, quantity=1),
+            by_authority(power=Power.PARTIAL_FREEZE, account=holder, asset=asset, quantity=1),
             "regulator",
             "court",
         )

@@ -1054,15 +1054,10 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "p2pledger.primitives.codec": {"decode_own": "decode_trusted", "encode_own": "encode_trusted"},
     "p2pledger.primitives.frozen_records": {"function_that_makes": "generate_constructor", "once": "cache_per_class"},
-    "p2pledger.primitives.market.calendars": {
-        "Lateness": "LateInstructionPolicy",
-        "MOST_OFFSET_CHANGES": "MAX_OFFSET_CHANGES",
-    },
+    "p2pledger.primitives.market.calendars": {"MOST_OFFSET_CHANGES": "MAX_OFFSET_CHANGES"},
     "p2pledger.primitives.market.changes": {
         "CONSTITUTION": "CONSTITUTIONAL_CATEGORIES",
         "Change.needed_rules": "min_rules_version",
-        "Default": "DeadlineOutcome",
-        "Method": "VotingMethod",
     },
     "p2pledger.primitives.market.drafts": {
         "MOST_DRAFT_BYTES": "MAX_DRAFT_BYTES",
@@ -1076,7 +1071,6 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     },
     "p2pledger.primitives.market.instructions": {"MOST_LEGS": "MAX_LEGS"},
     "p2pledger.primitives.market.instruments": {
-        "Nature": "HoldingNature",
         "cfi_is_valid": "is_valid_cfi",
         "currency_is_valid": "is_valid_currency",
         "mic_is_valid": "is_valid_mic",
@@ -1086,15 +1080,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "name_is_clean": "is_valid_name",
         "spelling": "skeleton_with_marks",
     },
-    "p2pledger.primitives.market.money": {"LockedTrades": "LockedTradePolicy"},
-    "p2pledger.primitives.market.orders": {"Power": "RegulatoryPower"},
-    "p2pledger.primitives.market.parties": {
-        "Effect": "PermissionEffect",
-        "Tier": "CustodyTier",
-        "country_is_valid": "is_valid_country",
-        "lei_is_valid": "is_valid_lei",
-    },
-    "p2pledger.primitives.market.repos": {"Adjusted": "RepricingTarget", "IncomeTo": "IncomeRecipient"},
+    "p2pledger.primitives.market.parties": {"country_is_valid": "is_valid_country", "lei_is_valid": "is_valid_lei"},
     "p2pledger.primitives.names": {
         "account_named": "genesis_account_id",
         "account_opened": "opened_account_id",

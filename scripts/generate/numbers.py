@@ -54,12 +54,12 @@ from p2pledger.primitives.chain.work import MATCH_WORK, MAX_EFFORT
 from p2pledger.primitives.market import trading
 from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.calendars import LateInstructionPolicy
+from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.market.instruments import HoldingNature
+from p2pledger.primitives.market.instruments import Nature
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import AccountKind, Allocate, RoleNumber
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_DATA_BYTES
 from p2pledger.primitives.names import AssetKind
@@ -127,15 +127,15 @@ def header() -> str:
     freezes = {
         "REGULATORY_ORDER_FIELDS": schema_history_of(OrderRow).counts[0],
         "ORDER_STANDING": int(OrderStatus.STANDING),
-        "POWER_FREEZE": int(RegulatoryPower.FREEZE),
-        "POWER_PARTIAL_FREEZE": int(RegulatoryPower.PARTIAL_FREEZE),
+        "POWER_FREEZE": int(Power.FREEZE),
+        "POWER_PARTIAL_FREEZE": int(Power.PARTIAL_FREEZE),
     }
     custody = {
         "CUSTODY_OMNIBUS": int(AccountKind.OMNIBUS),
         "SEIZING_SHARES": Seizing.kind,
         "VOTED_ARTICLE": ArticleRow.kind,
         "ALLOCATE_ROLES": sum(1 << number for number in RoleNumber if number.role in Allocate.article.roles),
-        "NATURE_MIRROR": int(HoldingNature.MIRROR),
+        "NATURE_MIRROR": int(Nature.MIRROR),
     }
     exchange = {
         "EXCHANGE_FINISHED": rows.FinishedOrder.kind,
@@ -225,7 +225,7 @@ def header() -> str:
         ("Kinds of assets", {f"KIND_{kind.name}": int(kind) for kind in AssetKind}),
         (
             "What becomes of an instruction after the cut-off",
-            {f"LATE_{kind.name}": int(kind) for kind in LateInstructionPolicy},
+            {f"LATE_{kind.name}": int(kind) for kind in Lateness},
         ),
         ("Modes of netting", {f"NETTING_{mode.name}": int(mode) for mode in NettingMode}),
         ("Phases of a netting cycle", {f"PHASE_{phase.name}": int(phase) for phase in cycles.Phase}),

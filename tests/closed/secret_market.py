@@ -20,8 +20,8 @@ from p2pledger.primitives.market.governance import PortAccount
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, PostCover
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import AgreeRepoTerms, NovateRepo, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, SetBook, Side
 from p2pledger.primitives.names import asset_text, opened_account_id
@@ -90,9 +90,7 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
     repo = OpenRepo(HIDDEN, partner, SALT, RepoKind.TITLE_TRANSFER, BOND, units, CASH, end_day=TODAY + 3)
     escrow = OpenEscrow(HIDDEN, SALT, BOND, units, partner, preimage_hash=bytes(32), expires_ms=at(TODAY + 5, 9))
     draft = PostDraft(HIDDEN, SALT, (encode(Transfer(partner, HIDDEN, BOND, units).values()),), at(TODAY + 5, 9))
-    order = Order(
-        account("regulator"), account("court"), SALT, RegulatoryPower.FREEZE, b"", HIDDEN, SHARE, catches_later=True
-    )
+    order = Order(account("regulator"), account("court"), SALT, Power.FREEZE, b"", HIDDEN, SHARE, catches_later=True)
     limit = SetLimit(account("icbc"), partner, LimitKind.CREDIT, CASH, 10**9 + units)
     book = SetBook(SSE, "BOND", BOND, CASH, 10**6, 1)
     ask = EnterTradingOrder(HIDDEN, SALT, book.id, Side.SELL, 5, 10**8, reference=secrets.reference)
@@ -107,8 +105,8 @@ def plant(directory: Path, secrets: Secrets) -> Planted:
     ]
     standing = [
         *OPENINGS,
-        *(RegisterAccount(each, owner, CSDC, CustodyTier.INVESTOR, AccountKind.OWN) for each in (VAULT, HIDDEN)),
-        RegisterAccount(DEPLOYER, account(secrets.developer), CSDC, CustodyTier.INVESTOR, AccountKind.OWN),
+        *(RegisterAccount(each, owner, CSDC, Tier.INVESTOR, AccountKind.OWN) for each in (VAULT, HIDDEN)),
+        RegisterAccount(DEPLOYER, account(secrets.developer), CSDC, Tier.INVESTOR, AccountKind.OWN),
         *(Issue(asset, each, 500_000) for asset in (BOND, CASH) for each in (VAULT, HIDDEN, partner)),
         Issue(CASH, CAROL, 500_000),
         *(AuthoriseVenue(each, SSE, True) for each in (VAULT, HIDDEN, partner)),

@@ -16,7 +16,7 @@ from p2pledger.engine.directory.config import load_config, write_config
 from p2pledger.engine.server.disk_usage import usage_of
 from p2pledger.oversight.verification.stores import audit_directory
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
-from p2pledger.primitives.market.changes import DeadlineOutcome, Question, SetVotingRule, UnseatValidator, VotingMethod
+from p2pledger.primitives.market.changes import Default, Method, Question, SetVotingRule, UnseatValidator
 from tests.cluster.nodes import PROCESSES
 from tests.cluster.votes import CASH, SHORT_EPOCHS, enact, pay
 from tests.cluster.waiting import wait_at_rest
@@ -127,9 +127,7 @@ async def test_a_second_call_reports_the_progress_of_the_first_and_snapshots_are
 
 async def test_an_addition_continues_after_a_time_lock():
     async with small() as cluster:
-        await enact(
-            cluster, SetVotingRule(Question.MEMBERS, VotingMethod.THRESHOLD, 66, 50, 600, 7_200, DeadlineOutcome.REJECT)
-        )
+        await enact(cluster, SetVotingRule(Question.MEMBERS, Method.THRESHOLD, 66, 50, 600, 7_200, Default.REJECT))
         for _ in range(2):
             with pytest.raises(
                 P2PLedgerError, match=r"proposal 2 \(Admit Alpha\) is waiting for its time lock"

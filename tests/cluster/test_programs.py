@@ -9,7 +9,7 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.engine.ledger.proofs import verify
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.primitives.chain.blocks import Block
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import asset_id, genesis_account_id
 from p2pledger.primitives.responses.programs import ProgramRuns, ProgramStorage, ProgramTrace
@@ -52,9 +52,7 @@ async def test_four_nodes_agree_on_programs_and_the_index_traces_them():
         reasons = [*(HOSTILE[name][1] for name in FAILING), "program_reverted"]
         assert [each.reason.title for each in failures] == reasons
         regulators = [each.name for each in REGULATORS]
-        freeze = Order(
-            *map(genesis_account_id, regulators), bytes(16), RegulatoryPower.FREEZE, account=CALLER, asset=CASH
-        )
+        freeze = Order(*map(genesis_account_id, regulators), bytes(16), Power.FREEZE, account=CALLER, asset=CASH)
         (await client.transact([freeze], freeze.authority, map(people.keypair, regulators))).check()
         assert (await send(fund)).rule.startswith("order_stops: ")
         lost = DeployProgram(DEPLOYER, bytes([2] * 16), "Lost", asm.creation("0 0 REVERT"), 500_000)

@@ -13,7 +13,7 @@ from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from tests.core import builders as b
 from tests.core.allocation_faults import fail_each_allocation, until_it_succeeds
 from tests.core.fuzz import holders, trading
@@ -187,9 +187,7 @@ def test_rules_judged_in_bulk(compiled: ModuleType) -> None:
     """Transfers of an asset with holder rules, and offers."""
     market = founded()
     market.do(SetHolderRules(account("csdc"), BOND, refused=("sanctioned",), most_holders=9), "csdc")
-    denied = SetPermission(
-        account("csdc"), "x", PermissionEffect.DENY, RoleNumber.BROKER, b"", (1, 57), register=b"CSDC"
-    )
+    denied = SetPermission(account("csdc"), "x", Effect.DENY, RoleNumber.BROKER, b"", (1, 57), register=b"CSDC")
     market.do(denied, "csdc")
     operations = [Transfer(account("alice"), account("carol"), BOND, 1)]
     listed = [market.signed([offer(), *operations], "alice") for _ in range(40)]

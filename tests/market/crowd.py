@@ -7,8 +7,8 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import Account, Holding
 from p2pledger.market.holdings.bulk_tasks import MovedForHolders
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.policies import Policy
 from tests.market.authority import by_authority
 from tests.market.market_world import BOND, CASH, account, founded
@@ -31,13 +31,13 @@ def crowded(count, *, most_units=1_000, asset=BOND, **founding):
         books.post(branch)
         world.version = branch.commit()
     pool, alice = world.open("alice", "pool"), account("alice")
-    entry = RegisterAccount(pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
     world.do([Transfer(alice, pool, asset, 500), Lock(alice, asset, 101, account("broker"))], "alice")
     customers = {"bob": 199, "carol": 101, "dave": 33}
     world.do([Allocate(pool, b"", account(name), asset, units) for name, units in customers.items()], "broker")
     world.do([Issue(asset, ISSUER, 77), Issue(asset, account("dave"), 55)], "issuer")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=account("dave")), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=account("dave")), "regulator", "court")
     return world, crowd
 
 

@@ -9,8 +9,8 @@ from p2pledger.market.features.governance.parameters import change_parameters
 from p2pledger.primitives.chain.blocks import sign_batch
 from p2pledger.primitives.chain.transactions import Define, Issue
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, SHARE, World, account
 from tests.market.small_market import header, key
@@ -28,13 +28,8 @@ def guarded_world(**parameters: int) -> World:
         holders = (ALICE, BOB, FROZEN) if asset == RULED else (ALICE, BOB, CAROL, FROZEN)
         world.do([Issue(asset, holder, 1_000_000) for holder in holders], "issuer")
     world.do(SetHolderRules(account("csdc"), RULED, most_holders=3), "csdc")
-    world.do(
-        SetPermission(account("ccdc"), "no", PermissionEffect.DENY, RoleNumber.ANYBODY, CAROL, (1,), "", b"CCDC"),
-        "ccdc",
-    )
-    world.do(
-        Order(account("regulator"), account("court"), bytes(16), RegulatoryPower.FREEZE, FROZEN), "regulator", "court"
-    )
+    world.do(SetPermission(account("ccdc"), "no", Effect.DENY, RoleNumber.ANYBODY, CAROL, (1,), "", b"CCDC"), "ccdc")
+    world.do(Order(account("regulator"), account("court"), bytes(16), Power.FREEZE, FROZEN), "regulator", "court")
     with world.version.branch() as branch:
         books = Books(branch)
         change_parameters(books, world.place, parameters)

@@ -9,8 +9,8 @@ from p2pledger.market.features.obligations.rows import DebtCause, owe
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Leg, Origin
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.trading import BookPhase, EnterTradingOrder, SetBookPhase, Side, TimeInForce
 from tests.market.authority import by_authority, release
 from tests.market.features.exchange.venue import BOOK, FEN, SSE, cancel, listed
@@ -44,9 +44,7 @@ class Mixture:
     def __init__(self, seed, world):
         self.rng, self.world, self.seen = random.Random(seed), world, Counter()
         second = world.open("alice", "alice")
-        registered = RegisterAccount(
-            second, account("alice"), account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED
-        )
+        registered = RegisterAccount(second, account("alice"), account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED)
         issues = [Issue(asset, second, 10**4) for asset in ASSETS]
         world.do([registered, AuthoriseVenue(second, SSE, True), *issues], "alice", "csdc", "issuer", "icbc")
         self.accounts = [*map(account, NAMES), second]
@@ -101,20 +99,13 @@ class Mixture:
         if len(standing) > rng.randrange(4):
             return release(rng.choice(standing))
         scope = rng.choice(({"account": rng.choice(self.accounts)}, {"party": account(rng.choice(NAMES))}))
-        power = rng.choice(
-            (
-                RegulatoryPower.FREEZE,
-                RegulatoryPower.PARTIAL_FREEZE,
-                RegulatoryPower.CLAWBACK,
-                RegulatoryPower.FORCED_TRANSFER,
-            )
-        )
+        power = rng.choice((Power.FREEZE, Power.PARTIAL_FREEZE, Power.CLAWBACK, Power.FORCED_TRANSFER))
         terms = {"catches_later": rng.random() < 0.5, "expires_ms": rng.choice((0, self.world.now_ms + 3_000))}
-        if power is not RegulatoryPower.FREEZE or rng.random() < 0.7:
+        if power is not Power.FREEZE or rng.random() < 0.7:
             terms["asset"] = rng.choice((*ASSETS, SHARE))
-        if power is not RegulatoryPower.FREEZE:
+        if power is not Power.FREEZE:
             terms["quantity"] = rng.choice((1, 9_995, 10_020))
-        if power in (RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER):
+        if power in (Power.CLAWBACK, Power.FORCED_TRANSFER):
             terms["target"] = account("dave")
         self.orders.append(by_authority(power=power, **scope, **terms))
         return self.orders[-1]

@@ -10,7 +10,7 @@ from p2pledger.market.conditions.powers import TABLE, Outcome
 from p2pledger.market.features.escrow.invariants import check_escrows
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from tests.market.conditions.bucket_scenes import scene_of
 from tests.market.market_world import founded
 from tests.market.small_market import altered
@@ -25,8 +25,8 @@ def test_each_bucket_has_somebody_who_keeps_it_and_nobody_stands_there_twice() -
     assert len({(each.table, each.bucket, each.key(bytes(32))) for each in ENCUMBRANCERS}) == len(ENCUMBRANCERS)
 
 
-@pytest.mark.parametrize("power", [RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER])
-def test_each_can_do_what_the_table_of_powers_says_of_its_bucket(power: RegulatoryPower) -> None:
+@pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])
+def test_each_can_do_what_the_table_of_powers_says_of_its_bucket(power: Power) -> None:
     for each in ENCUMBRANCERS:
         outcome = TABLE[each.bucket, power]
         assert outcome is not Outcome.EFFECTIVE_NOW or each.withdraw is not None, each.name

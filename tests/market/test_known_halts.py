@@ -6,7 +6,7 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
 from p2pledger.market.features.contracts.execution import ContractStatus
 from p2pledger.primitives.chain.transactions import Lock, Release
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.views import Tasks
 from p2pledger.primitives.text.dates import day_text
 from tests.market.authority import by_authority
@@ -15,7 +15,7 @@ from tests.market.market_world import SHARE, account, founded
 from tests.market.trading import TODAY, at, calendar, matched
 
 CAROL, DEALER, DAVE = account("carol"), account("dealer"), account("dave")
-TERMS = {"power": RegulatoryPower.CLAWBACK, "account": CAROL, "asset": SHARE, "target": DAVE}
+TERMS = {"power": Power.CLAWBACK, "account": CAROL, "asset": SHARE, "target": DAVE}
 
 
 def expired_in_a_backlog(rules_version):

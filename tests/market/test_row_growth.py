@@ -14,7 +14,7 @@ from p2pledger.primitives.codec import Fields, decode_trusted, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.schema.forms import reader_of, since
 from tests.core.fuzz import instructed, trading
 from tests.market import credit_world
@@ -106,10 +106,7 @@ def on_credit():
     credit_world.grant(world, LimitKind.VENUE, "sse", "bob", CASH, 40_000)
     world.do(CommitUnits(account("alice"), account("sse"), BOND, 100), "alice")
     world.do(SetHolderRules(account("csdc"), BOND, most_holders=9), "csdc")
-    world.do(
-        SetPermission(account("csdc"), "p", PermissionEffect.DENY, RoleNumber.BANK, b"", (1, 50), "", b"CSDC", 4),
-        "csdc",
-    )
+    world.do(SetPermission(account("csdc"), "p", Effect.DENY, RoleNumber.BANK, b"", (1, 50), "", b"CSDC", 4), "csdc")
     world.do(credit_world.sale(), "sse")
     return world, [world.signed(credit_world.sale(salted=salt()), "sse")]
 

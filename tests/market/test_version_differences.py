@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.drafts import PostDraft
-from p2pledger.primitives.market.parties import PermissionEffect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.field_types import Account, Amount
@@ -86,9 +86,7 @@ class Veto:
 @pytest.mark.parametrize(("version", "rule"), [(4, ""), (NEWEST_RULES, "veto")])
 def test_a_guard_of_a_later_version_is_not_asked_before(version, rule, monkeypatch):
     world = founded(rules_version=version)
-    world.do(
-        SetPermission(account("csdc"), "p", PermissionEffect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC"), "csdc"
-    )
+    world.do(SetPermission(account("csdc"), "p", Effect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC"), "csdc")
     veto = Veto()
     veto.asset_flags = permissions.PermissionGuard.asset_flags
     monkeypatch.setattr(gathered, "GUARDS", (veto, *gathered.GUARDS))
@@ -177,7 +175,7 @@ def add_give(monkeypatch):
 
 
 def denial(*codes):
-    return SetPermission(account("operator"), "no gifts", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", codes)
+    return SetPermission(account("operator"), "no gifts", Effect.DENY, RoleNumber.ANYBODY, b"", codes)
 
 
 def test_an_operation_of_the_highest_code_runs_end_to_end(add_give, monkeypatch):
@@ -235,7 +233,7 @@ def test_what_a_later_version_adds_is_refused_exactly_as_before_it_existed(add_g
             WiderBylaw("b", "text", "de"),
             to.SetArticle(GIVING.name, (RoleNumber.BANK,)),
             to.SetParameter("spare", 1),
-            to.SetPermission("p", PermissionEffect.DENY, RoleNumber.BANK, b"", (Give.code,)),
+            to.SetPermission("p", Effect.DENY, RoleNumber.BANK, b"", (Give.code,)),
         )
         sent = [(denial(Give.code), "operator"), (draft, "csdc"), *[(proposal(each), "csdc") for each in changes]]
         return [world.judged(*each) for each in sent]

@@ -8,7 +8,7 @@ from dataclasses import replace
 from itertools import count
 
 from p2pledger.market.features.settlement.rows import InstructionRow
-from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, LateInstructionPolicy, OffsetChange, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.instructions import (
     AddLegs,
     Affirm,
@@ -81,7 +81,7 @@ def calendar(
     opening: int = 8 * 60,
     settlement: int = 14 * 60,
     cut_off: int = 16 * 60,
-    late: LateInstructionPolicy = LateInstructionPolicy.REFUSE,
+    late: Lateness = Lateness.REFUSE,
     working_days: Sequence[int] = (),
     half_days: Sequence[HalfDay] = (),
     offset_changes: Sequence[OffsetChange] = (),

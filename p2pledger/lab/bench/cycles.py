@@ -17,7 +17,7 @@ from p2pledger.lab.bench.chain import START_MS, Chain
 from p2pledger.lab.bench.coupon import Phase, phase_of
 from p2pledger.market.features.netting import cycles
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation
-from p2pledger.primitives.market.calendars import NO_OFFSET, LateInstructionPolicy, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
@@ -77,7 +77,7 @@ def _market(names: Sequence[str], assets: Sequence[bytes]) -> Chain:
     roles = {"csdc": ("depository", "issuer"), "icbc": ("bank",), "venue": ("venue",)}
     chain = Chain(roles | dict.fromkeys(names, ("broker",)))
     opening: list[Operation] = [
-        SetCalendar(_VENUE, "NET", NO_OFFSET, (), (), 0, 1_440, _CLOSE_MINUTE, LateInstructionPolicy.REFUSE),
+        SetCalendar(_VENUE, "NET", NO_OFFSET, (), (), 0, 1_440, _CLOSE_MINUTE, Lateness.REFUSE),
         SetNetting(_VENUE, "NET", NettingMode.BOTH),
         Define(_CASH, AssetKind.MONEY, 2, _BANK, "Renminbi"),
     ]

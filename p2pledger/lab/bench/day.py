@@ -34,7 +34,7 @@ from p2pledger.oversight.reports.liquidity import (
 )
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.market.calendars import NO_OFFSET, LateInstructionPolicy, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Origin, Settle
 from p2pledger.primitives.market.instruments import SetVenue
@@ -173,7 +173,7 @@ class _Run:
         self._chain = chain = Chain(roles | dict.fromkeys(names, ("broker",)))
         moneys, turnover = dict.fromkeys(trade.money for trade in trades), sum(trade.cash for trade in trades)
         market: list[Operation] = [
-            SetCalendar(_VENUE, _MARKET, NO_OFFSET, (), (), 0, 1_440, max(cycles), LateInstructionPolicy.REFUSE),
+            SetCalendar(_VENUE, _MARKET, NO_OFFSET, (), (), 0, 1_440, max(cycles), Lateness.REFUSE),
             *(Define(money, AssetKind.MONEY, decimals, _BANK, asset_text(money)) for money in moneys),
         ]
         if is_net:

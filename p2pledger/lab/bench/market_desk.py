@@ -52,14 +52,7 @@ from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.fails import SetFailRules
 from p2pledger.primitives.market.instructions import Instruct, Origin, Settle
 from p2pledger.primitives.market.links import Cross
-from p2pledger.primitives.market.parties import (
-    AccountKind,
-    Allocate,
-    CustodyTier,
-    RegisterAccount,
-    RegisterParty,
-    RoleNumber,
-)
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, RegisterParty, RoleNumber, Tier
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo
 from p2pledger.primitives.names import asset_text, genesis_account_id
 from p2pledger.primitives.policies import Policy
@@ -151,7 +144,7 @@ class MarketDesk(OrderFlowDesk):
     async def _open_omnibus_accounts(self, client: Client) -> None:
         accounts, failure = self._people.omnibus, "the omnibus accounts were not opened"
         await self._do(client, failure, [((DEPOSITORY,), [opening for _, opening in accounts.values()])])
-        kind = CustodyTier.BROKER, AccountKind.OMNIBUS
+        kind = Tier.BROKER, AccountKind.OMNIBUS
         registrations = _grouped(
             ((DEPOSITORY, broker), RegisterAccount(account, genesis_account_id(broker), _DEPOSITORY, *kind))
             for broker, (account, _) in accounts.items()
@@ -189,7 +182,7 @@ class MarketDesk(OrderFlowDesk):
     async def _freeze(self, client: Client) -> None:
         names = [each.name for each in REGULATORS]
         authority, approver = map(genesis_account_id, names)
-        power = regulatory.RegulatoryPower.FREEZE
+        power = regulatory.Power.FREEZE
         freezes: list[Operation] = [
             regulatory.Order(authority, approver, each.opening.salt, power, b"", each.account, each.security)
             for each in self._people.frozen

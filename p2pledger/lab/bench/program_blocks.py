@@ -22,7 +22,7 @@ from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, SignedTransaction, Transfer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.contracts import PublishValue
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import MAX_ALLOWANCES, MAX_GAS, Allowance, CallProgram, DeployProgram
 from p2pledger.primitives.names import AssetKind, asset_id, genesis_account_id
 from p2pledger.primitives.text.dates import DAY_MS
@@ -64,9 +64,7 @@ class _Ledger(Chain):
         """Add the maximum number of permissions. Each is evaluated for every call and payment, and refuses none."""
         operator, codes = genesis_account_id("csdc"), (Transfer.code, CallProgram.code)
         for number in range(MOST_PERMISSIONS):
-            denial = SetPermission(
-                operator, f"p{number}", PermissionEffect.DENY, RoleNumber(0), b"", codes, most_amount=10**12
-            )
+            denial = SetPermission(operator, f"p{number}", Effect.DENY, RoleNumber(0), b"", codes, most_amount=10**12)
             self.block(START_MS, [self.signed(denial, "csdc")])
 
     def deploy(self, code: bytes) -> bytes:

@@ -12,7 +12,7 @@ from p2pledger.cluster.local import Cluster
 from p2pledger.cluster.opening import carry_out, keeper_of
 from p2pledger.lab.load.trades import Trade, World
 from p2pledger.primitives.chain.transactions import Operation, Transaction
-from p2pledger.primitives.market.calendars import NO_OFFSET, LateInstructionPolicy, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.names import asset_id, genesis_account_id
@@ -37,7 +37,7 @@ class VenueDesk:
     def _calendar(self) -> SetCalendar:
         # It is noon in this market whenever it is measured, so no run meets the end of the day.
         offset = NO_OFFSET + (12 - self._hour) * 60
-        return SetCalendar(VENUE_ACCOUNT, CALENDAR, offset, (), (), 0, 1_440, 0, LateInstructionPolicy.REFUSE)
+        return SetCalendar(VENUE_ACCOUNT, CALENDAR, offset, (), (), 0, 1_440, 0, Lateness.REFUSE)
 
     async def _open_market(self) -> None:
         world = self._world

@@ -23,14 +23,14 @@ from p2pledger.market.features.obligations.rows import Obligation
 from p2pledger.primitives.chain.genesis import Register
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Operation, Redeem, Release
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.market.calendars import CloseDay, LateInstructionPolicy, ReopenDay, SetCalendar
+from p2pledger.primitives.market.calendars import CloseDay, Lateness, ReopenDay, SetCalendar
 from p2pledger.primitives.market.contracts import AgreeContract, PublishValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instructions import Instruct, Leg, Origin
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
 from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.trading import (
     AuctionRule,
@@ -62,7 +62,7 @@ _SECURITY, _SEIZED = asset_id("US0378331005@DEAL"), asset_id("US5949181045@DEAL"
 _CASH, _LOAN_CASH = asset_id("USD@DEAL"), asset_id("CHF@DEAL")
 _LISTED, _BOOK_CASH = asset_id("DE0005140008@DEAL"), asset_id("EUR@DEAL")
 _MARKET: Final = "DEALS"
-_CALENDAR: Final = SetCalendar(_REGISTRAR, _MARKET, 1_440, (), (), 9 * 60, 22 * 60, 21 * 60, LateInstructionPolicy.MOVE)
+_CALENDAR: Final = SetCalendar(_REGISTRAR, _MARKET, 1_440, (), (), 9 * 60, 22 * 60, 21 * 60, Lateness.MOVE)
 """Settlement at 21:00 and the cut-off at 22:00 UTC: late, so that a grace period ends after few hourly retries."""
 _HOUR_MS: Final = 3_600_000
 _DAY_MS: Final = 24 * _HOUR_MS
@@ -179,7 +179,7 @@ class Plan:
         chance, expires_ms = self._chance, self._at(0, 12) - 1
         holder, controller, target = chance.sample(self._dealers, 3)
         authorities = genesis_account_id("regulator"), genesis_account_id("court")
-        order = Order(*authorities, bytes(16), RegulatoryPower.CLAWBACK, b"", holder, _SEIZED, 0, bytes(32), expires_ms)
+        order = Order(*authorities, bytes(16), Power.CLAWBACK, b"", holder, _SEIZED, 0, bytes(32), expires_ms)
         order = replace(order, target=target)
         offers = [PlaceOffer(target, chance.randbytes(16), _SEIZED, 1, _CASH, 9, 1, expires_ms, b"") for _ in range(12)]
         locked = Issue(_SEIZED, holder, 1_000), Lock(holder, _SEIZED, 1_000, controller)

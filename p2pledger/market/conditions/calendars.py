@@ -31,13 +31,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import Table, TableRow
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.calendars import (
-    AS_ON_OTHER_DAYS,
-    NO_OFFSET,
-    HalfDay,
-    LateInstructionPolicy,
-    OffsetChange,
-)
+from p2pledger.primitives.market.calendars import AS_ON_OTHER_DAYS, NO_OFFSET, HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS, day_text
@@ -102,7 +96,7 @@ class CalendarRow(TableRow):
     opening_minute: int
     cut_off_minute: int
     settlement_minute: int
-    late: LateInstructionPolicy
+    late: Lateness
     working_days: Annotated[tuple[int, ...], since(4)] = ()
     half_days: Annotated[tuple[HalfDay, ...], since(4)] = ()
     offset_changes: Annotated[tuple[OffsetChange, ...], since(4)] = ()
@@ -241,7 +235,7 @@ def _is_among(day: int, days: Sequence[int]) -> bool:
     return at < len(days) and days[at] == day
 
 
-NO_CALENDAR: Final = CalendarRow(bytes(32), "", 0, NO_OFFSET, (), (), 0, _DAY_MINUTES, 0, LateInstructionPolicy.REFUSE)
+NO_CALENDAR: Final = CalendarRow(bytes(32), "", 0, NO_OFFSET, (), (), 0, _DAY_MINUTES, 0, Lateness.REFUSE)
 
 # A calendar may have thousands of days, and every instruction of its market reads it.
 _calendar_of: Final = lru_cache(maxsize=64)(CalendarRow.decode)

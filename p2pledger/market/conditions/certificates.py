@@ -27,10 +27,10 @@ from p2pledger.primitives.market.cap_table import ExerciseOptions, IssueImported
 from p2pledger.primitives.market.cap_table_events import (
     MAX_CERTIFICATES,
     MAX_PAST_CERTIFICATES,
-    CertificateCause,
     Certificates,
     Event,
     NewCertificate,
+    Occasion,
     encode_event,
 )
 from p2pledger.primitives.names import asset_text
@@ -126,11 +126,11 @@ class CertificateRow(PartRow):
     company: bytes
     terms: NewCertificate
     day: int
-    occasion: CertificateCause
+    occasion: Occasion
     predecessors: tuple[str, ...]
     ended_ms: int = 0
     ended_day: int = 0
-    ended_by: CertificateCause = CertificateCause.ISSUE
+    ended_by: Occasion = Occasion.ISSUE
     successors: tuple[str, ...] = ()
 
 
@@ -291,21 +291,19 @@ def _require_balanced(event: Certificates, ended: dict[str, NewCertificate]) -> 
         source = ended.get(each.balance_of)
         is_sound &= source is not None and (source.asset, source.holder) == (each.asset, each.holder)
         is_sound &= source is not None and each.quantity < source.quantity
-    if event.occasion in (CertificateCause.ISSUE, CertificateCause.EXERCISE):
+    if event.occasion in (Occasion.ISSUE, Occasion.EXERCISE):
         is_sound &= bool(results) and not ended
-    elif event.occasion in (CertificateCause.TRANSFER, CertificateCause.REISSUE):
+    elif event.occasion in (Occasion.TRANSFER, Occasion.REISSUE):
         is_sound &= len({each.asset for each in (*ended.values(), *event.issued)}) == 1
         is_sound &= sum(each.quantity for each in event.issued) == sum(each.quantity for each in ended.values())
     else:
-        is_sound &= bool(ended) and (
-            event.occasion in (CertificateCause.SPLIT, CertificateCause.CONVERSION) or not results
-        )
+        is_sound &= bool(ended) and (event.occasion in (Occasion.SPLIT, Occasion.CONVERSION) or not results)
     if not is_sound:
         raise Refused(Reason.BAD_HISTORY, f"the {event.occasion.name.lower()} does not add up")
 
 
 def certify(
-    journal: Journal, occasion: CertificateCause, ended: Iterable[str], issued: Sequence[NewCertificate], note: str = ""
+    journal: Journal, occasion: Occasion, ended: Iterable[str], issued: Sequence[NewCertificate], note: str = ""
 ) -> None:
     """Apply and journal a change of certificates that the ledger makes itself, and label the new certificates."""
     labelled = tuple(
@@ -322,7 +320,7 @@ def make_room(journal: Journal, asset: bytes, account: bytes, more: int = 1) -> 
     while len(held := journal.holder(asset, account).certificates) + more > MAX_CERTIFICATES:
         newer = dict(held[-MAX_CERTIFICATES // 2 :])
         merged = NewCertificate("", asset, account, sum(newer.values()))
-        certify(journal, CertificateCause.REISSUE, newer, [merged], "consolidation")
+        certify(journal, Occasion.REISSUE, newer, [merged], "consolidation")
 
 
 def pass_title(
@@ -341,13 +339,7 @@ def pass_title(
                 issued.append(NewCertificate("", asset, source, held - quantity, label))
             if (quantity := quantity - held) <= 0:
                 break
-    occasion = (
-        CertificateCause.ISSUE
-        if source is None
-        else CertificateCause.CANCELLATION
-        if target is None
-        else CertificateCause.TRANSFER
-    )
+    occasion = Occasion.ISSUE if source is None else Occasion.CANCELLATION if target is None else Occasion.TRANSFER
     certify(journal, occasion, ended, issued, note)
 
 

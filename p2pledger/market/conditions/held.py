@@ -39,7 +39,7 @@ from p2pledger.market.holdings.prior_rights import SUMMED_BUCKETS, are_summed, b
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import Reason
 
 __all__ = ["Held", "holds_on"]
@@ -255,7 +255,7 @@ def _serve(
             wanted = min(wanted, max(0, hold.base - sum(held_of[each] for each in hold.accounts)))
         # A seizing order holds only proceeds, which arrive as free units.
         buckets = (Bucket.FREE,) if hold.order.takes else hold.order.buckets
-        power = RegulatoryPower.PARTIAL_FREEZE if hold.order.takes else hold.order.power
+        power = Power.PARTIAL_FREEZE if hold.order.takes else hold.order.power
         buckets = tuple(bucket for bucket in buckets if TABLE[bucket, power] is not Outcome.REFUSED)
         if asked is not None and wanted == EVERYTHING:
             # This order holds all that is left in its buckets. Later orders have no base, so they need not know the

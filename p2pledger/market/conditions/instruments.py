@@ -26,7 +26,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.instruments import HoldingNature, InstrumentStatus
+from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
@@ -61,7 +61,7 @@ class InstrumentRow(TableRow):
     table: ClassVar[Table] = Table.INSTRUMENTS
 
     status: InstrumentStatus
-    nature: HoldingNature
+    nature: Nature
     cfi: str
     mic: str
     ticker: str
@@ -106,7 +106,7 @@ def class_of(books: Books, asset: bytes) -> str:
 def is_mirror(books: Books, asset: bytes) -> bool:
     """Return whether the asset mirrors an external register. A mirror never counts in supply."""
     row = books.row(InstrumentRow, asset)
-    return row is not None and row.nature is HoldingNature.MIRROR
+    return row is not None and row.nature is Nature.MIRROR
 
 
 def is_accredited(books: Books, place: BlockContext, party: bytes) -> bool:

@@ -40,7 +40,7 @@ from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
 
@@ -124,7 +124,7 @@ class OrderRow(TableRow):
 
     table: ClassVar[Table] = Table.ORDERS
 
-    power: RegulatoryPower
+    power: Power
     authority: bytes
     approver: bytes
     party: bytes
@@ -150,7 +150,7 @@ class OrderRow(TableRow):
 
     @property
     def is_market_stop(self) -> bool:
-        return self.power is RegulatoryPower.FREEZE and not (self.party or self.account or self.asset)
+        return self.power is Power.FREEZE and not (self.party or self.account or self.asset)
 
     @property
     def buckets(self) -> tuple[Bucket, ...]:
@@ -160,7 +160,7 @@ class OrderRow(TableRow):
     @property
     def takes(self) -> bool:
         """Whether the order seizes units for a target, as a clawback or a forced transfer does."""
-        return self.power in (RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER)
+        return self.power in (Power.CLAWBACK, Power.FORCED_TRANSFER)
 
     def seized(self, account: bytes, target: bytes, units: int, customer: bytes = b"") -> Seized:
         return Seized(self.entered_ms, account, target, units, customer, takes_all=not self.asset)

@@ -18,7 +18,7 @@ from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY, ParameterRow, Party, Table, TableRow, parameter_key
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, Role
+from p2pledger.primitives.market.parties import AccountKind, Role, Tier
 from p2pledger.primitives.reasons import Reason
 
 __all__ = [
@@ -61,7 +61,7 @@ class Owner(TableRow):
 
     owner: bytes
     custodian: bytes
-    tier: CustodyTier
+    tier: Tier
     kind: AccountKind
     upper: bytes = NOBODY
 

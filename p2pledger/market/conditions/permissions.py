@@ -43,7 +43,7 @@ from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.parties import PermissionEffect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
 from p2pledger.primitives.reasons import Reason
 
 __all__ = [
@@ -88,7 +88,7 @@ class Permission(TableRow):
     table: ClassVar[Table] = Table.PERMISSIONS
 
     by: bytes
-    effect: PermissionEffect
+    effect: Effect
     role: RoleNumber
     party: bytes
     operations: tuple[int, ...]
@@ -116,8 +116,8 @@ class Permission(TableRow):
             return "does not hold yet"
         if not holds_until(self.until_ms, time_ms):
             return "does not hold any more"
-        if self.most_amount and (amount > self.most_amount) is (self.effect is PermissionEffect.ALLOW):
-            return f"{'allows up to' if self.effect is PermissionEffect.ALLOW else 'denies above'} {self.most_amount:,}"
+        if self.most_amount and (amount > self.most_amount) is (self.effect is Effect.ALLOW):
+            return f"{'allows up to' if self.effect is Effect.ALLOW else 'denies above'} {self.most_amount:,}"
         return ""
 
 
@@ -153,7 +153,7 @@ class Weighed:
     """
 
     name: str
-    effect: PermissionEffect
+    effect: Effect
     why_not: str
 
 
@@ -255,11 +255,11 @@ def explain(
         weighed = tuple(Weighed(name, row.effect, why) for (name, row), why in zip(scope, why_nots, strict=True))
     allowing = ""
     for name, permission in compress(scope, map(not_, why_nots)):
-        if permission.effect is PermissionEffect.DENY:
+        if permission.effect is Effect.DENY:
             return Decision(False, name, "a permission denies it", article.name, party, roles, weighed)
         allowing = allowing or name
     if not allowing:
-        allows = PermissionEffect.ALLOW
+        allows = Effect.ALLOW
         for (name, permission), why_not in zip(scope, why_nots, strict=True):
             if permission.effect is allows:
                 return Decision(False, name, f"what is allowed here {why_not}", article.name, party, roles, weighed)

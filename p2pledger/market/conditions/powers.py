@@ -34,7 +34,7 @@ from types import MappingProxyType
 from typing import Final
 
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 
 __all__ = ["TABLE", "Outcome", "missing_cells", "render"]
 
@@ -60,57 +60,57 @@ _PROCEEDS: Final = Outcome.ATTACHES_TO_PROCEEDS
 _SUBJECT: Final = Outcome.TRANSFERS_SUBJECT_TO_PRIOR_RIGHT
 _REFUSED: Final = Outcome.REFUSED
 
-TABLE: Final[Mapping[tuple[Bucket, RegulatoryPower], Outcome]] = MappingProxyType(
+TABLE: Final[Mapping[tuple[Bucket, Power], Outcome]] = MappingProxyType(
     {
-        (Bucket.FREE, RegulatoryPower.FREEZE): _NOW,
-        (Bucket.FREE, RegulatoryPower.PARTIAL_FREEZE): _NOW,
-        (Bucket.FREE, RegulatoryPower.CLAWBACK): _NOW,
-        (Bucket.FREE, RegulatoryPower.FORCED_TRANSFER): _NOW,
-        (Bucket.FREE, RegulatoryPower.RELEASE): _NOW,
-        (Bucket.LOCKED, RegulatoryPower.FREEZE): _LATER,
-        (Bucket.LOCKED, RegulatoryPower.PARTIAL_FREEZE): _LATER,
-        (Bucket.LOCKED, RegulatoryPower.CLAWBACK): _LATER,
-        (Bucket.LOCKED, RegulatoryPower.FORCED_TRANSFER): _SUBJECT,
-        (Bucket.LOCKED, RegulatoryPower.RELEASE): _NOW,
-        (Bucket.SETTLING, RegulatoryPower.FREEZE): _NOW,
-        (Bucket.SETTLING, RegulatoryPower.PARTIAL_FREEZE): _NOW,
-        (Bucket.SETTLING, RegulatoryPower.CLAWBACK): _PROCEEDS,
-        (Bucket.SETTLING, RegulatoryPower.FORCED_TRANSFER): _REFUSED,
-        (Bucket.SETTLING, RegulatoryPower.RELEASE): _NOW,
-        (Bucket.ESCROWED, RegulatoryPower.FREEZE): _NOW,
-        (Bucket.ESCROWED, RegulatoryPower.PARTIAL_FREEZE): _NOW,
-        (Bucket.ESCROWED, RegulatoryPower.CLAWBACK): _LATER,
-        (Bucket.ESCROWED, RegulatoryPower.FORCED_TRANSFER): _SUBJECT,
-        (Bucket.ESCROWED, RegulatoryPower.RELEASE): _NOW,
-        (Bucket.PENDING, RegulatoryPower.FREEZE): _NOW,
-        (Bucket.PENDING, RegulatoryPower.PARTIAL_FREEZE): _NOW,
-        (Bucket.PENDING, RegulatoryPower.CLAWBACK): _NOW,
-        (Bucket.PENDING, RegulatoryPower.FORCED_TRANSFER): _NOW,
-        (Bucket.PENDING, RegulatoryPower.RELEASE): _NOW,
-        (Bucket.PAID_IN, RegulatoryPower.FREEZE): _LATER,
-        (Bucket.PAID_IN, RegulatoryPower.PARTIAL_FREEZE): _LATER,
-        (Bucket.PAID_IN, RegulatoryPower.CLAWBACK): _LATER,
-        (Bucket.PAID_IN, RegulatoryPower.FORCED_TRANSFER): _REFUSED,
-        (Bucket.PAID_IN, RegulatoryPower.RELEASE): _NOW,
-        (Bucket.PLEDGED, RegulatoryPower.FREEZE): _LATER,
-        (Bucket.PLEDGED, RegulatoryPower.PARTIAL_FREEZE): _LATER,
-        (Bucket.PLEDGED, RegulatoryPower.CLAWBACK): _LATER,
-        (Bucket.PLEDGED, RegulatoryPower.FORCED_TRANSFER): _REFUSED,
-        (Bucket.PLEDGED, RegulatoryPower.RELEASE): _NOW,
-        (Bucket.COMMITTED, RegulatoryPower.FREEZE): _NOW,
-        (Bucket.COMMITTED, RegulatoryPower.PARTIAL_FREEZE): _NOW,
-        (Bucket.COMMITTED, RegulatoryPower.CLAWBACK): _NOW,
-        (Bucket.COMMITTED, RegulatoryPower.FORCED_TRANSFER): _NOW,
-        (Bucket.COMMITTED, RegulatoryPower.RELEASE): _NOW,
+        (Bucket.FREE, Power.FREEZE): _NOW,
+        (Bucket.FREE, Power.PARTIAL_FREEZE): _NOW,
+        (Bucket.FREE, Power.CLAWBACK): _NOW,
+        (Bucket.FREE, Power.FORCED_TRANSFER): _NOW,
+        (Bucket.FREE, Power.RELEASE): _NOW,
+        (Bucket.LOCKED, Power.FREEZE): _LATER,
+        (Bucket.LOCKED, Power.PARTIAL_FREEZE): _LATER,
+        (Bucket.LOCKED, Power.CLAWBACK): _LATER,
+        (Bucket.LOCKED, Power.FORCED_TRANSFER): _SUBJECT,
+        (Bucket.LOCKED, Power.RELEASE): _NOW,
+        (Bucket.SETTLING, Power.FREEZE): _NOW,
+        (Bucket.SETTLING, Power.PARTIAL_FREEZE): _NOW,
+        (Bucket.SETTLING, Power.CLAWBACK): _PROCEEDS,
+        (Bucket.SETTLING, Power.FORCED_TRANSFER): _REFUSED,
+        (Bucket.SETTLING, Power.RELEASE): _NOW,
+        (Bucket.ESCROWED, Power.FREEZE): _NOW,
+        (Bucket.ESCROWED, Power.PARTIAL_FREEZE): _NOW,
+        (Bucket.ESCROWED, Power.CLAWBACK): _LATER,
+        (Bucket.ESCROWED, Power.FORCED_TRANSFER): _SUBJECT,
+        (Bucket.ESCROWED, Power.RELEASE): _NOW,
+        (Bucket.PENDING, Power.FREEZE): _NOW,
+        (Bucket.PENDING, Power.PARTIAL_FREEZE): _NOW,
+        (Bucket.PENDING, Power.CLAWBACK): _NOW,
+        (Bucket.PENDING, Power.FORCED_TRANSFER): _NOW,
+        (Bucket.PENDING, Power.RELEASE): _NOW,
+        (Bucket.PAID_IN, Power.FREEZE): _LATER,
+        (Bucket.PAID_IN, Power.PARTIAL_FREEZE): _LATER,
+        (Bucket.PAID_IN, Power.CLAWBACK): _LATER,
+        (Bucket.PAID_IN, Power.FORCED_TRANSFER): _REFUSED,
+        (Bucket.PAID_IN, Power.RELEASE): _NOW,
+        (Bucket.PLEDGED, Power.FREEZE): _LATER,
+        (Bucket.PLEDGED, Power.PARTIAL_FREEZE): _LATER,
+        (Bucket.PLEDGED, Power.CLAWBACK): _LATER,
+        (Bucket.PLEDGED, Power.FORCED_TRANSFER): _REFUSED,
+        (Bucket.PLEDGED, Power.RELEASE): _NOW,
+        (Bucket.COMMITTED, Power.FREEZE): _NOW,
+        (Bucket.COMMITTED, Power.PARTIAL_FREEZE): _NOW,
+        (Bucket.COMMITTED, Power.CLAWBACK): _NOW,
+        (Bucket.COMMITTED, Power.FORCED_TRANSFER): _NOW,
+        (Bucket.COMMITTED, Power.RELEASE): _NOW,
     }
 )
 """The table of powers: the effect of a regulatory order, for each pair of bucket and power."""
 
 
 def missing_cells(
-    table: Mapping[tuple[Bucket, RegulatoryPower], Outcome],
+    table: Mapping[tuple[Bucket, Power], Outcome],
     buckets: Iterable[IntEnum] = Bucket,
-    powers: Iterable[IntEnum] = RegulatoryPower,
+    powers: Iterable[IntEnum] = Power,
 ) -> list[str]:
     """Return a description of each missing or surplus cell of a table of buckets by powers; empty if it is complete."""
     product = {(bucket, power): f"{bucket.name} x {power.name}" for bucket in buckets for power in powers}
@@ -124,8 +124,8 @@ assert not _MISSING, f"the table of powers is not complete: {', '.join(_MISSING)
 
 def render() -> str:
     """Return the table as Markdown text, with a row for each bucket and a column for each power."""
-    head = ["bucket", *(power.name.lower().replace("_", " ") for power in RegulatoryPower)]
-    rows = [[bucket.name.lower(), *(TABLE[bucket, power].words for power in RegulatoryPower)] for bucket in Bucket]
+    head = ["bucket", *(power.name.lower().replace("_", " ") for power in Power)]
+    rows = [[bucket.name.lower(), *(TABLE[bucket, power].words for power in Power)] for bucket in Bucket]
     widths = [max(len(row[column]) for row in [head, *rows]) for column in range(len(head))]
 
     def line(cells: list[str]) -> str:

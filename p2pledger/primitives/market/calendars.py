@@ -25,6 +25,7 @@ __all__ = [
     "NO_OFFSET",
     "CloseDay",
     "HalfDay",
+    "Lateness",
     "OffsetChange",
     "ReopenDay",
     "SetCalendar",
@@ -36,7 +37,7 @@ MAX_OFFSET_CHANGES: Final = 256
 """The maximum number of changes of UTC offset in one calendar: 128 years of daylight saving time."""
 
 
-class LateInstructionPolicy(IntEnum):
+class Lateness(IntEnum):
     """How an instruction is treated if it arrives after the cut-off of its settlement date."""
 
     REFUSE = 0
@@ -104,7 +105,7 @@ class SetCalendar(Operation):
     """The local time of the cut-off, including its first second. 24:00 allows the whole day."""
     settlement_minute: TimeOfDay
     """The local time of scheduled settlement, between opening and cut-off."""
-    late: LateInstructionPolicy
+    late: Lateness
     """Whether an instruction that misses the cut-off is refused, or moved to the next business day."""
     working_days: Annotated[tuple[_WorkingDay, ...], within(0, 1024), ASCENDING, since(4)] = ()
     """Weekend days that are business days nevertheless."""

@@ -40,7 +40,7 @@ MAX_PAST_CERTIFICATES: Final = 512
 _RatioTerm: TypeAlias = Annotated[int, within(1, U64_MAX)]
 
 
-class CertificateCause(IntEnum):
+class Occasion(IntEnum):
     """Why certificates end or are issued."""
 
     ISSUE = 0
@@ -88,7 +88,7 @@ class Certificates(Operation):
     """A journal event that ends certificates and issues their successors. ``price`` is per share, for a repurchase."""
 
     code: ClassVar[int] = 2
-    occasion: CertificateCause
+    occasion: Occasion
     ended: Annotated[tuple[Label, ...], within(0, MAX_CERTIFICATES)]
     issued: Annotated[tuple[NewCertificate, ...], within(0, 2 * MAX_CERTIFICATES)]
     note: Annotated[str, within(0, 100)] = ""

@@ -18,7 +18,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.cross_ledger import TradeVote
 from p2pledger.primitives.market.governance import MAX_CHANGE_BYTES, Propose
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber
+from p2pledger.primitives.market.parties import Effect, RoleNumber
 from p2pledger.primitives.schema import fields
 from p2pledger.primitives.schema.field_types import (
     Account,
@@ -52,6 +52,7 @@ __all__ = [
     "AssetCap",
     "CancelProposal",
     "Change",
+    "Default",
     "DesignateOperator",
     "DropPermission",
     "DropReader",
@@ -59,6 +60,7 @@ __all__ = [
     "ForceVotes",
     "IssueNativeMoney",
     "LinkLedger",
+    "Method",
     "NameSuccessor",
     "OpenRegister",
     "Question",
@@ -97,7 +99,7 @@ them.
 """
 
 
-class VotingMethod(IntEnum):
+class Method(IntEnum):
     """How votes are counted."""
 
     THRESHOLD = 0
@@ -106,7 +108,7 @@ class VotingMethod(IntEnum):
     RANKED = 3
 
 
-class DeadlineOutcome(IntEnum):
+class Default(IntEnum):
     """The outcome if the deadline passes without a decision."""
 
     REJECT = 0
@@ -224,7 +226,7 @@ class SetPermission(Change):
     code = 10
     asks = (Question.PERMISSIONS,)
     name: Annotated[str, within(1, 32)]
-    effect: PermissionEffect
+    effect: Effect
     role: RoleNumber
     party: Annotated[Account, OPTIONAL]
     operations: Annotated[tuple[OperationCode, ...], within(1, 64), ASCENDING]
@@ -278,12 +280,12 @@ class SetVotingRule(Change):
     code = 15
     asks = (Question.GOVERNANCE,)
     question: Question
-    method: VotingMethod
+    method: Method
     threshold: _Percent = 66
     quorum: _Percent = 50
     deadline_s: Annotated[int, within(60, 90 * _DAY_S)] = 7 * _DAY_S
     time_lock_s: Annotated[int, within(0, 90 * _DAY_S)] = 0
-    default: DeadlineOutcome = DeadlineOutcome.REJECT
+    default: Default = Default.REJECT
 
 
 @dataclass(frozen=True, slots=True)

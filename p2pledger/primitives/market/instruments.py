@@ -23,6 +23,7 @@ __all__ = [
     "Accredit",
     "Describe",
     "InstrumentStatus",
+    "Nature",
     "SetHolderRules",
     "SetStatus",
     "SetVenue",
@@ -34,7 +35,7 @@ _MIC_PATTERN: Final = re.compile(r"[A-Z0-9]{4}")
 _CURRENCY_PATTERN: Final = re.compile(r"[A-Z]{3}")
 
 
-class HoldingNature(IntEnum):
+class Nature(IntEnum):
     """The legal nature of a holding in this register."""
 
     NATIVE = 0
@@ -85,7 +86,7 @@ class Describe(Operation):
     by: Account
     """The depository of the asset's register."""
     asset: AssetName
-    nature: HoldingNature
+    nature: Nature
     """Whether this register carries title (native), or reflects an external register (mirror)."""
     cfi: Annotated[str, within(6, 6)]
     """The classification code (ISO 10962), such as ESVUFR."""

@@ -10,7 +10,6 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.names import object_id
 from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, Digest, Reference, Salt, TimeMs
@@ -22,6 +21,7 @@ __all__ = [
     "Attest",
     "AuthoriseMoney",
     "CancelPayment",
+    "LockedTrades",
     "MoneyKind",
     "PayAcross",
     "Quarantine",
@@ -164,7 +164,7 @@ class CancelPayment(Operation):
     payment: Reference
 
 
-class LockedTradePolicy(IntEnum):
+class LockedTrades(IntEnum):
     """How the quarantine of a bank's money treats irrevocable (locked) trades that are payable in that money."""
 
     SETTLE = 0
@@ -195,7 +195,7 @@ class Quarantine(Operation):
     """Whether the money is in quarantine."""
     document: Digest
     """The hash of the decision."""
-    locked_trades: Annotated[LockedTradePolicy, since(4)] = LockedTradePolicy.SETTLE
+    locked_trades: Annotated[LockedTrades, since(4)] = LockedTrades.SETTLE
     """Whether locked trades that are payable in the money still settle, or are held while the quarantine lasts."""
 
 
@@ -227,6 +227,3 @@ MONEY_OPERATIONS: Final = (
     SetPaymentPolicy,
 )
 """The operations on money, with codes 65 to 71."""
-
-
-add_released_names(__name__)

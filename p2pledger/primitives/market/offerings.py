@@ -35,7 +35,7 @@ MAX_REPORTS: Final = 3
 """The maximum number of reports on one milestone. If the last one is rejected, the campaign stops."""
 
 
-class AllotmentMethod(IntEnum):
+class Method(IntEnum):
     """How an offering is allotted."""
 
     PRO_RATA = 0
@@ -47,15 +47,15 @@ class AllotmentMethod(IntEnum):
 
     @property
     def is_auction(self) -> bool:
-        return self >= AllotmentMethod.PRICE_AUCTION
+        return self >= Method.PRICE_AUCTION
 
     @property
     def is_by_rate(self) -> bool:
-        return self in (AllotmentMethod.YIELD_AUCTION, AllotmentMethod.DISCOUNT_AUCTION)
+        return self in (Method.YIELD_AUCTION, Method.DISCOUNT_AUCTION)
 
     @property
     def gives_one_lot_first(self) -> bool:
-        return self in (AllotmentMethod.LOT_THEN_PRO_RATA, AllotmentMethod.LOTTERY)
+        return self in (Method.LOT_THEN_PRO_RATA, Method.LOTTERY)
 
 
 class Verdict(IntEnum):
@@ -98,7 +98,7 @@ class OpenOffering(Operation):
     """The close of subscriptions, within 366 days."""
     registration: Annotated[str, within(1, 64)]
     """The reference under which the offering is registered with its supervisor."""
-    method: AllotmentMethod = AllotmentMethod.PRO_RATA
+    method: Method = Method.PRO_RATA
     """The method of allotment."""
     lot: Annotated[int, f.Amount("lot", of="security", zero="any")] = 0
     """Subscriptions are multiples of this quantity."""

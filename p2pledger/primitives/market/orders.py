@@ -11,7 +11,6 @@ from __future__ import annotations
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.names import object_id
@@ -19,10 +18,10 @@ from p2pledger.primitives.schema.field_types import Account, Amount, AssetName, 
 from p2pledger.primitives.schema.forms import OPTIONAL, Operation, since, up_to, within, zero_is
 from p2pledger.primitives.schema.properties import ArticleTerms, Command, Role, Work
 
-__all__ = ["ORDER_OPERATIONS", "Appeal", "Order"]
+__all__ = ["ORDER_OPERATIONS", "Appeal", "Order", "Power"]
 
 
-class RegulatoryPower(IntEnum):
+class Power(IntEnum):
     """The effect of a regulatory order. The numbers are stored, and never change their meaning."""
 
     FREEZE = 0
@@ -60,7 +59,7 @@ class Order(Operation):
     approver: Account
     """A second regulator, of another party."""
     salt: Salt
-    power: RegulatoryPower
+    power: Power
     """The effect of the order. A release lifts an earlier order."""
     party: Annotated[Account, OPTIONAL] = b""
     """Covers all accounts of this party. Except for a release, a party, an account or an asset is required."""
@@ -147,6 +146,3 @@ class StopMarket(Operation):
 
 ORDER_OPERATIONS: Final = (Order, Appeal)
 """The operations that issue and appeal regulatory orders, with codes 80 and 81."""
-
-
-add_released_names(__name__)

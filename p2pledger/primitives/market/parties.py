@@ -43,6 +43,7 @@ __all__ = [
     "AccountKind",
     "Allocate",
     "DropPermission",
+    "Effect",
     "IssueClaim",
     "RegisterAccount",
     "RegisterParty",
@@ -50,6 +51,7 @@ __all__ = [
     "Role",
     "RoleNumber",
     "SetPermission",
+    "Tier",
     "TrustIssuer",
 ]
 
@@ -79,7 +81,7 @@ class RoleNumber(IntEnum):
         return Role(self.name.lower()) if self else None
 
 
-class CustodyTier(IntEnum):
+class Tier(IntEnum):
     """An account's level in the custody chain. A higher tier holds on behalf of a lower one."""
 
     INVESTOR = 0
@@ -98,7 +100,7 @@ class AccountKind(IntEnum):
     """The account holds units for its owner alone, who is a customer of the custodian."""
 
 
-class PermissionEffect(IntEnum):
+class Effect(IntEnum):
     """Whether a permission allows or denies."""
 
     ALLOW = 0
@@ -180,7 +182,7 @@ class RegisterAccount(Operation):
     """The party that owns the account."""
     custodian: Account
     """The depository, broker or bank that keeps the account."""
-    tier: CustodyTier
+    tier: Tier
     """The account's level in the custody chain."""
     kind: AccountKind
     """Whether the account holds the owner's own units, those of many customers, or those of one customer."""
@@ -236,7 +238,7 @@ class SetPermission(Operation):
     """An operator, or the depository of ``register``."""
     name: Annotated[str, within(1, 32)]
     """The permission's name. Using it again replaces the permission."""
-    effect: PermissionEffect
+    effect: Effect
     """Whether the operations are allowed or denied."""
     role: RoleNumber
     """The role to which the permission applies."""

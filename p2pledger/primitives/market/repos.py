@@ -10,7 +10,6 @@ import hashlib
 from enum import IntEnum
 from typing import Annotated, ClassVar, Final
 
-from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.names import object_id
@@ -22,11 +21,13 @@ from p2pledger.primitives.text.rates import BILLION, NO_RATE
 
 __all__ = [
     "REPO_OPERATIONS",
+    "Adjusted",
     "AgreeRepoTerms",
     "ChangeRepoRate",
     "CloseOutRepos",
     "DeliverRepoPart",
     "EndRepo",
+    "IncomeTo",
     "MoveRepoMargin",
     "NovateRepo",
     "NovatedTerms",
@@ -52,14 +53,14 @@ class RepoKind(IntEnum):
     """Cash is lent against a transfer of title, and the buyer owes equivalent securities."""
 
 
-class IncomeRecipient(IntEnum):
+class IncomeTo(IntEnum):
     """Who ends up with the income of the collateral."""
 
     SELLER = 0
     BUYER = 1
 
 
-class RepricingTarget(IntEnum):
+class Adjusted(IntEnum):
     """Whether a repricing adjusts a repo's cash or its collateral."""
 
     CASH = 0
@@ -147,7 +148,7 @@ class OpenRepo(Operation):
     """The purchase date."""
     end_day: Annotated[Day, zero_is("open")] = 0
     """The repurchase date. An open repo runs until one side gives notice."""
-    income: IncomeRecipient = IncomeRecipient.SELLER
+    income: IncomeTo = IncomeTo.SELLER
     """The side that gets the collateral's income. It must be the seller under a transfer of title."""
     largest_piece: Annotated[int, fields.Amount("amount", of="asset", zero="all")] = 0
     """The shaping size: a larger quantity is split into repos that settle one by one."""
@@ -194,7 +195,7 @@ class RepriceRepo(Operation):
     winds_down = True
 
     repo: Reference
-    adjust: RepricingTarget = RepricingTarget.CASH
+    adjust: Adjusted = Adjusted.CASH
     """Whether the cash or the collateral changes."""
 
 
@@ -396,6 +397,3 @@ REPO_OPERATIONS: Final = (
     CloseOutRepos,
 )
 """The operations of repos and pledges, with codes 104 to 115."""
-
-
-add_released_names(__name__)

@@ -30,7 +30,7 @@ from p2pledger.market.conditions.programs import require_no_program
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.errors import BadConfiguration, P2PLedgerError
 from p2pledger.primitives.market.confidential import pooled_asset
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.reasons import Reason
 
 _T = TypeVar("_T")
@@ -140,7 +140,7 @@ def require_unheld(books: Books, place: BlockContext, asset: bytes, account: byt
     party, quantities = party_of(books, account), {}
     for identifier, order in books.rows(OrderRow):
         covers = order.account == account if order.account else bool(order.party) and order.party == party
-        if covers and order.asset in (b"", asset) and order.power is not RegulatoryPower.RELEASE:
+        if covers and order.asset in (b"", asset) and order.power is not Power.RELEASE:
             if order.stands_at(place.time_ms):
                 if order.takes or not order.quantity:
                     raise Refused(Reason.ORDER_STOPS, rule=name_of(identifier))

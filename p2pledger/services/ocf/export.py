@@ -27,7 +27,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market import cap_table_events as events
 from p2pledger.primitives.market.cap_table import GrantKind, LeavingReason, RecordEnding, RecordKind
-from p2pledger.primitives.market.cap_table_events import CertificateCause
+from p2pledger.primitives.market.cap_table_events import Occasion
 from p2pledger.primitives.market.vesting import LAST_DAY, Trigger
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.cap_table import CapTable, JournalLine
@@ -199,7 +199,7 @@ class _Export:
         return f"stock-{certificate.label}"
 
     def _change(self, event: events.Certificates) -> None:
-        occasion = CertificateCause.REISSUE if event.occasion is CertificateCause.SPLIT else event.occasion
+        occasion = Occasion.REISSUE if event.occasion is Occasion.SPLIT else event.occasion
         results = [f"stock-{each.label}" for each in event.issued if not each.balance_of]
         balances = {each.balance_of: each for each in event.issued}
         for label in event.ended:
@@ -208,22 +208,22 @@ class _Export:
             fields = self._add(kind, security_id=f"stock-{label}")
             if name := QUANTITY_FIELDS.get(occasion):
                 fields[name] = self._text(source.asset, source.quantity - (balance.quantity if balance else 0))
-            if occasion in (CertificateCause.TRANSFER, CertificateCause.REISSUE, CertificateCause.CONVERSION):
+            if occasion in (Occasion.TRANSFER, Occasion.REISSUE, Occasion.CONVERSION):
                 fields["resulting_security_ids"] = results
             if balance:
                 fields["balance_security_id"] = f"stock-{balance.label}"
-            if occasion is CertificateCause.REPURCHASE:
+            if occasion is Occasion.REPURCHASE:
                 fields["price"] = monetary(event.price)
-            if occasion in (CertificateCause.REISSUE, CertificateCause.CANCELLATION, CertificateCause.RETRACTION):
+            if occasion in (Occasion.REISSUE, Occasion.CANCELLATION, Occasion.RETRACTION):
                 fields["reason_text"] = event.note
-            elif event.note and occasion is not CertificateCause.CONVERSION:
+            elif event.note and occasion is not Occasion.CONVERSION:
                 fields["consideration_text"] = event.note
-            if event.occasion is CertificateCause.SPLIT and source.asset in self._splits:
+            if event.occasion is Occasion.SPLIT and source.asset in self._splits:
                 fields["split_transaction_id"] = self._splits[source.asset]["id"]
         for each in event.issued:
-            self._issue(each, event.note if occasion is CertificateCause.ISSUE else "")
+            self._issue(each, event.note if occasion is Occasion.ISSUE else "")
         self._pass_vesting(event)
-        if occasion is CertificateCause.EXERCISE and self._exercise:
+        if occasion is Occasion.EXERCISE and self._exercise:
             self._exercise["resulting_security_ids"], self._exercise = results, {}
 
     def _share_class(self, terms: operations.SetShareClass) -> None:

@@ -11,7 +11,7 @@ from dataclasses import replace
 from fractions import Fraction
 from typing import Final
 
-from p2pledger.primitives.market.cap_table_events import CertificateCause, Certificates, NewCertificate
+from p2pledger.primitives.market.cap_table_events import Certificates, NewCertificate, Occasion
 from p2pledger.primitives.text.amounts import exact_text
 from p2pledger.services.ocf.package import Item
 from p2pledger.services.ocf.pools import Pools
@@ -19,19 +19,19 @@ from p2pledger.services.ocf.recorder import Recorder, not_adding_up
 from p2pledger.services.ocf.terms import clipped, price_of, units_of
 
 OCCASIONS: Final = {
-    "TX_STOCK_TRANSFER": CertificateCause.TRANSFER,
-    "TX_STOCK_REISSUANCE": CertificateCause.REISSUE,
-    "TX_STOCK_CONVERSION": CertificateCause.CONVERSION,
-    "TX_STOCK_REPURCHASE": CertificateCause.REPURCHASE,
-    "TX_STOCK_CANCELLATION": CertificateCause.CANCELLATION,
-    "TX_STOCK_RETRACTION": CertificateCause.RETRACTION,
-    "TX_STOCK_CONSOLIDATION": CertificateCause.REISSUE,
+    "TX_STOCK_TRANSFER": Occasion.TRANSFER,
+    "TX_STOCK_REISSUANCE": Occasion.REISSUE,
+    "TX_STOCK_CONVERSION": Occasion.CONVERSION,
+    "TX_STOCK_REPURCHASE": Occasion.REPURCHASE,
+    "TX_STOCK_CANCELLATION": Occasion.CANCELLATION,
+    "TX_STOCK_RETRACTION": Occasion.RETRACTION,
+    "TX_STOCK_CONSOLIDATION": Occasion.REISSUE,
 }
 QUANTITY_FIELDS: Final = {
-    CertificateCause.TRANSFER: "quantity",
-    CertificateCause.CONVERSION: "quantity_converted",
-    CertificateCause.REPURCHASE: "quantity",
-    CertificateCause.CANCELLATION: "quantity",
+    Occasion.TRANSFER: "quantity",
+    Occasion.CONVERSION: "quantity_converted",
+    Occasion.REPURCHASE: "quantity",
+    Occasion.CANCELLATION: "quantity",
 }
 
 
@@ -72,7 +72,7 @@ class Stock:
     def issue(self, item: Item) -> list[str]:
         """Translate a stock issuance, and return the id of the new security in a list."""
         certificate = self._certificate(item, security := item.text("security_id"))
-        self._recorder.record(item, Certificates(CertificateCause.ISSUE, (), (certificate,), _note(item)))
+        self._recorder.record(item, Certificates(Occasion.ISSUE, (), (certificate,), _note(item)))
         if security in self.delivered_later:  # The pool was charged for the options.
             self._pools.follow(item)
         else:
@@ -100,7 +100,7 @@ class Stock:
             self._warnings.add("an exercise results in fewer shares than options", item.id)
             self._pools.retire(item.text("security_id"), units - total)
         if issued:
-            recorder.record(item, Certificates(CertificateCause.EXERCISE, (), issued, grant))
+            recorder.record(item, Certificates(Occasion.EXERCISE, (), issued, grant))
         return now
 
     def change(self, group: Sequence[Item]) -> list[str]:
@@ -138,19 +138,19 @@ class Stock:
             self._pools.follow(recorder.issuances[each], security)
         if first.type == "TX_STOCK_CONSOLIDATION" and len(holders | {each.holder for each in issued}) > 1:
             raise not_adding_up(first, "it consolidates the certificates of several stakeholders")
-        if occasion is CertificateCause.REISSUE and first.has("split_transaction_id"):
-            occasion, total = CertificateCause.SPLIT, sum(each.quantity for each in issued)
+        if occasion is Occasion.REISSUE and first.has("split_transaction_id"):
+            occasion, total = Occasion.SPLIT, sum(each.quantity for each in issued)
             if abs(total - moved) >= len(group) * 10**decimals or any(each.asset != source.asset for each in issued):
                 raise not_adding_up(first, f"the successors of {source.label} do not fit the ratio of the split")
-        price = price_of(first, "price") if occasion is CertificateCause.REPURCHASE else ""
+        price = price_of(first, "price") if occasion is Occasion.REPURCHASE else ""
         recorder.record(first, Certificates(occasion, tuple(ended), (*issued, *balances.values()), _note(first), price))
         for item, taken in parts.items():
             _note(item)
-            if occasion is CertificateCause.CANCELLATION:
+            if occasion is Occasion.CANCELLATION:
                 self._pools.cancel(item, item.text("security_id"), taken)
-            elif occasion is CertificateCause.RETRACTION:
+            elif occasion is Occasion.RETRACTION:
                 self._pools.give_back(item, item.text("security_id"), taken)
-            elif occasion is CertificateCause.REPURCHASE:
+            elif occasion is Occasion.REPURCHASE:
                 self._pools.retire(item.text("security_id"), taken)
         return [*results, *balances]
 
@@ -166,9 +166,7 @@ class Stock:
                 self._warnings.add("a split drops a fraction of", source.label)
             label = self._recorder.label("certificate", source.label)
             self.live[security] = after = replace(source, label=label, quantity=quantity, balance_of="", price="")
-            self._recorder.record(
-                item, Certificates(CertificateCause.SPLIT, (source.label,), (after,) * bool(quantity))
-            )
+            self._recorder.record(item, Certificates(Occasion.SPLIT, (source.label,), (after,) * bool(quantity)))
             if not quantity:
                 del self.live[security]
 

@@ -10,7 +10,7 @@ from p2pledger.market.features.programs.alarms import wake_up_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.programs import SweepProgram
 from p2pledger.primitives.notation.values import Names
 from tests.client.programs.autocallable import CNY, NAMES, UNDERLYING, Deployed, note, play
@@ -33,7 +33,7 @@ def issue_order(world, order):
 
 
 def freeze_deployer(world):
-    return issue_order(world, by_authority(power=RegulatoryPower.FREEZE, party=account("broker"), catches_later=True))
+    return issue_order(world, by_authority(power=Power.FREEZE, party=account("broker"), catches_later=True))
 
 
 def bar_new_holders(world, on=True):
@@ -222,14 +222,14 @@ def test_a_wake_up_has_gas_for_the_maximum_backers_of_a_guarded_asset(world):
     program = revenue_share(world, [(each, 1) for each in backers], cap="8")
     world.do(SetHolderRules(account("icbc"), CASH, most_holders=100), "icbc")
     world.do(Transfer(account("alice"), program.id, CASH, 9_000), "alice")
-    issue_order(world, by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=1))
+    issue_order(world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=1))
     world.pass_days(2.1)
     assert program.gains == {"alice": -9_000, "broker": 8_199, **dict.fromkeys(backers, 100)}
 
 
 def freeze_part(world, program, quantity):
     return issue_order(
-        world, by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=quantity)
+        world, by_authority(power=Power.PARTIAL_FREEZE, account=program.id, asset=CASH, quantity=quantity)
     )
 
 

@@ -8,7 +8,7 @@ import random
 import pytest
 
 from p2pledger.engine.node.node import Node
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.reasons import Reason
 from tests.engine.network.small_network import NODE_KEYS
 from tests.engine.node.forked_node import CLIENT, ForkedNode
@@ -147,7 +147,7 @@ def test_a_reverted_trade_expires_if_its_validity_has_passed(forked: ForkedNode)
 def test_an_operation_that_leaves_out_its_asset_is_never_confirmed(forked: ForkedNode) -> None:
     """Found by the simulator's campaign: the lookup of a policy for the empty name ended the node."""
     base = forked.policy(confirmations=1)
-    order = forked.submit(Order(bytes(32), bytes(32), bytes(16), RegulatoryPower.FREEZE, account=bytes(32)))
+    order = forked.submit(Order(bytes(32), bytes(32), bytes(16), Power.FREEZE, account=bytes(32)))
     blocks = branch_of(forked, base, 3)
     for block in blocks:
         forked.follow(block)

@@ -14,7 +14,7 @@ from p2pledger.primitives.market.contracts import AgreeContract, EndContract, Se
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.money import CancelPayment, PayAcross
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import day_text
@@ -49,9 +49,9 @@ class Scene:
         """Whether all of the units are at alice's disposal."""
         return self.world.judged(Transfer(ALICE, BOB, self.asset, UNITS), "alice")[0] == "ok"
 
-    def order(self, power: RegulatoryPower, **terms: object) -> Order:
+    def order(self, power: Power, **terms: object) -> Order:
         named = {"account": ALICE, "asset": self.asset, **terms}
-        if power in (RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER):
+        if power in (Power.CLAWBACK, Power.FORCED_TRANSFER):
             named["target"] = CSDC
         return by_authority(power=power, **named)
 

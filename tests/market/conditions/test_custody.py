@@ -18,7 +18,7 @@ from p2pledger.market.conditions.custody import (
     misallocations,
 )
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason
 from tests.market.market_world import BOND, BOND_ACROSS, World, account, founded
 
@@ -39,11 +39,9 @@ class Chain:
 def chain() -> Chain:
     world = founded()
     top, pool, low = (world.open("alice", name) for name in ("top", "pool", "low"))
-    world.do(RegisterAccount(top, CSDC, CSDC, CustodyTier.DEPOSITORY, AccountKind.OWN), "csdc", "top")
-    world.do(
-        RegisterAccount(pool, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS, top), "broker", "pool", "csdc"
-    )
-    entry = RegisterAccount(low, ALICE, BROKER, CustodyTier.INVESTOR, AccountKind.SEGREGATED, pool)
+    world.do(RegisterAccount(top, CSDC, CSDC, Tier.DEPOSITORY, AccountKind.OWN), "csdc", "top")
+    world.do(RegisterAccount(pool, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS, top), "broker", "pool", "csdc")
+    entry = RegisterAccount(low, ALICE, BROKER, Tier.INVESTOR, AccountKind.SEGREGATED, pool)
     world.do(entry, "alice", "low", "broker")
     world.do(Transfer(ALICE, pool, BOND, 500), "alice")
     world.do(Transfer(ALICE, low, BOND, 100), "alice")

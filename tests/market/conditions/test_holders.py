@@ -28,12 +28,12 @@ from p2pledger.primitives.chain.transactions import Issue, Lock, Operation, Rede
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetHolderRules,
     SetStatus,
 )
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.reasons import Reason
 from tests.market.market_world import BOND, World, account, founded
 from tests.market.trading import TODAY, at, instruct, leg, lock
@@ -60,7 +60,7 @@ def world() -> World:
 def registered(world: World, name: str, owner: str, kind: AccountKind = AccountKind.SEGREGATED) -> bytes:
     """Another account of a party, kept by the depository."""
     opened = world.open(owner, name)
-    tier = CustodyTier.BROKER if kind is AccountKind.OMNIBUS else CustodyTier.INVESTOR
+    tier = Tier.BROKER if kind is AccountKind.OMNIBUS else Tier.INVESTOR
     world.do(RegisterAccount(opened, account(owner), CSDC, tier, kind), owner, name, "csdc")
     return opened
 
@@ -111,7 +111,7 @@ def test_two_holders_become_one_when_an_account_turns_out_to_be_a_partys(world: 
     world.do(Transfer(ALICE, opened, BOND, 400), "alice")
     assert counted(world) == HolderSum(3)
     assert sum_of(world.books, BOND, opened) == HolderSum(400)
-    entry = RegisterAccount(opened, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    entry = RegisterAccount(opened, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(entry, "alice", "second", "csdc")
     assert counted(world) == HolderSum(2)
     assert sum_of(world.books, BOND, ALICE) == HolderSum(1_000)
@@ -173,7 +173,7 @@ def test_what_comes_from_another_register_counts_once(world: World) -> None:
 
 def test_the_whole_is_the_issue_size_where_one_is_stated(world: World) -> None:
     world.do(rules(most_share_ppm=600_000), "csdc")
-    description = Describe(CSDC, BOND, HoldingNature.NATIVE, "DBFTFB", "", "B", "CNY", 3_000, 0, 0, "CN")
+    description = Describe(CSDC, BOND, Nature.NATIVE, "DBFTFB", "", "B", "CNY", 3_000, 0, 0, "CN")
     world.do(description, "csdc", "issuer")
     world.do(Accredit(CSDC, ISSUER, 0), "csdc")
     world.do(SetStatus(CSDC, BOND, InstrumentStatus.ACTIVE), "csdc")

@@ -20,7 +20,7 @@ from p2pledger.market.holdings.buckets import FACTS
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from tests.market.authority import by_authority, release
 from tests.market.conditions.bucket_scenes import (
     ALICE,
@@ -48,16 +48,16 @@ DOCUMENT = Path(__file__).resolve().parents[3] / "docs/market/regulatory-orders.
 
 
 def test_the_table_is_the_product_of_buckets_and_powers() -> None:
-    assert list(TABLE) == list(itertools.product(Bucket, RegulatoryPower))
+    assert list(TABLE) == list(itertools.product(Bucket, Power))
     assert missing_cells(TABLE) == []
 
 
 def test_a_new_bucket_or_power_without_its_cells_is_found() -> None:
     buried = IntEnum("Bucket", [*((bucket.name, bucket.value) for bucket in Bucket), ("BURIED", len(Bucket))])
-    seizure = IntEnum("Power", [*((power.name, power.value) for power in RegulatoryPower), ("SEIZURE", 5)])
-    assert missing_cells(TABLE, buckets=buried) == [f"no cell BURIED x {power.name}" for power in RegulatoryPower]
+    seizure = IntEnum("Power", [*((power.name, power.value) for power in Power), ("SEIZURE", 5)])
+    assert missing_cells(TABLE, buckets=buried) == [f"no cell BURIED x {power.name}" for power in Power]
     assert missing_cells(TABLE, powers=seizure) == [f"no cell {bucket.name} x SEIZURE" for bucket in Bucket]
-    fewer = {cell: outcome for cell, outcome in TABLE.items() if cell != (Bucket.LOCKED, RegulatoryPower.CLAWBACK)}
+    fewer = {cell: outcome for cell, outcome in TABLE.items() if cell != (Bucket.LOCKED, Power.CLAWBACK)}
     assert missing_cells(fewer) == ["no cell LOCKED x CLAWBACK"]
 
 
@@ -77,12 +77,12 @@ def test_the_documentation_prints_the_table_and_the_facts_of_the_buckets() -> No
 
 
 @pytest.mark.parametrize(("bucket", "power"), TABLE, ids=lambda part: part.name.lower())
-def test_a_cell_does_what_it_says(bucket: Bucket, power: RegulatoryPower) -> None:
+def test_a_cell_does_what_it_says(bucket: Bucket, power: Power) -> None:
     outcome = TABLE[bucket, power]
-    if power is RegulatoryPower.RELEASE:
+    if power is Power.RELEASE:
         _play_release(bucket)
-    elif power in (RegulatoryPower.FREEZE, RegulatoryPower.PARTIAL_FREEZE):
-        terms = {"quantity": UNITS} if power is RegulatoryPower.PARTIAL_FREEZE else {}
+    elif power in (Power.FREEZE, Power.PARTIAL_FREEZE):
+        terms = {"quantity": UNITS} if power is Power.PARTIAL_FREEZE else {}
         {Outcome.EFFECTIVE_NOW: _play_hold_now, Outcome.EFFECTIVE_WHEN_ENCUMBRANCE_ENDS: _play_hold_later}[outcome](
             bucket, power, terms
         )
@@ -96,7 +96,7 @@ def test_a_cell_does_what_it_says(bucket: Bucket, power: RegulatoryPower) -> Non
         }[outcome](bucket, power)
 
 
-def _play_hold_now(bucket: Bucket, power: RegulatoryPower, terms: dict[str, int]) -> None:
+def _play_hold_now(bucket: Bucket, power: Power, terms: dict[str, int]) -> None:
     """What is promised is not fulfilled while the order stands, and the units stay alice's."""
     scene = scene_of(bucket)
     order = scene.order(power, **terms)
@@ -120,7 +120,7 @@ def _play_hold_now(bucket: Bucket, power: RegulatoryPower, terms: dict[str, int]
         assert not other.can_transfer()
 
 
-def _play_hold_later(bucket: Bucket, power: RegulatoryPower, terms: dict[str, int]) -> None:
+def _play_hold_later(bucket: Bucket, power: Power, terms: dict[str, int]) -> None:
     """Nothing happens to the right; when it ends, the units are frozen."""
     scene = scene_of(bucket)
     order = scene.order(power, **terms)
@@ -135,7 +135,7 @@ def _play_hold_later(bucket: Bucket, power: RegulatoryPower, terms: dict[str, in
     assert scene.can_transfer()
 
 
-def _play_take_now(bucket: Bucket, power: RegulatoryPower) -> None:
+def _play_take_now(bucket: Bucket, power: Power) -> None:
     scene = scene_of(bucket)
     order = scene.order(power, quantity=UNITS)
     scene.world.do(order, "regulator", "court")
@@ -157,7 +157,7 @@ def _require_executed(scene: Scene, order: Order, outcome: Outcome) -> None:
     assert not alice.flags & AccountFlag.ORDERED
 
 
-def _play_take_later(bucket: Bucket, power: RegulatoryPower) -> None:
+def _play_take_later(bucket: Bucket, power: Power) -> None:
     """The prior right stays; what comes back from it is taken, and what it takes itself is not."""
     scene = scene_of(bucket)
     order = scene.order(power, quantity=UNITS)
@@ -186,7 +186,7 @@ def _play_take_later(bucket: Bucket, power: RegulatoryPower) -> None:
     assert lifted.can_transfer()
 
 
-def _play_proceeds(bucket: Bucket, power: RegulatoryPower) -> None:
+def _play_proceeds(bucket: Bucket, power: Power) -> None:
     """A quarter of the units is reached: they go where they were promised, and a quarter of the price is held."""
     scene = scene_of(bucket)
     before = scene.world.free("alice", CASH)
@@ -216,7 +216,7 @@ def _play_proceeds(bucket: Bucket, power: RegulatoryPower) -> None:
     lifted.world.do(Transfer(ALICE, BOB, CASH, everything), "alice")
 
 
-def _play_subject(bucket: Bucket, power: RegulatoryPower) -> None:
+def _play_subject(bucket: Bucket, power: Power) -> None:
     """The title is another's at once, and what lay on the units still does: used, or ended in his favour."""
     scene = scene_of(bucket)
     order = scene.order(power, quantity=UNITS)
@@ -248,7 +248,7 @@ def _play_subject(bucket: Bucket, power: RegulatoryPower) -> None:
         assert own.world.free("bob", own.asset) == before + UNITS
 
 
-def _play_refused(bucket: Bucket, power: RegulatoryPower) -> None:
+def _play_refused(bucket: Bucket, power: Power) -> None:
     scene = scene_of(bucket)
     rule = f"{bucket.name.lower()} x {power.name.lower()}"
     scene.world.refuse("out_of_reach", scene.order(power, quantity=1), "regulator", "court", rule=rule)
@@ -263,10 +263,7 @@ def _play_refused(bucket: Bucket, power: RegulatoryPower) -> None:
 def _play_release(bucket: Bucket) -> None:
     """Of two freezes one is lifted, then the other: the units are where they were, with the right that lay on them."""
     scene = scene_of(bucket)
-    orders = [
-        scene.order(RegulatoryPower.FREEZE, catches_later=True),
-        scene.order(RegulatoryPower.PARTIAL_FREEZE, quantity=UNITS),
-    ]
+    orders = [scene.order(Power.FREEZE, catches_later=True), scene.order(Power.PARTIAL_FREEZE, quantity=UNITS)]
     for order in orders:
         scene.world.do(order, "regulator", "court")
     scene.world.do(release(orders[0]), "regulator", "court")
@@ -288,7 +285,7 @@ def test_a_freeze_stops_whoever_takes_an_offer_as_far_as_it_reaches() -> None:
     world = _with_units(founded())
     placed = offer(gives_amount=100, takes_amount=1, lots=4)
     world.do(placed, "alice")
-    order = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=150)
+    order = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=150)
     world.do(order, "regulator", "court")
     world.do(TakeOffer(placed.id, BOB, 2), "bob")
     world.refuse("order_stops", TakeOffer(placed.id, BOB, 1), "bob")
@@ -296,8 +293,8 @@ def test_a_freeze_stops_whoever_takes_an_offer_as_far_as_it_reaches() -> None:
     world.do(TakeOffer(placed.id, BOB, 2), "bob")
 
 
-@pytest.mark.parametrize("power", [RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER])
-def test_an_order_that_takes_withdraws_an_offer(power: RegulatoryPower) -> None:
+@pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])
+def test_an_order_that_takes_withdraws_an_offer(power: Power) -> None:
     world = _with_units(founded())
     placed = offer(gives_amount=100, takes_amount=1, lots=4)
     world.do(placed, "alice")
@@ -323,7 +320,7 @@ def test_the_quantity_is_taken_from_the_buckets_in_the_order_that_is_named(
     world.do(Transfer(BOB, ALICE, BOND, 500), "bob")
     world.do(Lock(ALICE, BOND, 900, BOB), "alice")
     order = by_authority(
-        power=RegulatoryPower.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=600, target=CSDC, consumes=consumes
+        power=Power.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=600, target=CSDC, consumes=consumes
     )
     world.do(order, "regulator", "court")
     held = world.holding("alice", BOND)
@@ -336,7 +333,7 @@ def test_a_partial_freeze_can_spare_the_free_units_while_others_last() -> None:
     world = founded()
     world.do(Lock(ALICE, BOND, 400, BOB), "alice")
     order = by_authority(
-        power=RegulatoryPower.PARTIAL_FREEZE,
+        power=Power.PARTIAL_FREEZE,
         account=ALICE,
         asset=BOND,
         quantity=400,
@@ -353,9 +350,9 @@ def test_an_instruction_is_stopped_whole_by_one_unit_of_its_leg() -> None:
     """A freeze of 601 of 1,000, of which 400 are settling: 600 free units and one that settles."""
     scene = _settling()
     scene.world.do(Transfer(account("carol"), ALICE, BOND, 600), "carol")
-    order = scene.order(RegulatoryPower.PARTIAL_FREEZE, quantity=600)
+    order = scene.order(Power.PARTIAL_FREEZE, quantity=600)
     scene.world.do(order, "regulator", "court")
-    more = scene.order(RegulatoryPower.PARTIAL_FREEZE, quantity=1)
+    more = scene.order(Power.PARTIAL_FREEZE, quantity=1)
     scene.world.do(more, "regulator", "court")
     assert not scene.use()
     scene.world.do(release(more), "regulator", "court")

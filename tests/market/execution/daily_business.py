@@ -10,8 +10,8 @@ from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.links import AgreeLink, Cross
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount, TrustIssuer
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import asset_id
 from tests.market.authority import by_authority
 from tests.market.features.exchange.venue import TERMS
@@ -40,7 +40,7 @@ def _market(rules_version):
         TrustIssuer(OPERATOR, "gebannt ü", CSDC, True),
     ]
     for each, owner in (BROKER, BROKER), (POOLED, DEALER):
-        setup += [RegisterAccount(each, owner, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)]
+        setup += [RegisterAccount(each, owner, CSDC, Tier.BROKER, AccountKind.OMNIBUS)]
         setup += [Issue(BOND, each, 500), Issue(CASH, each, 50_000)]
     setup += [SetVenue(CSDC, BOND, SSE, True), TERMS, *(AuthoriseVenue(each, SSE, True) for each in (ALICE, BOB))]
     world.do(setup, *EVERYBODY)
@@ -85,7 +85,7 @@ def trust(limit, asset=BOND, by=BOB):
 
 
 def frozen(party, asset):
-    return by_authority(power=RegulatoryPower.FREEZE, party=party, asset=asset, catches_later=True)
+    return by_authority(power=Power.FREEZE, party=party, asset=asset, catches_later=True)
 
 
 GIFT, CROSSED, INSTRUCTED = Transfer(ALICE, BOB, BOND, 10), cross(1), instruct("alice", dvp(), "bob")

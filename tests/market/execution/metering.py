@@ -8,7 +8,7 @@ import pytest
 from p2pledger import core
 from p2pledger.engine.ledger.books import Books
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from tests.market.market_world import BOND, World, account
 
 ALICE, BOB, CAROL, DAVE, CSDC, BROKER = map(account, ("alice", "bob", "carol", "dave", "csdc", "broker"))
@@ -61,7 +61,7 @@ def steps(monkeypatch: pytest.MonkeyPatch) -> list[Metered]:
 
 def with_pool(world: World) -> bytes:
     pool = world.open("alice", "pool")
-    world.do(RegisterAccount(pool, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
+    world.do(RegisterAccount(pool, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
     world.do(Transfer(ALICE, pool, BOND, 500), "alice")
     world.do([Allocate(pool, b"", each, BOND, 100) for each in (BOB, CAROL, DAVE)], "broker")
     return pool

@@ -40,11 +40,11 @@ from p2pledger.primitives.market.orders import Order
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
-    CustodyTier,
-    PermissionEffect,
+    Effect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
+    Tier,
 )
 from p2pledger.primitives.names import AssetKind
 from tests.market.execution.metering import ALICE, BOB, CAROL, CSDC, DAVE, Metered, editing, with_pool
@@ -119,11 +119,9 @@ def test_the_largest_step_is_the_same_in_a_state_twice_as_large(case: str, steps
                 assert holder_count(world.books, BOND).amount == count + 2
                 world.do(SetHolderRules(CSDC, BOND), "csdc")
             case "permission":
-                accept(
-                    world, propose(world, to.SetPermission("rule", PermissionEffect.DENY, RoleNumber.BROKER, b"", (1,)))
-                )
+                accept(world, propose(world, to.SetPermission("rule", Effect.DENY, RoleNumber.BROKER, b"", (1,))))
             case "register":
-                world.do(RegisterAccount(pool, BOB, CSDC, CustodyTier.INVESTOR, AccountKind.OWN), "bob", "pool", "csdc")
+                world.do(RegisterAccount(pool, BOB, CSDC, Tier.INVESTOR, AccountKind.OWN), "bob", "pool", "csdc")
             case "regulator":
                 accept(world, propose(world, to.ExpelMember(account("court"))))
             case "record date":
@@ -199,7 +197,7 @@ def test_a_registered_account_trades_before_its_sums_have_merged(short_pages: No
             "icbc",
         )
         house.run(world, 0)
-    entry = RegisterAccount(other, BOB, CSDC, CustodyTier.INVESTOR, AccountKind.OWN)
+    entry = RegisterAccount(other, BOB, CSDC, Tier.INVESTOR, AccountKind.OWN)
     world.do([entry, Transfer(other, CAROL, SHARE, 4)], "bob", "other", "csdc")
     assert world.row(Merging, Merging.key(other))
     house.run(world, 0)
@@ -209,9 +207,7 @@ def test_a_registered_account_trades_before_its_sums_have_merged(short_pages: No
 
 def test_a_permission_applies_before_its_assets_are_flagged(short_pages: None) -> None:
     world = founded(due_per_block=1)
-    world.do(
-        SetPermission(account("operator"), "rule", PermissionEffect.DENY, RoleNumber.ANYBODY, ALICE, (1,)), "operator"
-    )
+    world.do(SetPermission(account("operator"), "rule", Effect.DENY, RoleNumber.ANYBODY, ALICE, (1,)), "operator")
     world.refuse("not_permitted", Transfer(ALICE, BOB, SHARE, 1), "alice")
     assert in_bulk(world, Transfer(CAROL, BOB, SHARE, 1), "carol") == core.compiled
     assert not world.books.asset(SHARE).flags
@@ -223,14 +219,14 @@ def test_a_permission_applies_before_its_assets_are_flagged(short_pages: None) -
 def test_flagging_ends_although_a_permission_is_set_in_every_block(short_pages: None) -> None:
     world = founded(due_per_block=1)
     for amount in range(1, 9):
-        rule = SetPermission(account("operator"), "rule", PermissionEffect.DENY, RoleNumber.ANYBODY, ALICE, (1,))
+        rule = SetPermission(account("operator"), "rule", Effect.DENY, RoleNumber.ANYBODY, ALICE, (1,))
         world.do(replace(rule, most_amount=amount), "operator")
     assert not permissions.presumed_flags(world.books)
 
 
 def test_a_new_scope_lets_flagging_go_on_and_reaches_the_assets_that_it_has_passed(short_pages: None) -> None:
     world = founded(due_per_block=1)
-    rule = SetPermission(account("operator"), "rule", PermissionEffect.DENY, RoleNumber.ANYBODY, ALICE, (1,))
+    rule = SetPermission(account("operator"), "rule", Effect.DENY, RoleNumber.ANYBODY, ALICE, (1,))
     for register in [b"CSDC", b"PBOC"] * 3:
         world.do(replace(rule, register=register), "operator")
     assert world.row(permissions.Flagging, permissions.Flagging.key()).after > BOND_ACROSS

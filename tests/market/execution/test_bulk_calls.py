@@ -24,8 +24,8 @@ from p2pledger.primitives.chain.transactions import Transaction, Transfer
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import MAX_GAS, Allowance, CallProgram
 from p2pledger.primitives.policies import Policy
 from tests.core.allocation_faults import fail_each_allocation, until_it_succeeds
@@ -66,11 +66,9 @@ def test_other_calls_run_in_python():
     send = call(program, "send", allowances=ALLOWED)
     assert not in_bulk(world, [send, send], "alice")
     assert [name for name in bodies if in_bulk(world, call(program, name, allowances=ALLOWED), "alice")] == []
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=CASH), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=BOB, asset=CASH), "regulator", "court")
     assert (in_bulk(world, send, "alice"), in_bulk(world, call(program, "count"), "alice")) == (False, True)
-    world.do(
-        SetPermission(account("csdc"), "p", PermissionEffect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC", 4), "csdc"
-    )
+    world.do(SetPermission(account("csdc"), "p", Effect.DENY, RoleNumber.BANK, b"", (1,), "", b"CSDC", 4), "csdc")
     assert not in_bulk(world, call(program, "count"), "alice")
 
 
@@ -394,7 +392,7 @@ def test_random_calls_have_the_same_results_on_both_paths(seed, monkeypatch):
     for number in range(6):
         if number == 3:
             world.do(SetHolderRules(account("csdc"), SHARE, most_holders=3), "csdc")
-            world.do(by_authority(power=RegulatoryPower.FREEZE, **orders[seed % 3]), "regulator", "court")
+            world.do(by_authority(power=Power.FREEZE, **orders[seed % 3]), "regulator", "court")
             world.set_parameters(least_fee=seed % 2)
         batches = [[random_transaction(rng, world, programs) for _ in range(rng.randrange(1, 60))] for _ in range(3)]
         batches[-1] += batches[0][:2]

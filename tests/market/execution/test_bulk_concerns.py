@@ -13,8 +13,8 @@ from p2pledger.market.holdings.buckets import Bucket, Spot
 from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.trading import TimeInForce
 from tests.market.authority import by_authority
 from tests.market.crowd import ISSUER, crowded, moved_by_core
@@ -30,15 +30,9 @@ from tests.sizes import sized
 pytestmark = pytest.mark.skipif(not core.compiled, reason="the reference core leaves flagged accounts to Python")
 ALICE, BOB, DAVE = map(account, ("alice", "bob", "dave"))
 CAUSES = {
-    "one unit frozen": {"power": RegulatoryPower.PARTIAL_FREEZE, "account": ALICE, "quantity": 1},
-    "a lasting freeze of the party": {"power": RegulatoryPower.FREEZE, "party": ALICE, "catches_later": True},
-    "a clawback": {
-        "power": RegulatoryPower.CLAWBACK,
-        "party": ALICE,
-        "quantity": 10**5,
-        "target": DAVE,
-        "catches_later": True,
-    },
+    "one unit frozen": {"power": Power.PARTIAL_FREEZE, "account": ALICE, "quantity": 1},
+    "a lasting freeze of the party": {"power": Power.FREEZE, "party": ALICE, "catches_later": True},
+    "a clawback": {"power": Power.CLAWBACK, "party": ALICE, "quantity": 10**5, "target": DAVE, "catches_later": True},
     "a debt": None,
 }
 
@@ -101,11 +95,9 @@ def test_the_concerned_holding_runs_in_python_and_other_holders_do_not(cause):
 
 def test_an_order_over_all_assets_of_a_party_reaches_a_later_account():
     world = funded(6)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=ALICE, catches_later=True), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, party=ALICE, catches_later=True), "regulator", "court")
     second = world.open("alice", "alice")
-    world.do(
-        RegisterAccount(second, ALICE, account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED), "alice", "csdc"
-    )
+    world.do(RegisterAccount(second, ALICE, account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED), "alice", "csdc")
     world.do(Issue(BOND, second, 5), "issuer")
     world.refuse("order_stops", Transfer(second, BOB, BOND, 1), "alice")
 
@@ -113,7 +105,7 @@ def test_an_order_over_all_assets_of_a_party_reaches_a_later_account():
 def test_a_payment_by_a_debtor_wakes_the_queue_of_an_unflagged_receiver():
     world = burdened("a debt")
     second = world.open("bob", "bob")
-    world.do(RegisterAccount(second, BOB, account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED), "bob", "csdc")
+    world.do(RegisterAccount(second, BOB, account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED), "bob", "csdc")
     add_debt(world, second, BOB, BOND, 5)
     world.block()
     assert not world.books.account(second).flags
@@ -145,8 +137,7 @@ def test_a_match_costs_more_only_under_an_order_that_concerns_its_reserve(rules_
 def test_the_core_pays_income_beside_orders_in_other_assets():
     world, crowd = crowded(60)
     orders = [
-        by_authority(power=RegulatoryPower.FREEZE, account=each, asset=SHARE, catches_later=True)
-        for each in (ISSUER, *crowd)
+        by_authority(power=Power.FREEZE, account=each, asset=SHARE, catches_later=True) for each in (ISSUER, *crowd)
     ]
     world.do(orders, "regulator", "court")
     funded_action(world)

@@ -28,11 +28,11 @@ from p2pledger.primitives.market.instructions import Leg, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.links import Cross, EndLink
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import (
     Allocate,
+    Effect,
     IssueClaim,
-    PermissionEffect,
     RevokeClaim,
     RoleNumber,
     SetPermission,
@@ -131,8 +131,7 @@ IN_CORE = {  # name: (changes of the market, operations, (reason, failing operat
     "the sum of all shares as a customer": ([], Allocate(BROKER, bytes(32), b"", BOND, 1), ("unknown_party", 0, "")),
     "a customer without a claim": ([KYC], Allocate(BROKER, CAROL, BOB, BOND, 1), ("ineligible", 0, RULE + "kyc")),
     "a denied allocation": (
-        [permission("größe", PermissionEffect.DENY, Allocate, most_amount=9)], customers_trade(10),
-        ("not_permitted", 0, "größe"),
+        [permission("größe", Effect.DENY, Allocate, most_amount=9)], customers_trade(10), ("not_permitted", 0, "größe"),
     ),
     "a customer with another frozen asset": ([frozen(CAROL, SHARE)], customers_trade(1), OK),
     "a sale across registers": ([], sale_across(600), OK),
@@ -144,8 +143,7 @@ IN_CORE = {  # name: (changes of the market, operations, (reason, failing operat
     "a crossing without the units": ([], cross(1, DAVE), ("insufficient_free", 0, "")),
     "the same crossing twice": ([CROSSED], CROSSED, ("identifier_used", 0, "")),
     "a crossing that one register denies": (
-        [permission("closed", PermissionEffect.DENY, Cross, register=b"CCDC")], cross(1),
-        ("not_permitted", 0, "closed"),
+        [permission("closed", Effect.DENY, Cross, register=b"CCDC")], cross(1), ("not_permitted", 0, "closed"),
     ),
     "a crossing ignores trust limits": ([trust(0, BOND_ACROSS, ALICE)], cross(1), OK),
     "arriving units count toward the whole": ([cross(10, BOB), SHARE_ACROSS], cross(10), OK),
@@ -169,9 +167,7 @@ IN_CORE = {  # name: (changes of the market, operations, (reason, failing operat
     ),
     "an ask beyond a trust limit": ([trust(51_999, CASH, ALICE)], ASKED, ("over_limit", 0, "trust limit in CNY@ICBC")),
     "a bid without a claim": ([KYC], bid("bob", 1, 100), ("ineligible", 0, RULE + "kyc")),
-    "a denied bid": (
-        [permission("x", PermissionEffect.DENY, EnterTradingOrder)], bid("bob", 1, 1), ("not_permitted", 0, "x"),
-    ),
+    "a denied bid": ([permission("x", Effect.DENY, EnterTradingOrder)], bid("bob", 1, 1), ("not_permitted", 0, "x")),
     "an ask of a share": ([], ask("broker", 101, 100), ("insufficient_allocation", 0, HOUSE_RULE)),
     "a customer's ask": ([], [Allocate(BROKER, CAROL, b"", BOND, 1), ask("broker", 101, 100)], OK),
     "a price off the tick": ([BOUNDED], bid("bob", 1, 1), ("bad_trading_order", 0, "tick 0.05")),
@@ -186,7 +182,7 @@ IN_CORE = {  # name: (changes of the market, operations, (reason, failing operat
         ("holder_limit", 0, RULE + "6 holders"),
     ),
     "the first permission that closes the scope": (
-        [permission(name, PermissionEffect.ALLOW, Transfer, RoleNumber.BANK) for name in ("b", "a")],
+        [permission(name, Effect.ALLOW, Transfer, RoleNumber.BANK) for name in ("b", "a")],
         GIFT,
         ("not_permitted", 0, "a"),
     ),
@@ -200,9 +196,7 @@ IN_CORE = {  # name: (changes of the market, operations, (reason, failing operat
     "a leg of nothing": ([], instruct("alice", dvp(price=0), "bob"), ("zero_amount", 0, "leg 1")),
     "a leg to an unknown account": ([], instruct("alice", dvp(buyer="nobody")), ("unknown_account", 0, "leg 0")),
     "a leg of an unknown asset": ([], instruct("bob", [leg("bob", "dave", UNKNOWN, 1)]), ("unknown_asset", 0, "leg 0")),
-    "a denied instruction": (
-        [permission("no", PermissionEffect.DENY, type(INSTRUCTED))], INSTRUCTED, ("not_permitted", 0, "no"),
-    ),
+    "a denied instruction": ([permission("no", Effect.DENY, type(INSTRUCTED))], INSTRUCTED, ("not_permitted", 0, "no")),
     "a match beyond a credit line": (
         [SetLimit(BROKER, BOB, LimitKind.CREDIT, CASH, 999), INSTRUCTED],
         instruct("bob", dvp(), "alice"),
@@ -245,14 +239,14 @@ FREEZES = {  # name: (terms, the units that Alice may still send)
     "a party": ({"party": ALICE}, 0),
     "a party's asset, with later credits": ({"party": ALICE, "asset": BOND, "catches_later": True}, 0),
     "an account's asset": ({"account": ALICE, "asset": BOND}, 5),
-    "a quantity": ({"power": RegulatoryPower.PARTIAL_FREEZE, "account": ALICE, "asset": BOND, "quantity": 900}, 105),
+    "a quantity": ({"power": Power.PARTIAL_FREEZE, "account": ALICE, "asset": BOND, "quantity": 900}, 105),
 }
 
 
 @pytest.mark.parametrize("case", FREEZES)
 def test_the_core_refuses_frozen_units_and_moves_none_of_their_holding(case):
     terms, left = FREEZES[case]
-    order = by_authority(**{"power": RegulatoryPower.FREEZE, "catches_later": "asset" not in terms} | terms)
+    order = by_authority(**{"power": Power.FREEZE, "catches_later": "asset" not in terms} | terms)
     world, stopped = market(order, Transfer(BOB, ALICE, BOND, 5)), ("order_stops", 0, f"order {order.id.hex()[:8]}")
     assert result(world, Transfer(ALICE, BOB, BOND, left + 1)) == ("core", *stopped)
     assert result(world, Lock(ALICE, BOND, left + 1, BOB)) == ("core", *stopped)
@@ -405,7 +399,7 @@ class Mixture:
         )
         claim, asset = choice(["kyc", "kyc", "gebannt ü"]), self._asset()
         kind = choice([Transfer, Lock, Cross, Allocate, EnterTradingOrder])
-        partial = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=holder, asset=self._asset(), quantity=50)
+        partial = by_authority(power=Power.PARTIAL_FREEZE, account=holder, asset=self._asset(), quantity=50)
         order = choice([frozen(party, asset), frozen(party, b""), partial, replace(partial, account=b"", party=party)])
         order = replace(order, catches_later=choice([True, False]), consumes=choice([(), (), (), LOCKS_FIRST]))
         order = replace(order, expires_ms=choice([0, self.world.now_ms + 3 * HOUR_MS]))
@@ -414,9 +408,7 @@ class Mixture:
             choice([IssueClaim, IssueClaim, RevokeClaim])(CSDC, party, claim),
             trust(self.world.books.holding(asset, holder).total + choice([0, 5, 100]), asset, holder),
             EndLimit(holder, holder, LimitKind.TRUST, asset),
-            permission(
-                choice("ab"), choice(list(PermissionEffect)), kind, most_amount=choice([10, 50]), register=bond[12:]
-            ),
+            permission(choice("ab"), choice(list(Effect)), kind, most_amount=choice([10, 50]), register=bond[12:]),
             replace(choice([OUTWARD, HOMEWARD]), limit=choice([1, 300, U64_MAX])),
             release(self.orders[0]) if len(self.orders) > 1 else order,
         ]

@@ -19,17 +19,10 @@ from p2pledger.market.features.settlement.rows import InstructionRow, IsoReason,
 from p2pledger.market.holdings.movement import MovedInBulk, Movement
 from p2pledger.primitives.chain.transactions import Issue, Operation, Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
-from p2pledger.primitives.market.calendars import CloseDay, HalfDay, LateInstructionPolicy, OffsetChange, SetCalendar
+from p2pledger.primitives.market.calendars import CloseDay, HalfDay, Lateness, OffsetChange, SetCalendar
 from p2pledger.primitives.market.instructions import Affirm, AuthoriseVenue, Instruct, Leg, Origin, SetHold, Settle
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
-from p2pledger.primitives.market.parties import (
-    AccountKind,
-    CustodyTier,
-    PermissionEffect,
-    RegisterAccount,
-    RoleNumber,
-    SetPermission,
-)
+from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
 from tests.market.market_world import (
     BOND,
     CASH,
@@ -115,7 +108,7 @@ def test_the_nearest_of_several_counterparts_wins(world: World) -> None:
 
 
 def test_the_later_day_of_both_counts_and_all_givers_affirm(world: World) -> None:
-    world.do(calendar("A", late=LateInstructionPolicy.MOVE), "operator")
+    world.do(calendar("A", late=Lateness.MOVE), "operator")
     sold = instruct("alice", [*dvp(), leg("carol", "bob", SHARE, 1)], "bob", calendar="A")
     assert in_bulk(world, sold, "alice")
     world.wait_until(at(TODAY, 17))
@@ -199,7 +192,7 @@ def any_calendar(dice: random.Random) -> SetCalendar:
         opening=opening,
         settlement=settlement,
         cut_off=cut_off,
-        late=dice.choice(list(LateInstructionPolicy)),
+        late=dice.choice(list(Lateness)),
         working_days=sorted(day for day in days[12:18] if weekday_of(day) in weekend),
         half_days=[
             HalfDay(day, dice.randrange(opening + 1, cut_off), dice.choice((1_440, opening)))
@@ -225,12 +218,10 @@ def test_any_calendar_says_the_same_to_both(world: World) -> None:
 
 def test_permissions_to_instruct_are_weighed(world: World) -> None:
     csdc = account("csdc")
-    world.do(
-        SetPermission(csdc, "here", PermissionEffect.ALLOW, RoleNumber.BROKER, b"", (50,), register=b"CSDC"), "csdc"
-    )
+    world.do(SetPermission(csdc, "here", Effect.ALLOW, RoleNumber.BROKER, b"", (50,), register=b"CSDC"), "csdc")
     assert in_bulk(world, instruct("alice", dvp(), "bob"), "alice"), "to instruct concerns no register"
     operator = account("operator")
-    world.do(SetPermission(operator, "all", PermissionEffect.ALLOW, RoleNumber.INVESTOR, b"", (50,)), "operator")
+    world.do(SetPermission(operator, "all", Effect.ALLOW, RoleNumber.INVESTOR, b"", (50,)), "operator")
     assert in_bulk(world, instruct("alice", dvp(), "bob"), "alice")
     world.refuse("not_permitted", instruct("broker", dvp(), "bob"), "broker", rule="all")
 
@@ -245,7 +236,7 @@ def test_the_core_knows_the_calendar(world: World) -> None:
         working_days=(saturday,),
         half_days=(HalfDay(TODAY + 2, 12 * 60), HalfDay(TODAY + 3, 9 * 60 + 30), HalfDay(TODAY + 4, 12 * 60, 10 * 60)),
         offset_changes=(OffsetChange(at(TODAY + 2, 1), 1_440 + 120),),
-        late=LateInstructionPolicy.MOVE,
+        late=Lateness.MOVE,
     )
     world.do(made, "operator")
 
@@ -309,16 +300,11 @@ def test_no_more_settles_in_a_block_than_it_may() -> None:
 def test_holders_and_permissions_are_judged_when_it_settles(world: World) -> None:
     csdc = account("csdc")
     world.do(SetHolderRules(csdc, BOND, most_share_ppm=600_000), "csdc")
-    world.do(
-        SetPermission(csdc, "all", PermissionEffect.ALLOW, RoleNumber.INVESTOR, b"", (1, 50, 52), register=b"CSDC"),
-        "csdc",
-    )
+    world.do(SetPermission(csdc, "all", Effect.ALLOW, RoleNumber.INVESTOR, b"", (1, 50, 52), register=b"CSDC"), "csdc")
     few, many = trade(world, TODAY + 1), trade(world, TODAY + 1, dvp(quantity=300))
     last = trade(world, TODAY + 1, dvp(quantity=1))
     world.do(
-        SetPermission(
-            account("operator"), "large", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (50,), "", b"ICBC", 10_000
-        ),
+        SetPermission(account("operator"), "large", Effect.DENY, RoleNumber.ANYBODY, b"", (50,), "", b"ICBC", 10_000),
         "operator",
     )
     large = trade(world, TODAY + 2, dvp(price=10_001))
@@ -370,23 +356,19 @@ class Trades:
         self.reasons: Counter[str] = Counter()
         self.names = {account(name): name for name in ("alice", "bob", "carol")}
         second = world.open("alice", "second")
-        register = RegisterAccount(
-            second, account("alice"), account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED
-        )
+        register = RegisterAccount(second, account("alice"), account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED)
         world.do(register, "alice", "second", "csdc")
         self.names[second] = "second"
         for asset, issuer in ((BOND, "issuer"), (SHARE, "issuer"), (CASH, "icbc"), (OTHER_CASH, "cmbc")):
             world.do([Issue(asset, holder, dice.choice((30, 3_000))) for holder in self.names], issuer)
-        late = calendar("B", utc_offset_minutes=600, holidays=(TODAY + 2, TODAY + 3), late=LateInstructionPolicy.MOVE)
+        late = calendar("B", utc_offset_minutes=600, holidays=(TODAY + 2, TODAY + 3), late=Lateness.MOVE)
         world.do([calendar("A"), late], "operator")
         world.do([SetVenue(account("csdc"), asset, account("sse"), True) for asset in (BOND, SHARE)], "csdc")
         world.do(AuthoriseVenue(account("bob"), account("sse"), True), "bob")
         if dice.random() < 0.5:
             world.do(SetHolderRules(account("csdc"), BOND, most_holders=3, most_share_ppm=600_000), "csdc")
         if dice.random() < 0.5:
-            rule = SetPermission(
-                account("csdc"), "few", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (50, 52), "", b"CSDC", 4
-            )
+            rule = SetPermission(account("csdc"), "few", Effect.DENY, RoleNumber.ANYBODY, b"", (50, 52), "", b"CSDC", 4)
             world.do(rule, "csdc")
         self.calendars = ["", "A", "B"]
         if world.rules_version >= 4:
@@ -529,7 +511,7 @@ def random_calendar(rng: random.Random, now_ms: int) -> SetCalendar:
         holidays=holidays,
         opening=rng.choice([0, 480]),
         cut_off=rng.choice([960, 1_440]),
-        late=rng.choice(list(LateInstructionPolicy)),
+        late=rng.choice(list(Lateness)),
         working_days=[day for day in days(9) if weekday_of(day) in weekend and day not in holidays],
         half_days=[
             HalfDay(day, 720, 600) for day in days(20) if weekday_of(day) not in weekend and day not in holidays

@@ -19,22 +19,22 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetHolderRules,
     SetStatus,
 )
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.parties import (
     AccountKind,
-    CustodyTier,
+    Effect,
     IssueClaim,
-    PermissionEffect,
     RegisterAccount,
     RegisterParty,
     RevokeClaim,
     RoleNumber,
     SetPermission,
+    Tier,
     TrustIssuer,
 )
 from p2pledger.primitives.policies import Policy
@@ -81,9 +81,7 @@ def test_shares_are_those_of_the_issue_size_or_of_what_there_is(world: World) ->
     assert in_bulk(world, Transfer(ALICE, BOB, BOND, 200), "alice")
     assert refused_by_rule(world, BOUGHT, "alice").endswith("600000 ppm")
     world.do(Accredit(REGULATOR, ISSUER, 0), "regulator")
-    world.do(
-        Describe(CSDC, BOND, HoldingNature.NATIVE, "DBFTFB", "", "BOND", "CNY", 4_000, 0, 0, "CN"), "csdc", "issuer"
-    )
+    world.do(Describe(CSDC, BOND, Nature.NATIVE, "DBFTFB", "", "BOND", "CNY", 4_000, 0, 0, "CN"), "csdc", "issuer")
     world.do(SetStatus(CSDC, BOND, InstrumentStatus.ACTIVE), "csdc")
     assert in_bulk(world, BOUGHT, "alice")
 
@@ -112,7 +110,7 @@ def test_claims_are_read_where_they_count(world: World) -> None:
 def test_accounts_of_one_party_are_one_holder(world: World) -> None:
     world.do(SetHolderRules(CSDC, BOND, most_holders=2), "csdc")
     second = world.open("alice", "second")
-    register = RegisterAccount(second, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    register = RegisterAccount(second, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(register, "alice", "second", "csdc")
     assert in_bulk(world, Transfer(ALICE, second, BOND, 400), "alice")
     assert sum_of(world.books, BOND, ALICE).amount == 1_000
@@ -136,7 +134,7 @@ def test_where_somebody_is_from_is_read_from_the_register_of_parties(world: Worl
 def test_each_role_is_known_to_the_core(world: World, role: RoleNumber) -> None:
     names = [name for name, roles in ROLES.items() if role.role in roles]
     world.do([Issue(SHARE, account(name), 5) for name in ROLES], "issuer")
-    world.do(SetPermission(CSDC, "some", PermissionEffect.ALLOW, role, b"", (1,), register=b"CSDC"), "csdc")
+    world.do(SetPermission(CSDC, "some", Effect.ALLOW, role, b"", (1,), register=b"CSDC"), "csdc")
     assert in_bulk(
         world, Transfer(account(names[0]), account("dave" if names[0] != "dave" else "bob"), SHARE, 1), names[0]
     )
@@ -147,10 +145,7 @@ def test_each_role_is_known_to_the_core(world: World, role: RoleNumber) -> None:
 def test_a_permission_is_weighed_by_party_amount_time_and_class(world: World) -> None:
     soon = world.now_ms + 60_000
     world.do(
-        SetPermission(
-            CSDC, "no", PermissionEffect.DENY, RoleNumber.ANYBODY, ALICE, (1, 2, 57), "", b"CSDC", 10, 0, soon
-        ),
-        "csdc",
+        SetPermission(CSDC, "no", Effect.DENY, RoleNumber.ANYBODY, ALICE, (1, 2, 57), "", b"CSDC", 10, 0, soon), "csdc"
     )
     assert in_bulk(world, Transfer(ALICE, BOB, BOND, 10), "alice")
     assert refused_by_rule(world, Transfer(ALICE, BOB, BOND, 11), "alice") == "no"
@@ -158,12 +153,10 @@ def test_a_permission_is_weighed_by_party_amount_time_and_class(world: World) ->
     assert refused_by_rule(world, offer(gives_amount=11), "alice") == "no"
     world.wait_until(soon + 1)
     assert in_bulk(world, [Transfer(ALICE, BOB, BOND, 11), Lock(ALICE, BOND, 20, BOB)], "alice")
-    world.do(
-        SetPermission(CSDC, "debts", PermissionEffect.ALLOW, RoleNumber.ANYBODY, BOB, (1,), "D", b"CSDC", 5), "csdc"
-    )
+    world.do(SetPermission(CSDC, "debts", Effect.ALLOW, RoleNumber.ANYBODY, BOB, (1,), "D", b"CSDC", 5), "csdc")
     assert in_bulk(world, Transfer(ALICE, BOB, BOND, 11), "alice"), "a bond that nobody has described has no class"
     world.do(Accredit(REGULATOR, ISSUER, 0), "regulator")
-    world.do(Describe(CSDC, BOND, HoldingNature.NATIVE, "DBFTFB", "", "BOND", "CNY", 0, 0, 0, "CN"), "csdc", "issuer")
+    world.do(Describe(CSDC, BOND, Nature.NATIVE, "DBFTFB", "", "BOND", "CNY", 0, 0, 0, "CN"), "csdc", "issuer")
     world.do(SetStatus(CSDC, BOND, InstrumentStatus.ACTIVE), "csdc")
     assert refused_by_rule(world, Transfer(ALICE, BOB, BOND, 1), "alice") == "debts"
     assert refused_by_rule(world, Transfer(BOB, ALICE, BOND, 6), "bob") == "debts"
@@ -264,7 +257,7 @@ def test_blocks_of_both_kinds_come_to_the_same_in_bulk_and_in_python(world: Worl
     for asset in (BOND, SHARE):
         world.do([Issue(asset, account(name), 50) for name in names], "issuer")
     world.do(SetHolderRules(CSDC, BOND, most_holders=6, most_share_ppm=700_000), "csdc")
-    denied = SetPermission(CSDC, "large", PermissionEffect.DENY, RoleNumber.INVESTOR, b"", (1, 2, 57), "", b"CSDC", 40)
+    denied = SetPermission(CSDC, "large", Effect.DENY, RoleNumber.INVESTOR, b"", (1, 2, 57), "", b"CSDC", 40)
     world.do(denied, "csdc")
 
     def one() -> bytes:

@@ -14,7 +14,7 @@ from p2pledger.market.features.corporate_actions import entitlements
 from p2pledger.market.holdings.due import Parked
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import Rounding
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.authority import by_authority
 from tests.market.crowd import ISSUER, crowded, moved_by_core
@@ -71,7 +71,7 @@ def test_a_holder_who_was_recorded_before_a_transfer_keeps_that_entitlement():
 def test_guarded_payments_stay_with_the_rules(scope):
     world, _ = crowded(20)
     action = funded(world)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, **scope), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, **scope), "regulator", "court")
     assert not moved_by_core(world.pass_days(35))
     assert row_of(world, action).status is ActionStatus.PAID
 

@@ -23,18 +23,18 @@ from p2pledger.primitives.market.calendars import CloseDay, HalfDay, ReopenDay
 from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Origin, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
-    CustodyTier,
-    PermissionEffect,
+    Effect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
+    Tier,
 )
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.authority import by_authority, release
@@ -124,13 +124,13 @@ def after_debt(world: World) -> None:
 
 
 def after_quarantine(world: World) -> None:
-    doing(*[Quarantine(account("regulator"), CASH, on, bytes(32), LockedTradePolicy.HOLD) for on in (True, False)])(
+    doing(*[Quarantine(account("regulator"), CASH, on, bytes(32), LockedTrades.HOLD) for on in (True, False)])(
         with_money(world)
     )
 
 
 def with_customer(world: World, share: int = 900) -> None:
-    doing(RegisterAccount(SELLER, SELLER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS))(world)
+    doing(RegisterAccount(SELLER, SELLER, CSDC, Tier.BROKER, AccountKind.OMNIBUS))(world)
     doing(Allocate(SELLER, b"", DAVE, BOND, share))(world)
 
 
@@ -138,7 +138,7 @@ def closed(day: int) -> list[Operation]:
     return [CloseDay(OPERATOR, "TARGET", day, "typhoon"), CloseDay(SSE, NET, day, "typhoon")]
 
 
-FREEZE = by_authority(power=RegulatoryPower.FREEZE, party=SELLER, catches_later=True)
+FREEZE = by_authority(power=Power.FREEZE, party=SELLER, catches_later=True)
 TRUST = SetLimit(BUYER, BUYER, LimitKind.TRUST, BOND, 10_000)
 CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
     "a new market": (lambda world: None, set()),
@@ -152,7 +152,7 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
     "an expired order": (doing(replace(FREEZE, expires_ms=at(TODAY + 1))), set()),
     "a lifted order": (doing(FREEZE, release(FREEZE)), set()),
     "an executed order": (
-        doing(by_authority(power=RegulatoryPower.CLAWBACK, party=SELLER, asset=BOND, quantity=1, target=DAVE)),
+        doing(by_authority(power=Power.CLAWBACK, party=SELLER, asset=BOND, quantity=1, target=DAVE)),
         set(),
     ),
     "a lifted quarantine": (after_quarantine, set()),
@@ -166,10 +166,7 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
     "an outage, and others' fails": (after_outage, set()),
     "another's default": (doing(JoinMarket(DAVE, NET, CASH, 0), DeclareDefault(DAVE, NET)), set()),
     "holder rules": (doing(SetHolderRules(CSDC, BOND, most_holders=9, most_share_ppm=900_000)), set()),
-    "permissions": (
-        doing(SetPermission(OPERATOR, "rule", PermissionEffect.DENY, RoleNumber.AUDITOR, b"", (1, 50))),
-        set(),
-    ),
+    "permissions": (doing(SetPermission(OPERATOR, "rule", Effect.DENY, RoleNumber.AUDITOR, b"", (1, 50))), set()),
     "credit limits": (
         doing(
             SetLimit(SSE, BUYER, LimitKind.VENUE, CASH, 10_000),
@@ -182,7 +179,7 @@ CASES: dict[str, tuple[Callable[[World], None], set[str]]] = {
     "a trust limit": (doing(TRUST), set()),
     "an omnibus account": (with_customer, set()),
     "an order on one of the bonds": (
-        doing(replace(FREEZE, power=RegulatoryPower.PARTIAL_FREEZE, asset=BOND, quantity=1)),
+        doing(replace(FREEZE, power=Power.PARTIAL_FREEZE, asset=BOND, quantity=1)),
         TRANSFERS | SETTLEMENTS,
     ),
 }

@@ -25,7 +25,7 @@ from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import Origin
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.netting import DeclareDefault, JoinMarket
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import register_code
 from tests.market import market_world
 from tests.market.features.exchange.flow import Flow, HugeFlow, TroubledFlow
@@ -167,10 +167,7 @@ def test_allocations_and_crossings(seen):
     registers = register_code("CSDC"), register_code("CCDC")
     links = [AgreeLink(*each, BOND[:12], 10**6) for each in (registers, registers[::-1])]
     world.do(
-        [RegisterAccount(broker, broker, csdc, CustodyTier.BROKER, AccountKind.OMNIBUS), *links],
-        "broker",
-        "csdc",
-        "ccdc",
+        [RegisterAccount(broker, broker, csdc, Tier.BROKER, AccountKind.OMNIBUS), *links], "broker", "csdc", "ccdc"
     )
     world.do(SetLimit(account("bob"), account("bob"), LimitKind.TRUST, BOND, 10_050), "bob")
     mixture = Mixture(1, world)

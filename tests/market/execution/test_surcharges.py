@@ -16,7 +16,7 @@ from p2pledger.market.features.validators.elastic import current_period
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transaction, Transfer
 from p2pledger.primitives.chain.work import COSTS, cost_tables, is_simple, simple_flag_tables
 from p2pledger.primitives.market.links import Cross
-from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.trading import TimeInForce
 from tests.market.features.exchange.venue import ask, bid, cancel, outcome_of
@@ -305,7 +305,7 @@ def test_all_paths_agree_while_budgets_run_out(seed, rules_version):
     for number in range(6):
         batches = [(chance.choice(["csdc", "ccdc", "pboc"]), [draw() for _ in range(25)]) for _ in range(4)]
         if number == 4:  # Flags change in the middle of a block.
-            freeze = Order(account("regulator"), account("court"), bytes([1]) * 16, RegulatoryPower.FREEZE, CAROL)
+            freeze = Order(account("regulator"), account("court"), bytes([1]) * 16, Power.FREEZE, CAROL)
             batches.insert(1, ("csdc", [world.signed(freeze, "regulator", "court")]))
         seen.update(run(world, *batches))
     wanted = {"ok", "block_full", "expired", "too_far_ahead", "duplicate", "unauthorised", "insufficient_free"}

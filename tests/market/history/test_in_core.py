@@ -17,7 +17,7 @@ from p2pledger.market.serving.streams import streams
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from tests.market.walk import stage
@@ -95,7 +95,7 @@ def test_any_legs_get_the_same_causes(compared, business, monkeypatch):
     accounts[0] = second = opened_account_id(csdc, salt, Policy.of(key.public_key).values())
     monkeypatch.setitem(business.KEYS, second, key)
     market.do([Open(csdc, salt, Policy.of(key.public_key))], csdc)
-    owned = RegisterAccount(second, accounts[1], csdc, CustodyTier.BROKER, AccountKind.SEGREGATED)
+    owned = RegisterAccount(second, accounts[1], csdc, Tier.BROKER, AccountKind.SEGREGATED)
     units = [Issue(asset, second, 10**6) for asset in assets]
     market.do([owned, AuthoriseVenue(second, venue, True), *units], second, csdc, business.ICBC)
     market.histories = []

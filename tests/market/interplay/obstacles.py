@@ -1,7 +1,7 @@
 """Shortages and quarantines that keep a reorganisation from completing."""
 
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from tests.market.features.corporate_actions.reorganising import NEW_SHARE
 from tests.market.market_world import CASH, account, with_money
 
@@ -14,5 +14,5 @@ def keep_only(world, amounts):
     world.do([Transfer(ISSUER, DAVE, asset, amount) for asset, amount in rest.items()], "issuer")
 
 
-def quarantine(world, locked=LockedTradePolicy.HOLD):
+def quarantine(world, locked=LockedTrades.HOLD):
     with_money(world, attested=10**12).do(Quarantine(account("pboc"), CASH, True, bytes(32), locked), "pboc")

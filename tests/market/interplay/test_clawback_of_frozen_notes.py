@@ -3,15 +3,15 @@
 import pytest
 
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
 from tests.market.features.confidential import notes
 from tests.market.market_world import BOND, account
 
 DAVE, CAROL, REGULATORS = account("dave"), account("carol"), ("regulator", "court")
 FREEZES = {
-    "party": {"power": RegulatoryPower.FREEZE, "party": DAVE},
-    "partial": {"power": RegulatoryPower.PARTIAL_FREEZE, "party": DAVE, "asset": BOND, "quantity": 40},
+    "party": {"power": Power.FREEZE, "party": DAVE},
+    "partial": {"power": Power.PARTIAL_FREEZE, "party": DAVE, "asset": BOND, "quantity": 40},
 }
 
 

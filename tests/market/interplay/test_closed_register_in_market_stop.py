@@ -3,7 +3,7 @@
 import pytest
 
 from p2pledger.primitives.market.contracts import Eligible
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import AgreeRepoTerms, EndRepo, OpenRepo, RepoKind
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.authority import by_authority
@@ -17,7 +17,7 @@ ALICE, BOB = account("alice"), account("bob")
 REPO = OpenRepo(ALICE, BOB, salt(), RepoKind.TITLE_TRANSFER, SHARE, 100, CASH)
 STEPS = {
     "notice on an open repo": (EndRepo(REPO.id, by=BOB), "bob"),
-    "freeze": (by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE), "regulator", "court"),
+    "freeze": (by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court"),
 }
 
 

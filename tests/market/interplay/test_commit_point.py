@@ -12,8 +12,8 @@ from p2pledger.market.features.restrictions.rows import Phase, require_sale
 from p2pledger.primitives.chain.transactions import Issue, Redeem, Transfer
 from p2pledger.primitives.market.actions import FundAction
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.restrictions import ConsentToDrag
 from p2pledger.primitives.responses.reorganisations import ReorganisationStatus
@@ -61,7 +61,7 @@ def test_an_unfunded_action_leaves_everybody_as_without_it(kind):
 
 
 @pytest.mark.parametrize("kind", ["reverse_split", "cash_merger", "lapse_of_rights", "tender"])
-@pytest.mark.parametrize("locked", LockedTradePolicy)
+@pytest.mark.parametrize("locked", LockedTrades)
 def test_an_action_with_quarantined_money_leaves_everybody_as_without_it(kind, locked):
     world, twin = resting(), resting()
     terms = announced(world, kind)
@@ -76,7 +76,7 @@ def test_an_outturn_that_is_frozen_for_all_holders_is_no_funding():
     world, twin = resting(), resting()
     terms = announced(world, "merger")
     world.do(FundAction(terms.id, NEW_SHARE, 1_000), "issuer")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, asset=NEW_SHARE, catches_later=True), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, asset=NEW_SHARE, catches_later=True), *REGULATORS)
     assert_lapses_without_trace(world, twin, terms, "order ")
 
 
@@ -86,7 +86,7 @@ def test_a_freeze_of_all_holders_during_the_count_keeps_their_units_from_becomin
     world.set_parameters(due_per_block=1)
     terms = announced(world, kind)
     carry_out(world, terms, Step.COUNT_POSITIONS)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, asset=SHARE, catches_later=True), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, asset=SHARE, catches_later=True), *REGULATORS)
     assert carry_out(world, terms).lapsed.startswith("order ") == (kind == "cash_merger")
     assert (world.holding("alice", SHARE).total, world.holding("alice", CASH).total) == (shares, 50_000)
     world.pass_days(0.01)
@@ -118,7 +118,7 @@ def test_a_quarantine_after_the_commit_point_does_not_leave_it_half_done():
     carry_out(world, terms, Step.FUND)
     while require_reorganisation(world.books, terms.id).step is not Step.CANCEL:
         world.block()
-    world.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTradePolicy.HOLD), "pboc")
+    world.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTrades.HOLD), "pboc")
     assert carry_out(world, terms).lapsed == ""
     assert world.holding("alice", CASH).total == 50_000 + 250_000
 
@@ -158,7 +158,7 @@ def test_the_announcer_bears_the_rounding_of_cancelled_units_that_an_order_takes
     world.do([Redeem(SHARE, ALICE, 5), Transfer(CAROL, ISSUER, SHARE, 5)], "alice", "carol", "issuer")
     world.do(raising.offering(world, 5, closes_ms=at(TODAY + 9)), "issuer")
     seizure = {"account": ISSUER, "asset": SHARE, "quantity": 5, "target": ALICE}
-    world.do(by_authority(power=RegulatoryPower.CLAWBACK, **seizure), *REGULATORS)
+    world.do(by_authority(power=Power.CLAWBACK, **seizure), *REGULATORS)
     keep_only(world, {NEW_SHARE: 198 + spare})
     assert carry_out(world, announce(world, terms_of(Kind.SPIN_OFF, outturn(NEW_SHARE, 1, 10)))).lapsed == ""
     assert [row.amount for _, row in world.books.rows(Obligation)] == [1] * (1 - spare)
@@ -181,9 +181,9 @@ def funded_tender():
 @pytest.mark.parametrize(
     "terms",
     [
-        {"power": RegulatoryPower.FREEZE, "party": BOB, "catches_later": True},
-        {"power": RegulatoryPower.PARTIAL_FREEZE, "party": BOB, "asset": CASH, "quantity": 100},
-        {"power": RegulatoryPower.CLAWBACK, "account": BOB, "asset": CASH, "quantity": 100, "target": DAVE},
+        {"power": Power.FREEZE, "party": BOB, "catches_later": True},
+        {"power": Power.PARTIAL_FREEZE, "party": BOB, "asset": CASH, "quantity": 100},
+        {"power": Power.CLAWBACK, "account": BOB, "asset": CASH, "quantity": 100, "target": DAVE},
     ],
     ids=lambda terms: terms["power"].name,
 )
@@ -200,7 +200,7 @@ def test_only_elections_before_an_order_rank_before_it(terms):
 
 def test_elections_resume_when_the_order_is_lifted():
     world, tender = funded_tender()
-    world.do(freeze := by_authority(power=RegulatoryPower.FREEZE, party=BOB), *REGULATORS)
+    world.do(freeze := by_authority(power=Power.FREEZE, party=BOB), *REGULATORS)
     world.do(release(freeze), *REGULATORS)
     world.do(Elect(ALICE, tender.id, SHARE, 30), "alice")
 
@@ -209,7 +209,7 @@ def test_holders_keep_their_choice_in_a_funded_merger_whose_announcer_is_frozen(
     world = with_outturns(founded())
     terms = announce(world, terms_of(Kind.MERGER, outturn(NEW_SHARE, 1), outturn(CASH, 2, option=2)))
     world.do([FundAction(terms.id, NEW_SHARE, 2_000), FundAction(terms.id, CASH, 400_000)], "issuer")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=ISSUER, catches_later=True), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, party=ISSUER, catches_later=True), *REGULATORS)
     world.do(Elect(ALICE, terms.id, SHARE, 100, 2), "alice")
     assert carry_out(world, terms).lapsed == ""
     assert (world.free("alice", CASH), world.free("alice", NEW_SHARE)) == (70_000, 900)

@@ -7,7 +7,7 @@ import pytest
 from p2pledger.market.conditions.instruments import instrument_of, outstanding
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.cap_table import ExerciseOptions, SetOptionPool
-from p2pledger.primitives.market.instruments import HoldingNature, InstrumentStatus, SetStatus
+from p2pledger.primitives.market.instruments import InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from tests.market.features.ballots import ballots
@@ -83,7 +83,7 @@ def test_a_reverse_split_lowers_the_issue_size_although_another_register_has_old
 @pytest.mark.parametrize(("founding", "reason"), [(company, "above_authorised"), (restricted, "transfer_restricted")])
 def test_a_mirror_becomes_native_only_within_the_limits(founding, reason) -> None:
     world = with_second(founding())
-    world.do(*described(SHARE_ACROSS, nature=HoldingNature.MIRROR))
+    world.do(*described(SHARE_ACROSS, nature=Nature.MIRROR))
     world.do(Issue(SHARE_ACROSS, ALICE, 1_000_000), "issuer")
     world.do(SetStatus(account("ccdc"), SHARE_ACROSS, InstrumentStatus.SUSPENDED), "ccdc")
     world.refuse(reason, *described(SHARE_ACROSS))

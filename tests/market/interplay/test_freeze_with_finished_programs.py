@@ -7,7 +7,7 @@ import pytest
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.conditions.parties import accounts_of, live_accounts_of
 from p2pledger.primitives.chain.transactions import Issue, Transfer
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.programs import SweepProgram
 from tests.market.authority import by_authority, release
 from tests.market.features.programs.assembly import call, deployment, finish, functions
@@ -26,9 +26,7 @@ def test_a_party_can_be_partly_frozen_after_256_finished_programs():
         receipts = world.block(world.signed(deal, "broker"), world.signed(call(deal.id, "end"), "alice"))
         assert all(each.succeeded for each in receipts)
     world.pass_days(1)
-    world.do(
-        by_authority(power=RegulatoryPower.PARTIAL_FREEZE, party=BROKER, asset=CASH, quantity=500), "regulator", "court"
-    )
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, party=BROKER, asset=CASH, quantity=500), "regulator", "court")
 
 
 @pytest.fixture
@@ -67,9 +65,7 @@ def test_a_partial_freeze_still_holds_what_a_finished_program_has_and_bars_no_de
     world = founded()
     first, *_ = deals(world, 4)
     world.do([Issue(CASH, BROKER, 200), Issue(CASH, first, 1_000)], "icbc")
-    freeze = by_authority(
-        power=RegulatoryPower.PARTIAL_FREEZE, party=BROKER, asset=CASH, quantity=500, catches_later=True
-    )
+    freeze = by_authority(power=Power.PARTIAL_FREEZE, party=BROKER, asset=CASH, quantity=500, catches_later=True)
     world.do(freeze, "regulator", "court")
     world.refuse("order_stops", Transfer(BROKER, account("bob"), CASH, 1), "broker")
     world.refuse("order_stops", SweepProgram(account("dave"), first, CASH, 701), "dave")
@@ -85,7 +81,7 @@ def test_a_freeze_binds_finished_programs_beyond_the_accounts_that_it_flags(few_
     world = founded()
     programs = deals(world, 9)
     world.do([Issue(CASH, each, 1) for each in programs], "icbc")
-    freeze = by_authority(power=RegulatoryPower.FREEZE, party=BROKER, catches_later=True)
+    freeze = by_authority(power=Power.FREEZE, party=BROKER, catches_later=True)
     world.do(freeze, "regulator", "court")
     assert check_invariants(world.version) == []
     for each in programs:
@@ -96,9 +92,7 @@ def test_an_order_over_present_holdings_reaches_every_finished_program(few_accou
     world = founded()
     programs = deals(world, 9)
     world.do([Issue(CASH, each, 1) for each in programs], "icbc")
-    world.do(
-        by_authority(power=RegulatoryPower.FREEZE, party=BROKER, asset=CASH, catches_later=False), "regulator", "court"
-    )
+    world.do(by_authority(power=Power.FREEZE, party=BROKER, asset=CASH, catches_later=False), "regulator", "court")
     assert check_invariants(world.version) == []
     for each in programs:
         world.refuse("order_stops", SweepProgram(account("dave"), each, CASH, 1), "dave")

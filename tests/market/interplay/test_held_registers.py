@@ -8,7 +8,7 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus, require_
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import Elect
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions import bonds
@@ -31,7 +31,7 @@ ALICE, BOB, DAVE, ISSUER = map(account, ("alice", "bob", "dave", "issuer"))
 
 
 def seize(world, **terms):
-    order = by_authority(power=RegulatoryPower.FORCED_TRANSFER, asset=SHARE, target=DAVE, **terms)
+    order = by_authority(power=Power.FORCED_TRANSFER, asset=SHARE, target=DAVE, **terms)
     world.do(order, *REGULATORS)
 
 

@@ -15,7 +15,7 @@ from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instructions import Instruct
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.rates import NO_RATE
 from tests.market.features.corporate_actions.encumbered import AUDITOR, price
@@ -192,7 +192,7 @@ def test_a_barred_creditor_earns_the_dividend_that_has_waited_for_the_merger_of_
 def test_a_split_does_not_take_a_trade_over_a_permissions_amount() -> None:
     world = market()
     limit = SetPermission(
-        CSDC, "large trades", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (Instruct.code,), "", b"CSDC", 150
+        CSDC, "large trades", Effect.DENY, RoleNumber.ANYBODY, b"", (Instruct.code,), "", b"CSDC", 150
     )
     world.do(limit, "csdc")
     matched(world, SALE, settle_day=TODAY + 2)

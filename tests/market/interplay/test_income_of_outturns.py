@@ -4,7 +4,7 @@ import pytest
 
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.market.repos import IncomeRecipient, OpenRepo, RepoKind
+from p2pledger.primitives.market.repos import IncomeTo, OpenRepo, RepoKind
 from tests.market.features.corporate_actions.encumbered import price
 from tests.market.features.corporate_actions.open_contracts import AGREEMENT, forward, repo
 from tests.market.features.corporate_actions.reorganising import (
@@ -91,7 +91,7 @@ def test_the_other_collateral_of_a_repo_earns_its_dividend_once(terms, has_outag
 def test_a_pledge_passes_on_the_income_of_its_agreed_term(has_outage, start, end, can_repay, income) -> None:
     """The record date is day 2."""
     world, days = market(), {"start_day": TODAY + start, "end_day": TODAY + end}
-    pledge = OpenRepo(ALICE, BOB, salt(), RepoKind.PLEDGED_REPO, SHARE, 100, CASH, income=IncomeRecipient.BUYER, **days)
+    pledge = OpenRepo(ALICE, BOB, salt(), RepoKind.PLEDGED_REPO, SHARE, 100, CASH, income=IncomeTo.BUYER, **days)
     world.do([AGREEMENT, pledge], "alice", "bob")
     dividend(world, SHARE, TODAY + 2)
     world.pass_days(1)

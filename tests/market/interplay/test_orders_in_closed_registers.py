@@ -17,7 +17,7 @@ from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.primitives.chain.transactions import Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.faults import CancelTask
-from p2pledger.primitives.market.orders import Appeal, RegulatoryPower
+from p2pledger.primitives.market.orders import Appeal, Power
 from p2pledger.primitives.market.reorganisations import Elect
 from tests.market.authority import by_authority, release
 from tests.market.features.ballots import ballots
@@ -46,7 +46,7 @@ EARLIER = {
 }
 
 
-def seizing(quantity, of=ALICE, asset=SHARE, target=DAVE, power=RegulatoryPower.FORCED_TRANSFER, **terms):
+def seizing(quantity, of=ALICE, asset=SHARE, target=DAVE, power=Power.FORCED_TRANSFER, **terms):
     return by_authority(power=power, account=of, asset=asset, quantity=quantity, target=target, **terms)
 
 
@@ -147,7 +147,7 @@ def test_a_seizure_that_is_too_large_to_note_is_refused_by_name(monkeypatch):
     monkeypatch.setattr(seizure, "MAX_NOTES", 1)
     (world, pool), rule = with_held_pool(), "the register is closed: freeze now, and seize when it reopens"
     world.refuse("order_too_wide", seizing(600, of=pool), *REGULATORS, rule=rule)
-    world.do([by_authority(power=RegulatoryPower.FREEZE, account=pool, asset=SHARE), seizing(1)], *REGULATORS)
+    world.do([by_authority(power=Power.FREEZE, account=pool, asset=SHARE), seizing(1)], *REGULATORS)
     world.refuse("order_too_wide", seizing(1), *REGULATORS, rule=rule)
     finish(world)
     world.do(seizing(1_800, of=pool), *REGULATORS)
@@ -259,7 +259,7 @@ def test_a_seizure_after_the_deadline_takes_only_its_part_of_an_election(quantit
     world = market()
     world.do(Elect(ALICE, announce(world, terms_of(Kind.CONVERSION, outturn(NEW_SHARE, 2))).id, SHARE, 800), "alice")
     stop(world)
-    world.do(seizing(quantity, power=RegulatoryPower.CLAWBACK), *REGULATORS)
+    world.do(seizing(quantity, power=Power.CLAWBACK), *REGULATORS)
     finish(world)
     assert (world.free("alice", NEW_SHARE), world.free("dave", SHARE)) == (2 * converted, quantity)
 
@@ -290,7 +290,7 @@ PAYING = {
 
 
 def freezing():
-    return by_authority(power=RegulatoryPower.FREEZE, asset=SHARE, catches_later=True)
+    return by_authority(power=Power.FREEZE, asset=SHARE, catches_later=True)
 
 
 def usable(world):
@@ -324,7 +324,7 @@ def test_a_freeze_of_all_holders_is_refused_by_name_while_too_many_are_being_pai
     carry_out(world, merger, Step.PREPARE)
     rule = f"action {merger.id.hex()[:8]} pays over 1 holders: freeze parties instead"
     world.refuse("order_too_wide", freezing(), *REGULATORS, rule=rule)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=ALICE, asset=SHARE), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, party=ALICE, asset=SHARE), *REGULATORS)
 
 
 # A seizure that a conversion defers
@@ -426,9 +426,7 @@ def test_a_later_redemption_pays_the_target_of_a_deferred_seizure(monkeypatch):
 
 
 @pytest.mark.parametrize("step", [Step.RESTATE, None])
-@pytest.mark.parametrize(
-    "terms", [{"power": RegulatoryPower.FREEZE}, {"power": RegulatoryPower.CLAWBACK, "target": DAVE, "quantity": 400}]
-)
+@pytest.mark.parametrize("terms", [{"power": Power.FREEZE}, {"power": Power.CLAWBACK, "target": DAVE, "quantity": 400}])
 def test_an_order_over_shares_that_a_merger_has_exchanged_is_refused_with_or_without_a_delay(monkeypatch, step, terms):
     world = market()
     Faults(monkeypatch, world).park(announce(world, EARLIER["merger"][0]), step)

@@ -1,7 +1,7 @@
 """A bank fails, and its money is quarantined with ``hold``, so that not even a locked trade delivers against it."""
 
 from p2pledger.primitives.market.actions import FundAction
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.restrictions import ConsentToDrag
 from tests.market.features.corporate_actions.reorganising import MANDATORY, NEW_SHARE, announce, with_outturns
@@ -11,7 +11,7 @@ from tests.market.market_world import CASH, SHARE, account, founded, with_money
 
 def bank_fails(world):
     with_money(world, attested=10**12)
-    world.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTradePolicy.HOLD), "pboc")
+    world.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTrades.HOLD), "pboc")
     world.pass_days(2)
 
 

@@ -6,7 +6,7 @@ import pytest
 
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
 from p2pledger.primitives.market.actions import FundAction
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.restrictions import ConsentToDrag
 from tests.market.features.restrictions import company
 from tests.market.interplay.obstacles import keep_only
@@ -73,7 +73,7 @@ def test_quarantined_funding_takes_no_shares_until_version_5_has_passed_the_fund
     world = with_money(resting(5), attested=10**12)
     terms = announced(world, "cash_merger")
     world.do(FundAction(terms.id, CASH, 600_000), "issuer")
-    world.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTradePolicy.HOLD), "pboc")
+    world.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTrades.HOLD), "pboc")
     for row, half_done in chosen(snapshots(world, terms)):
         has_lapsed = bool(upgraded(half_done, terms).lapsed)
         assert (has_lapsed, half_done.holding("alice", SHARE).total) == (row.step <= Step.FUND, 1_000 * has_lapsed)

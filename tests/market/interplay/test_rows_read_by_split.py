@@ -21,7 +21,7 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.netting import NettingMode
 from p2pledger.primitives.market.offers import WithdrawOffer
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import AgreeRepoTerms, EndRepo, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind
@@ -112,7 +112,7 @@ def draft(world, asset):
 
 
 def regulatory_order(world, asset):
-    world.do(freeze := by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=asset), *REGULATORS)
+    world.do(freeze := by_authority(power=Power.FREEZE, account=ALICE, asset=asset), *REGULATORS)
     return release(freeze), *REGULATORS
 
 

@@ -15,7 +15,7 @@ from p2pledger.primitives.market.confidential import ClosePool, EnterPool, PayPo
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.restrictions import LiftRestrictions, RestrictTransfers
 from p2pledger.primitives.market.rscoin import EndRscoin
 from p2pledger.primitives.names import AssetKind
@@ -72,7 +72,7 @@ def entry_of_income(world, *amounts):
 def test_income_is_distributed_past_the_keepers_debts_and_the_orders_against_it():
     world, collection = with_coupon()
     indebt(world, CSDC, BOB, CASH, 1_000)
-    world.do(by_authority(power=RegulatoryPower.CLAWBACK, party=CSDC, target=BOB, catches_later=True), *AUTHORITY)
+    world.do(by_authority(power=Power.CLAWBACK, party=CSDC, target=BOB, catches_later=True), *AUTHORITY)
     before = world.free("bob", CASH)
     world.refuse("unauthorised", entry_of_income(world, 50, 10), "csdc", "icbc")
     world.do(collection, "csdc")
@@ -111,7 +111,7 @@ def test_a_pool_takes_no_income_in_its_own_asset():
     assert (income(world), [line.left for line in pool(world, SHARE).income]) == ({}, [100])
 
 
-FREEZE = by_authority(power=RegulatoryPower.FREEZE, asset=CASH, catches_later=True)
+FREEZE = by_authority(power=Power.FREEZE, asset=CASH, catches_later=True)
 OBSTACLES = {
     "holder rule": (SetHolderRules(ICBC, CASH, required=("kyc",)), SetHolderRules(ICBC, CASH), ("icbc",)),
     "quarantine": (Quarantine(BANK, CASH, True, bytes(32)), Quarantine(BANK, CASH, False, bytes(32)), ("pboc",)),
@@ -144,9 +144,7 @@ def test_held_money_is_not_set_off_and_returns_to_the_pool_if_it_is_written_off(
     assert (debts(world)[held].amount, income(world)) == (60, {COLLECTED: 40})
 
 
-@pytest.mark.parametrize(
-    "terms", [{"power": RegulatoryPower.FREEZE}, {"power": RegulatoryPower.CLAWBACK, "target": BOB}]
-)
+@pytest.mark.parametrize("terms", [{"power": Power.FREEZE}, {"power": Power.CLAWBACK, "target": BOB}])
 def test_a_note_of_an_owner_under_an_order_is_seized_only_whole(terms):
     world = notes.pooled()
     order, (note, _) = by_authority(party=ALICE, catches_later=True, **terms), notes.note_of(world, BOND, 70)
@@ -215,7 +213,7 @@ def test_a_redemption_that_a_holder_rule_refuses_outlives_the_banks_debts_and_th
     world.refuse("note_redeemed", periods.redemption(), "cmbc")
     world.refuse("bad_obligation", PayObligation(BANK, held, BASE_CASH, 700), "pboc")
     world.do(EndRscoin(BANK, BASE_CASH), "pboc")
-    world.do(by_authority(power=RegulatoryPower.CLAWBACK, party=BANK, target=ICBC, catches_later=True), *AUTHORITY)
+    world.do(by_authority(power=Power.CLAWBACK, party=BANK, target=ICBC, catches_later=True), *AUTHORITY)
     world.wait_until(world.now_ms + rscoin.NOTICE_MS)
     world.do(EndRscoin(BANK, BASE_CASH), "pboc")
     world.do(SetHolderRules(BANK, BASE_CASH), "pboc")
@@ -229,7 +227,7 @@ def test_a_redemption_that_a_holder_rule_refuses_outlives_the_banks_debts_and_th
 def test_a_seizure_over_the_deployer_takes_nothing_from_its_programs():
     world = founded()
     program = purse(world)
-    seizure = {"power": RegulatoryPower.CLAWBACK, "party": BROKER, "asset": CASH, "quantity": 500, "target": DAVE}
+    seizure = {"power": Power.CLAWBACK, "party": BROKER, "asset": CASH, "quantity": 500, "target": DAVE}
     world.refuse("order_short", by_authority(**seizure), *AUTHORITY)
     world.do(by_authority(**seizure, catches_later=True), *AUTHORITY)
     world.do(call(program, "deposit", 200, allowances=allow(200)), "alice")
@@ -244,19 +242,14 @@ def test_a_finished_program_shelters_nothing_that_it_has_left_to_its_deployer(he
     world = founded()
     program = purse(world)
     world.do(call(program, "close", heir), "alice")
-    world.do(
-        by_authority(power=RegulatoryPower.CLAWBACK, party=BROKER, asset=CASH, target=DAVE, catches_later=True),
-        *AUTHORITY,
-    )
+    world.do(by_authority(power=Power.CLAWBACK, party=BROKER, asset=CASH, target=DAVE, catches_later=True), *AUTHORITY)
     world.do(Transfer(ALICE, program, CASH, 200), "alice")
     assert (world.free("dave", CASH), world.books.holding(CASH, program).free) == (taken, 1_200 - taken)
 
 
 def test_a_party_whose_receipts_are_seized_deploys_no_program_to_receive_them():
     world = founded()
-    order = by_authority(
-        power=RegulatoryPower.CLAWBACK, party=BROKER, asset=CASH, quantity=500, target=DAVE, catches_later=True
-    )
+    order = by_authority(power=Power.CLAWBACK, party=BROKER, asset=CASH, quantity=500, target=DAVE, catches_later=True)
     world.do(order, *AUTHORITY)
     world.refuse("order_stops", deployment(world, PURSE), "broker")
     world.do(Transfer(ALICE, BROKER, CASH, 500), "alice")
@@ -267,9 +260,9 @@ def test_a_regulator_reaches_what_a_deployer_has_put_into_its_own_program():
     world = founded()
     program = deploy(world, PURSE)
     world.do([Issue(CASH, BROKER, 500), Transfer(BROKER, program, CASH, 500)], "icbc", "broker")
-    seizure = {"power": RegulatoryPower.CLAWBACK, "asset": CASH, "quantity": 500, "target": DAVE}
+    seizure = {"power": Power.CLAWBACK, "asset": CASH, "quantity": 500, "target": DAVE}
     assert program[:8].hex() in world.refuse("order_short", by_authority(party=BROKER, **seizure), *AUTHORITY)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=BROKER, catches_later=True), *AUTHORITY)
+    world.do(by_authority(power=Power.FREEZE, party=BROKER, catches_later=True), *AUTHORITY)
     world.refuse("program_reverted", call(program, "send", BOB, 500, by="broker"), "broker")
     world.do(by_authority(account=program, **seizure), *AUTHORITY)
     assert world.free("dave", CASH) == 500
@@ -302,7 +295,7 @@ def test_restricted_shares_that_version_5_has_left_in_a_program_can_reach_their_
         world.do(restriction, "issuer", "csdc")
     else:
         terms = {"account": program, "asset": SHARE, "quantity": 100, "target": ALICE}
-        world.do(by_authority(power=RegulatoryPower.FORCED_TRANSFER, **terms), *AUTHORITY)
+        world.do(by_authority(power=Power.FORCED_TRANSFER, **terms), *AUTHORITY)
     assert world.free("alice", SHARE) == 1_000
     world.refuse("transfer_restricted", Transfer(ALICE, BOB, SHARE, 1), "alice")
 
@@ -310,7 +303,7 @@ def test_restricted_shares_that_version_5_has_left_in_a_program_can_reach_their_
 def test_a_standing_seizure_of_rules_version_5_spares_later_deposits_after_the_upgrade():
     world = founded(rules_version=5)
     program = purse(world)
-    world.do(by_authority(power=RegulatoryPower.CLAWBACK, party=BROKER, target=DAVE, catches_later=True), *AUTHORITY)
+    world.do(by_authority(power=Power.CLAWBACK, party=BROKER, target=DAVE, catches_later=True), *AUTHORITY)
     assert world.free("dave", CASH) == 1_000
     world.rules_version = 6
     world.do(call(program, "deposit", 200, allowances=allow(200)), "alice")

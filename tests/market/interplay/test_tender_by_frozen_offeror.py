@@ -4,7 +4,7 @@ An offering excludes money that an order has reached, and a pledge or a netting 
 """
 
 from p2pledger.primitives.market.actions import FundAction
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import Elect
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.reorganising import Kind, announce, outturn, terms_of
@@ -15,7 +15,7 @@ def test_an_election_after_the_freeze_takes_no_frozen_money() -> None:
     world = founded()
     tender = announce(world, terms_of(Kind.TENDER, outturn(CASH, 5), by="bob"), 2, signers=("bob", "csdc"))
     world.do(FundAction(tender.id, CASH, 50_000), "bob")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=account("bob"), catches_later=True), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, party=account("bob"), catches_later=True), "regulator", "court")
     world.judged(Elect(account("alice"), tender.id, SHARE, 100), "alice")
     world.pass_days(4)
     assert world.holding("bob", CASH).total == 50_000

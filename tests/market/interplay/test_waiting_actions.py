@@ -16,7 +16,7 @@ from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instructions import Affirm, Leg
 from p2pledger.primitives.market.netting import DeclareDefault, NettingMode
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.repos import AgreeRepoTerms, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import BookPhase, PhaseChange
@@ -62,9 +62,7 @@ def test_another_security_is_split_while_a_split_is_parked(monkeypatch, step, ve
     faults, world.rules_version, world.witnessed = Faults(monkeypatch, world), version, False
     for asset in (SHARE, BOND):
         agreed(world, Leg(ALICE, BOB, asset, 10))
-        world.do(
-            by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=asset, quantity=100), *REGULATORS
-        )
+        world.do(by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=asset, quantity=100), *REGULATORS)
     faults.park(announce(world, MANDATORY["split"]), step)
     announce(world, BOND_SPLIT, days=1)
     run_to(world, at(TODAY + 1, 12))
@@ -179,11 +177,11 @@ def test_a_waiting_register_accepts_no_delivery_by_an_operation_that_a_stop_leav
 
 
 ORDERS = {
-    "freeze": ({"power": RegulatoryPower.FREEZE}, 1_000, 0),
-    "lasting freeze": ({"power": RegulatoryPower.FREEZE, "catches_later": True}, 1_000, 0),
-    "partial freeze": ({"power": RegulatoryPower.PARTIAL_FREEZE, "quantity": 100}, 100, 0),
-    "clawback": ({"power": RegulatoryPower.CLAWBACK, "quantity": 100, "target": DAVE}, 0, 100),
-    "forced transfer": ({"power": RegulatoryPower.FORCED_TRANSFER, "target": DAVE}, 0, 1_000),
+    "freeze": ({"power": Power.FREEZE}, 1_000, 0),
+    "lasting freeze": ({"power": Power.FREEZE, "catches_later": True}, 1_000, 0),
+    "partial freeze": ({"power": Power.PARTIAL_FREEZE, "quantity": 100}, 100, 0),
+    "clawback": ({"power": Power.CLAWBACK, "quantity": 100, "target": DAVE}, 0, 100),
+    "forced transfer": ({"power": Power.FORCED_TRANSFER, "target": DAVE}, 0, 1_000),
 }
 """The terms, and the old units that they hold and take."""
 
@@ -214,7 +212,7 @@ def test_a_deferred_seizure_reaches_the_outturns_of_locked_units_and_takes_what_
     faults.park(announce(world, terms_of(Kind.MERGER, outturn(NEW_SHARE, 1), outturn(CASH, "0.01"))), Step.PREPARE)
     run_to(world, at(TODAY + 1, 0, 10))
     before = world.holding("dave", CASH).total
-    seizure = {"power": RegulatoryPower.FORCED_TRANSFER, "asset": SHARE, "quantity": 5_000, "target": DAVE}
+    seizure = {"power": Power.FORCED_TRANSFER, "asset": SHARE, "quantity": 5_000, "target": DAVE}
     world.refuse("order_short", by_authority(account=BOB, **seizure), *REGULATORS)
     world.do(by_authority(account=ALICE, **seizure), *REGULATORS)
     faults.repair()
@@ -256,7 +254,7 @@ def test_a_freeze_in_a_grace_period_holds_its_part_of_an_elections_outturns():
     conversion = announce(world, terms_of(Kind.CONVERSION, outturn(NEW_SHARE, 2)))
     world.do(Elect(ALICE, conversion.id, SHARE, 600), "alice")
     world.wait_until(at(TODAY + 1, 9))
-    world.do(by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=SHARE, quantity=500), *REGULATORS)
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=SHARE, quantity=500), *REGULATORS)
     run_to(world, at(TODAY + 1, 11))
     assert (world.free("alice", NEW_SHARE), usable(world, NEW_SHARE), usable(world, SHARE)) == (1_200, 1_000, 0)
 
@@ -267,9 +265,7 @@ def test_a_deferred_order_can_be_lifted(monkeypatch):
     faults.park(announce(world, MANDATORY["split"]), Step.CONVERT_POSITIONS)
     run_to(world, at(TODAY + 1, 0, 10))
     assert converting_assets(world.books) == [SHARE]
-    world.do(
-        order := by_authority(power=RegulatoryPower.CLAWBACK, account=ALICE, asset=SHARE, target=DAVE), *REGULATORS
-    )
+    world.do(order := by_authority(power=Power.CLAWBACK, account=ALICE, asset=SHARE, target=DAVE), *REGULATORS)
     world.do(release(order), *REGULATORS)
     faults.repair()
     assert usable(world, SHARE) == 2_000

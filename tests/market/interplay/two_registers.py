@@ -3,7 +3,7 @@
 from dataclasses import replace
 
 from p2pledger.primitives.chain.transactions import Define
-from p2pledger.primitives.market.instruments import Accredit, Describe, HoldingNature, InstrumentStatus, SetStatus
+from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from p2pledger.primitives.names import AssetKind
 from tests.market.features.ballots.ballots import SHARE_ACROSS
 from tests.market.features.cap_table.company import ISSUER
@@ -17,7 +17,7 @@ def with_second(world, **terms):
     return world
 
 
-def described(asset, issue_size=0, nature=HoldingNature.NATIVE):
+def described(asset, issue_size=0, nature=Nature.NATIVE):
     """Return the operations that describe an asset and activate it, and their signers."""
     depository = "csdc" if asset == SHARE else "ccdc"
     by = account(depository)

@@ -11,18 +11,18 @@ from p2pledger.primitives.codec import U64_MAX, Value, encode
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.instructions import Cancel, Origin, SetHold
-from p2pledger.primitives.market.instruments import Describe, HoldingNature, SetVenue
+from p2pledger.primitives.market.instruments import Describe, Nature, SetVenue
 from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.money import PayAcross, Quarantine
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
-    CustodyTier,
-    PermissionEffect,
+    Effect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
+    Tier,
 )
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
@@ -100,7 +100,7 @@ def test_a_position_is_told_by_bucket_with_what_it_is_for(world: World) -> None:
 
 
 def test_a_position_tells_which_order_holds_how_much_of_what(world: World) -> None:
-    freeze = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=300)
+    freeze = by_authority(power=Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=300)
     world.do(freeze, "regulator", "court")
     line = positions(world, "alice")[BOND]
     assert line.orders == (freeze.id,)
@@ -113,7 +113,7 @@ def test_a_position_tells_which_order_holds_how_much_of_what(world: World) -> No
 
 def test_the_accounts_of_a_party_are_told_together(world: World) -> None:
     other = world.open("alice", "other")
-    entry = RegisterAccount(other, ALICE, account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    entry = RegisterAccount(other, ALICE, account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(entry, "alice", "other", "csdc")
     world.do(Transfer(ALICE, other, BOND, 10), "alice")
     told = seen(world, Positions, "positions", ALICE)
@@ -128,7 +128,7 @@ def test_the_accounts_of_a_party_are_told_together(world: World) -> None:
 def pool(world: World) -> bytes:
     """An omnibus account of the broker at CSDC: of 500 bonds Bob has 200."""
     made = world.open("broker", "pool")
-    entry = RegisterAccount(made, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(made, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
     world.do(Transfer(ALICE, made, BOND, 500), "alice")
     world.do(Allocate(made, b"", BOB, BOND, 200), "broker")
@@ -155,7 +155,7 @@ def test_nobody_else_does_nor_with_a_foreign_key(world: World, pool: bytes) -> N
 def test_who_has_the_key_of_an_account_of_an_investors_does_not_read_as_the_investor(world: World, pool: bytes) -> None:
     """A dealer keeps an account of Bob's and has its key: what Bob has with the broker is none of his business."""
     kept = world.open("dealer", "kept")
-    entry = RegisterAccount(kept, BOB, account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    entry = RegisterAccount(kept, BOB, account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(entry, "bob", "kept", "csdc")
     for name, *about in (("investor", BOB), ("look_through", pool, BOND)):
         with pytest.raises(NoView, match="give the party as the reader") as caught:
@@ -190,7 +190,7 @@ def test_what_an_omnibus_account_holds_for_others_is_not_its_owners(world: World
 
 def test_a_mirror_is_marked(world: World) -> None:
     describe = Describe(
-        account("ccdc"), BOND_ACROSS, HoldingNature.MIRROR, "DBFTFB", "", "BOND", "CNY", 0, TODAY, 0, "China", ()
+        account("ccdc"), BOND_ACROSS, Nature.MIRROR, "DBFTFB", "", "BOND", "CNY", 0, TODAY, 0, "China", ()
     )
     world.do(describe, "ccdc", "issuer")
     world.do(AgreeLink(b"CSDC", b"CCDC", b"DE0005140008", 500, 0), "csdc", "ccdc")
@@ -226,7 +226,7 @@ def test_an_instruction_is_told_with_its_statuses_moments_and_legs(world: World)
     assert [bool(moment.height) for moment in locked.moments] == [True, True, False]
     assert locked.rules_version > 0
     assert locked.line.due_ms > world.now_ms
-    freeze = by_authority(power=RegulatoryPower.FREEZE, party=ALICE)
+    freeze = by_authority(power=Power.FREEZE, party=ALICE)
     world.do(freeze, "regulator", "court")
     assert seen(world, InstructionStatement, "instruction", trade.id).stopped_by == (freeze.id,)
     world.do(release(freeze), "regulator", "court")
@@ -256,7 +256,7 @@ def test_what_will_come_of_an_instruction_is_known_when_it_is_locked(world: Worl
     assert (before.is_locked, Reason(before.code).title) == (False, "not_matched")
     world.do([affirm(trade, "bob"), lock(trade.id, "bob")], "bob")
     world.do(Transfer(ALICE, CAROL, BOND, world.free("alice", BOND)), "alice")
-    freeze = by_authority(power=RegulatoryPower.FREEZE, party=ALICE)
+    freeze = by_authority(power=Power.FREEZE, party=ALICE)
     world.do(freeze, "regulator", "court")
     stopped = seen(world, Forecast, "forecast", trade.id)
     assert (Reason(stopped.code).title, freeze.id.hex()[:8] in stopped.rule) == ("order_stops", True)
@@ -368,7 +368,7 @@ def test_a_venue_is_told_what_became_of_its_trades(world: World) -> None:
 
 
 def test_orders_are_listed_with_their_status(world: World) -> None:
-    freeze = by_authority(power=RegulatoryPower.FREEZE, party=ALICE, asset=BOND)
+    freeze = by_authority(power=Power.FREEZE, party=ALICE, asset=BOND)
     world.do(freeze, "regulator", "court")
     world.do(release(freeze), "regulator", "court")
     told = {line.id: line for line in seen(world, OrderList, "orders", b"").lines}
@@ -386,17 +386,7 @@ def test_a_permission_is_explained_by_the_rule_that_decides(world: World) -> Non
     assert (refused.operation, refused.name, refused.roles) == ("describe", "csdc", ("depository",))
     assert explain("ccdc", Describe.code, BOND_ACROSS).is_allowed
     limit = SetPermission(
-        account("operator"),
-        "small trades",
-        PermissionEffect.DENY,
-        RoleNumber.INVESTOR,
-        b"",
-        (Transfer.code,),
-        "",
-        b"",
-        100,
-        0,
-        0,
+        account("operator"), "small trades", Effect.DENY, RoleNumber.INVESTOR, b"", (Transfer.code,), "", b"", 100, 0, 0
     )
     world.do(limit, "operator")
     assert explain("alice", Transfer.code, BOND, 100).is_allowed

@@ -19,10 +19,10 @@ from p2pledger.primitives.chain.votes import Certificate, Vote, VoteKind
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import P2PLedgerError, PeerFault
 from p2pledger.primitives.hashing import ZERO_HASH
-from p2pledger.primitives.market.instruments import Describe, HoldingNature
+from p2pledger.primitives.market.instruments import Describe, Nature
 from p2pledger.primitives.market.money import Quarantine
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_id
 from tests.market.authority import by_authority, release
 from tests.market.market_world import (
@@ -116,7 +116,7 @@ def test_holding_nothing_is_proved_too(world: World) -> None:
 def test_an_order_is_seen_in_the_file_and_its_release_as_well(
     world: World, scope: dict[str, Any], obstacle: str
 ) -> None:
-    freeze = by_authority(power=RegulatoryPower.FREEZE, **scope)
+    freeze = by_authority(power=Power.FREEZE, **scope)
     world.do(freeze, "regulator", "court")
     found = proved(world, ALICE, BOND)
     assert obstacle in found.obstacles
@@ -129,15 +129,12 @@ def test_an_order_is_seen_in_the_file_and_its_release_as_well(
 def test_an_order_over_the_owner_reaches_his_other_accounts(world: World) -> None:
     other = world.open("alice", "other")
     world.do(
-        RegisterAccount(other, ALICE, account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED),
-        "alice",
-        "other",
-        "csdc",
+        RegisterAccount(other, ALICE, account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED), "alice", "other", "csdc"
     )
     world.do(Transfer(ALICE, other, BOND, 10), "alice")
     found = proved(world, other, BOND)
     assert (found.owner, found.free, found.is_unencumbered(10)) == (ALICE, 10, True)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=ALICE, catches_later=True), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, party=ALICE, catches_later=True), "regulator", "court")
     found = proved(world, other, BOND)
     assert "its owner is under a regulatory order" in found.obstacles
     assert not found.is_unencumbered(10)
@@ -145,13 +142,13 @@ def test_an_order_over_the_owner_reaches_his_other_accounts(world: World) -> Non
 
 def test_other_reasons_for_which_a_holding_is_not_at_somebodys_disposal(world: World) -> None:
     pool = world.open("broker", "pool")
-    entry = RegisterAccount(pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
     world.do(Transfer(ALICE, pool, BOND, 10), "alice")
     assert "title is with its beneficiaries" in proved(world, pool, BOND).why_not(1)
 
     describe = Describe(
-        account("ccdc"), BOND_ACROSS, HoldingNature.MIRROR, "DBFTFB", "", "BOND", "CNY", 0, TODAY, 0, "China", ()
+        account("ccdc"), BOND_ACROSS, Nature.MIRROR, "DBFTFB", "", "BOND", "CNY", 0, TODAY, 0, "China", ()
     )
     world.do(describe, "ccdc", "issuer")
     mirror = proved(world, ALICE, BOND_ACROSS)
@@ -177,9 +174,7 @@ def test_rows_of_others_prove_nothing(world: World) -> None:
 def test_an_owner_cannot_be_left_out(world: World) -> None:
     other = world.open("alice", "other")
     before = proof_of(world, other, BOND)
-    world.do(
-        RegisterAccount(other, ALICE, account("csdc"), CustodyTier.INVESTOR, AccountKind.OWN), "alice", "other", "csdc"
-    )
+    world.do(RegisterAccount(other, ALICE, account("csdc"), Tier.INVESTOR, AccountKind.OWN), "alice", "other", "csdc")
     good = proof_of(world, other, BOND)
     own = proofs.prove(world.version, Table.ACCOUNTS, other)
     assert refused(replace(good, rows=(*good.rows[:4], own, good.rows[5]))) == "wrong_row"

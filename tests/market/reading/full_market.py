@@ -25,8 +25,8 @@ from p2pledger.primitives.market.confidential import EnterPool
 from p2pledger.primitives.market.contracts import AgreeContract
 from p2pledger.primitives.market.credit import CommitUnits, LimitKind
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfers
 from p2pledger.primitives.market.trading import AdmitTrader, Side
 from p2pledger.primitives.names import asset_text
@@ -118,12 +118,7 @@ def market():
     run(world)
     height = world.height
     world.open("broker", "pool")
-    world.do(
-        RegisterAccount(POOL, BROKER, account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS),
-        "broker",
-        "pool",
-        "csdc",
-    )
+    world.do(RegisterAccount(POOL, BROKER, account("csdc"), Tier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
     world.do([Transfer(ALICE, POOL, BOND, 100), CommitUnits(ALICE, SSE, BOND, 5, NET)], "alice")
     loan = Terms.read(
         {
@@ -141,7 +136,7 @@ def market():
         world.do(coupon, "issuer", "csdc")
         tender = announce(world, replace(VOLUNTARY["tender"], asset=BOND), days=9)
         vote = ballots_support.call(world, assets=(BOND,))
-        world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
+        world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
         grant(world, LimitKind.COUNTERPARTY, "alice", other, CASH, 5)
         grant(world, LimitKind.COUNTERPARTY, other, "alice", CASH, 5)
         council.propose(world, SetParameter("due_per_block", 500 + days))

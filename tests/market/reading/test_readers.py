@@ -28,8 +28,8 @@ from p2pledger.primitives.market.contracts import AgreeContract, SecureContract
 from p2pledger.primitives.market.drafts import PostDraft
 from p2pledger.primitives.market.escrow import OpenEscrow
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, SetNetting
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, IssueClaim, RegisterAccount, TrustIssuer
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.market.restrictions import OfferSale, RestrictTransfers
 from p2pledger.primitives.market.trading import AdmitTrader
 from p2pledger.primitives.names import asset_text
@@ -109,11 +109,9 @@ def test_no_withdrawn_trust_opens_a_network(closed: World) -> None:
 
 def test_owners_custodians_keepers_and_issuers_read_what_concerns_them(closed: World) -> None:
     top, pool, low = (closed.open("alice", name) for name in ("top", "pool", "low"))
-    closed.do(RegisterAccount(top, CCDC, CCDC, CustodyTier.DEPOSITORY, AccountKind.OWN), "ccdc", "top")
-    closed.do(
-        RegisterAccount(pool, BROKER, CCDC, CustodyTier.BROKER, AccountKind.OMNIBUS, top), "broker", "pool", "ccdc"
-    )
-    entry = RegisterAccount(low, ALICE, BROKER, CustodyTier.INVESTOR, AccountKind.SEGREGATED, pool)
+    closed.do(RegisterAccount(top, CCDC, CCDC, Tier.DEPOSITORY, AccountKind.OWN), "ccdc", "top")
+    closed.do(RegisterAccount(pool, BROKER, CCDC, Tier.BROKER, AccountKind.OMNIBUS, top), "broker", "pool", "ccdc")
+    entry = RegisterAccount(low, ALICE, BROKER, Tier.INVESTOR, AccountKind.SEGREGATED, pool)
     closed.do(entry, "alice", "low", "broker")
     assert reader(closed, "low").may_read(low) == "who signs for an account sees it"
     assert reader(closed, "alice").may_read(low) == "owners see what is theirs"
@@ -167,7 +165,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
     assert row.final.height, "it has settled"
     held = OpenEscrow(ALICE, bytes(16), BOND, 7, BOB, preimage_hash=bytes(32), expires_ms=closed.now_ms + DAY_MS)
     closed.do(held, "alice")
-    closed.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
+    closed.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
     closed.do([calendar("NET"), SetNetting(account("operator"), "NET", NettingMode.BOTH, money=CASH)], "operator")
     netted = instruct("alice", dvp(), "bob", calendar="NET", settle_day=closed.now_ms // DAY_MS)
     closed.do([JoinMarket(ALICE, "NET", CASH), netted, affirm(netted, "bob")], "alice", "bob", "operator")
@@ -327,6 +325,6 @@ def test_pages_end_in_time_and_name_no_trade_of_others(closed: World) -> None:
 
 def test_a_refusal_does_not_tell_whose_an_account_is(closed: World) -> None:
     owned = closed.open("alice", "own")
-    closed.do(RegisterAccount(owned, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.OWN), "alice", "own", "csdc")
+    closed.do(RegisterAccount(owned, ALICE, CSDC, Tier.INVESTOR, AccountKind.OWN), "alice", "own", "csdc")
     with pytest.raises(NotEntitled, match=f"may not read the positions of {owned.hex()[:16]}"):
         reader(closed, "dave", "dave").require("the positions of", [owned])

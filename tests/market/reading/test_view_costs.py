@@ -19,7 +19,7 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.netting import NettingMode
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.recovery import SetRecovery, StartRecovery
 from p2pledger.primitives.policies import Policy
 from tests.market.authority import by_authority, release
@@ -97,13 +97,13 @@ def test_a_trade_does_not_index_the_limits_that_it_uses(monkeypatch):
 
 def test_the_orders_over_a_party_are_found_without_those_over_others():
     world = founded()
-    own = by_authority(power=RegulatoryPower.FREEZE, party=ALICE)
-    general = by_authority(power=RegulatoryPower.FREEZE, asset=SHARE, catches_later=True)
+    own = by_authority(power=Power.FREEZE, party=ALICE)
+    general = by_authority(power=Power.FREEZE, asset=SHARE, catches_later=True)
     world.do([own, general, lifting := release(own)], "regulator", "court")
 
     def add_others(world):
         for _ in range(30):
-            order = by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=BOND)
+            order = by_authority(power=Power.FREEZE, account=BOB, asset=BOND)
             world.do([order, release(order)], "regulator", "court")
 
     lines = answer_beside_others(world, asking("party_orders", ALICE, b""), add_others)

@@ -30,10 +30,10 @@ from p2pledger.primitives.market.offerings import (
     Verdict,
     VoteInCampaign,
 )
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.programs import DeployProgram
-from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, IncomeRecipient, OpenRepo, RepoKind
+from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, IncomeTo, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import (
     BookPhase,
     EnterTradingOrder,
@@ -169,9 +169,7 @@ class Repo(Delivery):
         asset, start = ASSETS[self.asset], date(twin.today + self.lag)
         yield AgreeRepoTerms(*self.accounts, CASH, (Eligible(asset, NO_RATE),), (PUBLISHER,), 100, 10**18, 30)
         terms = RepoKind[self.kind.upper()], asset, self.quantity(twin), CASH, self.cash // 2, read_rate("3.65%")
-        yield OpenRepo(
-            *self.accounts, self.salt(), *terms, start, start + self.days, IncomeRecipient[self.income_to.upper()]
-        )
+        yield OpenRepo(*self.accounts, self.salt(), *terms, start, start + self.days, IncomeTo[self.income_to.upper()])
 
     def stage(self, twin, operations):
         return twin.books.row(RepoRow, RepoRow.key(operations[1].id)).status.name.lower()
@@ -435,12 +433,9 @@ class Freeze(Deal):
 
     def inputs(self):
         scope = {"account": account(self.holder), "asset": b"" if self.of_all_assets else ASSETS[self.asset]}
-        order = Order(*REGULATORS, self.salt(), RegulatoryPower.FREEZE, catches_later=self.catches_later, **scope)
+        order = Order(*REGULATORS, self.salt(), Power.FREEZE, catches_later=self.catches_later, **scope)
         yield Input(self.at, lambda twin: [order])
-        yield Input(
-            self.lifted_at,
-            lambda twin: [Order(*REGULATORS, self.salt("lift"), RegulatoryPower.RELEASE, lifts=order.id)],
-        )
+        yield Input(self.lifted_at, lambda twin: [Order(*REGULATORS, self.salt("lift"), Power.RELEASE, lifts=order.id)])
 
 
 @described
@@ -453,7 +448,7 @@ class Clawback(Deal):
 
     def _seize(self, twin):
         terms = {"asset": ASSETS[self.asset], "quantity": twin.units(self.asset, self.lots), "target": account("court")}
-        return [Order(*REGULATORS, self.salt(), RegulatoryPower.CLAWBACK, account=account(self.holder), **terms)]
+        return [Order(*REGULATORS, self.salt(), Power.CLAWBACK, account=account(self.holder), **terms)]
 
 
 @described

@@ -10,12 +10,12 @@ from functools import cache
 
 from p2pledger.primitives.chain.genesis import Member
 from p2pledger.primitives.chain.transactions import Define, Issue, Open
-from p2pledger.primitives.market.calendars import LateInstructionPolicy
+from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.trading import SetBook
 from p2pledger.primitives.names import AssetKind, asset_id, asset_text, opened_account_id
 from p2pledger.primitives.policies import Policy
@@ -100,7 +100,7 @@ def _assets():
         yield from (Issue(ASSETS[name], account(party), 100 * LOT) for name in (*SECURITIES, "unrelated"))
         yield Issue(CASH, account(party), 10**15)
     yield Open(account("broker"), bytes(16), _POLICY)
-    yield RegisterAccount(OMNIBUS, account("broker"), CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)
+    yield RegisterAccount(OMNIBUS, account("broker"), CSDC, Tier.BROKER, AccountKind.OMNIBUS)
 
 
 def _markets():
@@ -108,7 +108,7 @@ def _markets():
         yield PublishValue(PUBLISHER, asset_text(ASSETS[name]), TODAY, str(PRICE_FEN / 100))
         yield SetVenue(CSDC, ASSETS[name], VENUE, True)
         yield book_of(name)
-    yield from (calendar(name, by="sse", weekend=(), late=LateInstructionPolicy.MOVE) for name in MARKETS)
+    yield from (calendar(name, by="sse", weekend=(), late=Lateness.MOVE) for name in MARKETS)
     yield SetFailRules(VENUE, "GROSS", CASH, (PUBLISHER,), greatest_age=100)
     yield from (AuthorisePenalties(account(party), "GROSS", CASH, 10**12) for party in TRADERS)
     prices = {"publishers": (PUBLISHER,), "greatest_age": 100}

@@ -9,7 +9,7 @@ from p2pledger.market.features.cap_table.records import RecordRow
 from p2pledger.primitives.chain.transactions import Define
 from p2pledger.primitives.market import cap_table as operations
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.cap_table_events import CertificateCause, Certificates, NewCertificate, encode_event
+from p2pledger.primitives.market.cap_table_events import Certificates, NewCertificate, Occasion, encode_event
 from p2pledger.primitives.names import AssetKind, asset_id
 from tests.market.market_world import BOND_ACROSS, CASH, OTHER_CASH, SHARE, account
 
@@ -88,9 +88,9 @@ def _imported(room, kind):
         return [kind(IMPORTER, (operations.ImportedHolding(IMPORTED, room.pick(holders)[0][17:49]),))]
     first, events = company.entries + 1 if company else 1, [operations.SetShareClass(IMPORTED, "Imported", "I")]
     new = NewCertificate(f"I-{first}", IMPORTED, room.person(), 100)
-    events.append(Certificates(CertificateCause.ISSUE, (), (new,)))
+    events.append(Certificates(Occasion.ISSUE, (), (new,)))
     successor = replace(new, label=f"J-{first}", holder=room.person(), quantity=room.pick((100, 100, 100, 99)))
-    events.append(Certificates(CertificateCause.TRANSFER, (new.label,), (successor,)))
+    events.append(Certificates(Occasion.TRANSFER, (new.label,), (successor,)))
     entries = tuple(operations.PastEntry(18_000, encode_event(each)) for each in events)
     return [operations.ImportHistory(IMPORTER, first, entries)]
 

@@ -21,7 +21,7 @@ from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Orig
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.offers import PlaceOffer
-from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import AssetKind, asset_text, is_valid_isin
@@ -244,9 +244,7 @@ def clawback(episode: Episode) -> None:
     room, (holder, controller, _) = episode.room, episode.parties
     expires_ms = room.now_ms + 6 * HOUR_MS
     terms = {"account": holder, "asset": episode.asset, "target": account("auditor")}
-    order = Order(
-        account("regulator"), account("court"), room.salt(), RegulatoryPower.CLAWBACK, expires_ms=expires_ms, **terms
-    )
+    order = Order(account("regulator"), account("court"), room.salt(), Power.CLAWBACK, expires_ms=expires_ms, **terms)
     episode.send(0, Issue(episode.asset, holder, 1_000), Lock(holder, episode.asset, 1_000, controller))
     episode.send(0, order)
     episode.send(expires_ms + 1, Release(holder, episode.asset, room.pick((1, 300, 1_000)), controller))
@@ -270,9 +268,7 @@ def custody(episode: Episode, kind: ReorganisationKind | None = None) -> None:
     episode.cues.append((0, lambda: episode.trade(one, third, 101, episode.day)))
     if room.one_in(2):
         terms = {"account": room.pick((one, other, POOL)), "asset": asset, "expires_ms": episode.at(1, 9)}
-        power, quantity = room.pick(
-            ((RegulatoryPower.FREEZE, 0), (RegulatoryPower.PARTIAL_FREEZE, 53), (RegulatoryPower.PARTIAL_FREEZE, 480))
-        )
+        power, quantity = room.pick(((Power.FREEZE, 0), (Power.PARTIAL_FREEZE, 53), (Power.PARTIAL_FREEZE, 480)))
         order = Order(account("regulator"), account("court"), room.salt(), power, quantity=quantity, **terms)
         episode.send(episode.at(0, 0) - MINUTE_MS, replace(order, catches_later=room.one_in(2)))
     episode.critical_ms.append(episode.at(0, 0))
@@ -363,7 +359,7 @@ def quarantine(episode: Episode) -> None:
 def freeze(episode: Episode) -> None:
     room, (start_ms, end_ms) = episode.room, episode.period()
     terms = {"account": room.pick(episode.parties), "asset": room.pick((CASH, episode.asset)), "expires_ms": end_ms}
-    order = Order(account("regulator"), account("court"), room.salt(), RegulatoryPower.FREEZE, **terms)
+    order = Order(account("regulator"), account("court"), room.salt(), Power.FREEZE, **terms)
     episode.send(start_ms, replace(order, catches_later=room.one_in(2)))
 
 
@@ -404,7 +400,7 @@ def stop(episode: Episode) -> None:
         episode.send(start_ms + third_ms, order := StopMarket(*regulators, room.salt(), end_ms))
     if room.one_in(3):
         end_ms = start_ms + 2 * third_ms
-        episode.send(end_ms, Order(*regulators, room.salt(), RegulatoryPower.RELEASE, lifts=order.id))
+        episode.send(end_ms, Order(*regulators, room.salt(), Power.RELEASE, lifts=order.id))
     for after_ms in (0, 1, 2, 10 * MINUTE_MS, 2 * HOUR_MS):
         episode.send(end_ms + after_ms)
 

@@ -9,10 +9,10 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.offerings import (
-    AllotmentMethod,
     BidRate,
     CancelOffering,
     LeaveCampaign,
+    Method,
     Milestone,
     OpenCampaign,
     OpenOffering,
@@ -41,14 +41,14 @@ def draw(room, kind):
     fitting = [each for each in there if each[1].status in phases]
     fitting = [each for each in fitting if kind is not BidRate or each[1].terms.method.is_by_rate]
     if kind in (OpenOffering, OpenCampaign):
-        drawn = opening(room, room.pick(tuple(AllotmentMethod)) if kind is OpenOffering else None)
+        drawn = opening(room, room.pick(tuple(Method)) if kind is OpenOffering else None)
     elif fitting or (there and room.one_in(6)):
         identifier, row = room.pick(fitting or there)
         drawn = _act(room, kind, identifier, row.terms, row)
     elif kind in _NEEDS:
-        drawn = opening(room, AllotmentMethod.LOTTERY if kind is RevealSecret else None, 1_500)
+        drawn = opening(room, Method.LOTTERY if kind is RevealSecret else None, 1_500)
     else:
-        drawn = opening(room, room.pick(tuple(AllotmentMethod)[4 if kind is BidRate else 0 :]))
+        drawn = opening(room, room.pick(tuple(Method)[4 if kind is BidRate else 0 :]))
         drawn += _act(room, kind, drawn[1].id, drawn[1])
     if room.one_in(10):
         at = room.pick((-1, -1, 1)) if len(drawn) > 1 else 0
@@ -63,7 +63,7 @@ def opening(room, method, open_ms=0):
         room.pick((0, 2, 3)),
         room.pick((7, 100, 133)) * _CENT + room.pick((0, 9)),
     )
-    quantity = (lot or 1) * (2 if method is AllotmentMethod.LOTTERY and (open_ms or room.one_in(2)) else 7) + room.pick(
+    quantity = (lot or 1) * (2 if method is Method.LOTTERY and (open_ms or room.one_in(2)) else 7) + room.pick(
         (0, 1)
     ) * (lot > 0)
     closes_ms = room.now_ms + (open_ms or room.pick((3_000, 60_000, HOUR_MS, DAY_MS)))
@@ -77,10 +77,10 @@ def opening(room, method, open_ms=0):
         made = OpenCampaign(*head, target, cut_off_ms, closes_ms, "C-1", 20, stages, 1, lot=lot, **lead)
     else:
         terms = {"over_allotment": room.pick((0, 0, 3)), "withdraw_until_ms": cut_off_ms}
-        if method is AllotmentMethod.LOTTERY:
+        if method is Method.LOTTERY:
             hashes = [sha256(each).digest() for each in SECRETS]
             terms |= {"witness": WITNESS, "issuer_hash": hashes[0], "witness_hash": hashes[1]}
-        elif method is AllotmentMethod.PRICE_AUCTION:
+        elif method is Method.PRICE_AUCTION:
             terms |= {"max_price": price + 2 * _CENT}
         elif method.is_by_rate:
             terms |= {"max_rate": read_rate("9%"), "term": 3}
@@ -90,10 +90,10 @@ def opening(room, method, open_ms=0):
 
 
 def _bid(room, who, identifier, terms, is_by_rate=True):
-    quantity = terms.lot_units * room.pick((1, 2) if terms.method is AllotmentMethod.LOTTERY else (1, 2, 3, 5))
+    quantity = terms.lot_units * room.pick((1, 2) if terms.method is Method.LOTTERY else (1, 2, 3, 5))
     if terms.method.is_by_rate and is_by_rate:
         return BidRate(who, identifier, quantity, read_rate(room.pick(("0.1%", "3.665%", "3.665%", "8%"))))
-    is_priced = terms.method is AllotmentMethod.PRICE_AUCTION and not room.one_in(5)
+    is_priced = terms.method is Method.PRICE_AUCTION and not room.one_in(5)
     return Subscribe(who, identifier, quantity, (terms.price + room.dice.below(3) * _CENT) * is_priced)
 
 

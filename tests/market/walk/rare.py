@@ -87,12 +87,12 @@ def _locked(room: Room) -> list[Operation]:
     return [made, instructions.Affirm(made.id, BOB, made.digest), instructions.LockInstruction(made.id, ALICE)]
 
 
-def _order(room: Room, power: orders.RegulatoryPower, **terms: object) -> orders.Order:
+def _order(room: Room, power: orders.Power, **terms: object) -> orders.Order:
     return orders.Order(account("regulator"), account("court"), room.salt(), power, asset=BOND, **terms)
 
 
 def _seizure(room: Room, **terms: object) -> orders.Order:
-    return _order(room, orders.RegulatoryPower.FORCED_TRANSFER, account=ALICE, target=BOB, **terms)
+    return _order(room, orders.Power.FORCED_TRANSFER, account=ALICE, target=BOB, **terms)
 
 
 def _ended_escrow(room: Room) -> list[Operation]:
@@ -144,7 +144,7 @@ _OF_VOTES = (
 
 
 def _full_offering(room: Room) -> list[Operation]:
-    issue, made, *_ = offering_draws.opening(room, offerings.AllotmentMethod.PRICE_AUCTION)
+    issue, made, *_ = offering_draws.opening(room, offerings.Method.PRICE_AUCTION)
     made = replace(made, lot=0)
     return [issue, made, offerings.Subscribe(ALICE, made.id, made.quantity)]
 
@@ -162,7 +162,7 @@ _OF_SALES = [
 ]  # fmt: skip
 _DRAWS: dict[str, Draw] = {
     "operation appeal": lambda room: [
-        made := _order(room, orders.RegulatoryPower.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
+        made := _order(room, orders.Power.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
         orders.Appeal(made.id, ALICE, bytes(32)),
     ],
     "operation cancel_recovery": _kinds(recovery.SetRecovery, recovery.CancelRecovery),
@@ -206,7 +206,7 @@ _DRAWS: dict[str, Draw] = {
     "reason order_short": lambda room: [_seizure(room, quantity=10**9)],
     "reason second_approver": lambda room: [replace(_seizure(room), approver=account("regulator"))],
     "reason order_too_wide": lambda room: [
-        _order(room, orders.RegulatoryPower.PARTIAL_FREEZE, party=account("giant"), quantity=5, catches_later=True)
+        _order(room, orders.Power.PARTIAL_FREEZE, party=account("giant"), quantity=5, catches_later=True)
     ],
     "reason bad_evidence": _kinds(tx.Report),
     "reason not_accredited": lambda room: [Accredit(account("csdc"), account("issuer"), 1), tx.Issue(BOND, ALICE, 1)],

@@ -71,7 +71,7 @@ def _event(room: Room, kind: type[Operation], rows: Sequence[RepoRow]) -> list[O
             given = repos.MoveRepoMargin(row.seller, row.buyer, CASH, room.pick((CASH, BOND)), 10)
             return [given, replace(given, amount=4, withdraw=True)][: room.pick((1, 2))]
         case repos.RepriceRepo:
-            return [repos.RepriceRepo(row.id, room.pick(tuple(repos.RepricingTarget)))]
+            return [repos.RepriceRepo(row.id, room.pick(tuple(repos.Adjusted)))]
         case repos.SubstituteRepo:
             return [repos.SubstituteRepo(row.id, room.pick(COLLATERAL), room.pick((0, 0, 1)))]
         case repos.ChangeRepoRate:

@@ -52,7 +52,7 @@ from p2pledger.primitives.market.contracts import EndContract
 from p2pledger.primitives.market.fails import part_id
 from p2pledger.primitives.market.instructions import Cancel
 from p2pledger.primitives.market.obligations import WriteOffObligation
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.repos import CloseOutRepos, Obtained
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
 from p2pledger.primitives.schema.forms import Operation
@@ -90,7 +90,7 @@ def endings(room: Room) -> Iterator[list[Operation]]:
     books, regulators = room.books, (account("regulator"), account("court"))
     for key, order in books.rows(OrderRow):
         if order.status is OrderStatus.STANDING:
-            yield [Order(*regulators, key[:16], RegulatoryPower.RELEASE, lifts=key)]
+            yield [Order(*regulators, key[:16], Power.RELEASE, lifts=key)]
     yield from ([EndContract(key[1:33])] for key, row in books.rows(ContractRow) if not row.ended_ms)
     yield from ([SetBookPhase(row.venue, key[1:33], BookPhase.DELISTED)] for key, row in books.rows(BookRow))
     yield from rscoin.endings(room)

@@ -63,7 +63,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import (
     CloseDay,
     HalfDay,
-    LateInstructionPolicy,
+    Lateness,
     OffsetChange,
     ReopenDay,
     SetCalendar,
@@ -78,13 +78,13 @@ from p2pledger.primitives.market.fails import FAIL_OPERATIONS
 from p2pledger.primitives.market.faults import FAULT_OPERATIONS, TASK_BYTES
 from p2pledger.primitives.market.governance import GOVERNANCE_OPERATIONS, Propose
 from p2pledger.primitives.market.instructions import Leg, Origin
-from p2pledger.primitives.market.instruments import HoldingNature, InstrumentStatus
+from p2pledger.primitives.market.instruments import InstrumentStatus, Nature
 from p2pledger.primitives.market.money import MoneyKind
 from p2pledger.primitives.market.netting import NETTING_OPERATIONS
 from p2pledger.primitives.market.obligations import OBLIGATION_OPERATIONS
 from p2pledger.primitives.market.offerings import OFFERING_OPERATIONS
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, PermissionEffect, RoleNumber
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Effect, RoleNumber, Tier
 from p2pledger.primitives.market.programs import PROGRAM_OPERATIONS
 from p2pledger.primitives.market.recovery import RECOVERY_OPERATIONS
 from p2pledger.primitives.market.reorganisations import REORGANISATION_OPERATIONS
@@ -544,7 +544,7 @@ class Room:
         if self.stage.spec.engine == "pos" and not any(self.books.rows(NativeFreeze)) and self.one_in(3):
             terms: dict[str, Any] = {self.pick(("party", "account")): self.person(), "catches_later": self.one_in(2)}
             regulators, expires_ms = (account("regulator"), account("court")), self.now_ms + 48 * HOUR_MS
-            return orders.Order(*regulators, self.salt(), RegulatoryPower.FREEZE, expires_ms=expires_ms, **terms)
+            return orders.Order(*regulators, self.salt(), Power.FREEZE, expires_ms=expires_ms, **terms)
         if self.stakes and self.one_in(3):
             return replace(self.pick(self.stakes), amount=self.pick((5, 100)))
         return tx.Stake(self._frozen_or(self.person()), self.pick((5, 100, 10**9)), self.salt(), self.pick(SEATS).key)
@@ -614,9 +614,9 @@ class Room:
     def register_account(self) -> Operation:
         owner = self.pick(("alice", "bob", "broker", "dealer", "sse"))
         custodian = self.pick(("csdc", "broker", "icbc", "csdc", "issuer"))
-        tier = self.pick(list(CustodyTier))
+        tier = self.pick(list(Tier))
         if owner in PEOPLE and not self.one_in(4):
-            tier = CustodyTier.INVESTOR
+            tier = Tier.INVESTOR
         kind = self.pick(list(AccountKind))
         upper = opened("pool") if custodian == "broker" and not self.one_in(4) else b""
         who = self.loose() if not self.one_in(4) else self.pick([*self.signs])
@@ -636,7 +636,7 @@ class Room:
         by = self.pick(("operator", "operator", "csdc", "alice"))
         register = b"CSDC" if by == "csdc" or self.one_in(3) else b""
         codes = self.pick(((1,), (2, 4), (50, 57), (55, 56), (67, 74), (82,), (52,), (44, 81), (9,), (35,)))
-        effect, until_ms = self.pick(list(PermissionEffect)), self.now_ms + self.pick((3_000, 10_000, MINUTE_MS))
+        effect, until_ms = self.pick(list(Effect)), self.now_ms + self.pick((3_000, 10_000, MINUTE_MS))
         party = account(self.pick(("alice", "bob"))) if self.one_in(2) else b""
         role = self.pick((RoleNumber.ANYBODY, RoleNumber.INVESTOR, RoleNumber.BROKER))
         name, most = self.pick(("ours", "yours", "theirs")), self.pick((0, 10, 100))
@@ -668,7 +668,7 @@ class Room:
         if self.one_in(5):
             ticker = self.pick(("B0ND", "SHARE", "BOND"))
         cfi = "DBFTFB" if not self.one_in(6) else "XXXXXX"
-        nature = HoldingNature.MIRROR if asset == MIRROR else HoldingNature.NATIVE
+        nature = Nature.MIRROR if asset == MIRROR else Nature.NATIVE
         size = self.pick((0, 1_000_000, 10))
         by = self.keeper(asset)
         return instruments.Describe(by, asset, nature, cfi, "", ticker, "CNY", size, 0, 0, "CN")
@@ -832,7 +832,7 @@ class Room:
         made: SetCalendar = calendar(
             name, by=by, utc_offset_minutes=600 if name == "B" else 0,
             holidays=(self.today + self.pick((1, 2)),), cut_off=self.pick((900, 960, 1_440)),
-            settlement=self.pick((840, 840, 840, 60)), late=self.pick(list(LateInstructionPolicy)),
+            settlement=self.pick((840, 840, 840, 60)), late=self.pick(list(Lateness)),
         )  # fmt: skip
         if self.stage.rules_version < 4 or self.one_in(3):
             return made
@@ -967,7 +967,7 @@ class Room:
         authority = account(self.pick(("pboc", "regulator", "pboc", "alice")))
         asset = self.pick((CASH, OTHER_CASH, BASE_CASH, COINS))
         holds = self.stage.rules_version >= 4 and self.one_in(2)
-        return money.Quarantine(authority, asset, self.one_in(6), bytes(32), money.LockedTradePolicy(holds))
+        return money.Quarantine(authority, asset, self.one_in(6), bytes(32), money.LockedTrades(holds))
 
     def set_payment_policy(self) -> Operation:
         currency = "CNY" if not self.one_in(5) else "USD"
@@ -1010,17 +1010,17 @@ class Room:
         )
         if self.orders and self.dice.below(10) < 2 + len(standing):
             lifted = self.pick(standing) if standing and not self.one_in(8) else self.pick(self.orders)
-            return orders.Order(authority, approver, self.salt(), RegulatoryPower.RELEASE, lifts=lifted.id)
+            return orders.Order(authority, approver, self.salt(), Power.RELEASE, lifts=lifted.id)
         asset, who, free = self.holding((BOND, SHARE, CASH, OTHER_CASH), everybody=self.one_in(4))
         busy = [(spot, amount) for spot, amount in self.stage.spots.items() if spot[2] is not Bucket.FREE]
         if busy and self.one_in(3):
             (asset, who, _, _), free = self.pick(busy)
         power = self.pick(
             (
-                RegulatoryPower.FREEZE,
-                RegulatoryPower.PARTIAL_FREEZE,
-                RegulatoryPower.CLAWBACK,
-                RegulatoryPower.FORCED_TRANSFER,
+                Power.FREEZE,
+                Power.PARTIAL_FREEZE,
+                Power.CLAWBACK,
+                Power.FORCED_TRANSFER,
             )
         )
         expires_ms = (
@@ -1030,9 +1030,9 @@ class Room:
         if self.one_in(4) and who in {account(name) for name in PEOPLE}:
             terms["party"] = who
             terms.pop("account")
-        if power is not RegulatoryPower.FREEZE and not self.one_in(10):
+        if power is not Power.FREEZE and not self.one_in(10):
             terms["quantity"] = self.amount(free) if not self.one_in(6) else 10**9
-        if power in (RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER):
+        if power in (Power.CLAWBACK, Power.FORCED_TRANSFER):
             terms["target"] = account("auditor")
         if self.one_in(3):
             terms["catches_later"] = True
@@ -1045,16 +1045,16 @@ class Room:
             terms["appeal_until_ms"] = self.now_ms + self.pick((3_000, MINUTE_MS))
         if self.one_in(12):
             power, terms = (
-                RegulatoryPower.FREEZE,
+                Power.FREEZE,
                 {"asset": asset, "catches_later": True, "expires_ms": self.now_ms + 3_000},
             )
         settling = [spot for spot, _ in busy if spot[2] is Bucket.SETTLING]
         if settling and self.one_in(8):
             asset, who, _, _ = self.pick(settling)
-            power = RegulatoryPower.FORCED_TRANSFER
+            power = Power.FORCED_TRANSFER
             terms = {"account": who, "asset": asset, "consumes": (Bucket.SETTLING,), "target": account("auditor")}
         if self.one_in(20):
-            power, terms = RegulatoryPower.PARTIAL_FREEZE, {
+            power, terms = Power.PARTIAL_FREEZE, {
                 "party": account("giant"), "asset": BOND, "quantity": 5, "catches_later": True,
                 "expires_ms": expires_ms,
             }  # fmt: skip
@@ -1073,7 +1073,7 @@ class Room:
         """It ends within seconds, so that other business goes on. Episodes have long ones."""
         regulators = account("regulator"), account("court")
         stop = orders.StopMarket(*regulators, self.salt(), self.now_ms + 5_000)
-        release = orders.Order(*regulators, self.salt(), RegulatoryPower.RELEASE, lifts=stop.id)
+        release = orders.Order(*regulators, self.salt(), Power.RELEASE, lifts=stop.id)
         return [stop, tx.Transfer(account("alice"), account("bob"), BOND, 1) if self.one_in(2) else release]
 
     def appeal(self) -> Operation:
@@ -1125,7 +1125,7 @@ class Room:
         terms = {"preimage_hash": hashlib.sha256(PREIMAGES[0]).digest(), "expires_ms": self.now_ms + HOUR_MS}
         made = escrow.OpenEscrow(who, self.salt(), asset, self.amount(free), self.other(who), **terms)
         scope = {"account": who, "asset": asset, "expires_ms": self.now_ms + self.pick((30_000, 3 * DAY_MS))}
-        freeze = orders.Order(account("regulator"), account("court"), self.salt(), RegulatoryPower.FREEZE, **scope)
+        freeze = orders.Order(account("regulator"), account("court"), self.salt(), Power.FREEZE, **scope)
         return [made, freeze, escrow.FulfilEscrow(made.id, (), PREIMAGES[0])]
 
     def return_escrow(self) -> Operation:

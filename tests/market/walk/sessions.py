@@ -18,7 +18,7 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.credit import EndLimit, LimitKind, SetLimit
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.money import Quarantine, SetPaymentPolicy
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
@@ -224,29 +224,24 @@ SESSIONS = (shared_assets, shared_assets, shared_assets, own_security, own_secur
 Disturbance = tuple[list[Operation], list[Operation]]
 
 
-def _regulatory(room: Room, power: RegulatoryPower, **terms: object) -> Order:
+def _regulatory(room: Room, power: Power, **terms: object) -> Order:
     return Order(account("regulator"), account("court"), room.salt(), power, **terms)
 
 
 def freeze(session: Session) -> Disturbance:
     room, (who, asset) = session.room, session.victim()
-    made = _regulatory(room, RegulatoryPower.FREEZE, account=who, asset=asset, catches_later=not room.one_in(3))
+    made = _regulatory(room, Power.FREEZE, account=who, asset=asset, catches_later=not room.one_in(3))
     if room.one_in(3):
         quantity = min(room.books.holding(asset, who).free + room.pick((1, 30)), U64_MAX)
-        made = replace(made, power=RegulatoryPower.PARTIAL_FREEZE, quantity=quantity)
-    return [made], [_regulatory(room, RegulatoryPower.RELEASE, lifts=made.id)]
+        made = replace(made, power=Power.PARTIAL_FREEZE, quantity=quantity)
+    return [made], [_regulatory(room, Power.RELEASE, lifts=made.id)]
 
 
 def seizure(session: Session) -> Disturbance:
     room, (who, asset) = session.room, session.victim()
     terms = {"account": who, "asset": asset, "quantity": room.pick((1, 7, 60)), "target": account("auditor")}
-    made = _regulatory(
-        room,
-        room.pick((RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER)),
-        catches_later=room.one_in(2),
-        **terms,
-    )
-    return [replace(made, consumes=(Bucket.ESCROWED,))], [_regulatory(room, RegulatoryPower.RELEASE, lifts=made.id)]
+    made = _regulatory(room, room.pick((Power.CLAWBACK, Power.FORCED_TRANSFER)), catches_later=room.one_in(2), **terms)
+    return [replace(made, consumes=(Bucket.ESCROWED,))], [_regulatory(room, Power.RELEASE, lifts=made.id)]
 
 
 def holder_rules(session: Session) -> Disturbance:
@@ -261,7 +256,7 @@ def holder_rules(session: Session) -> Disturbance:
 def permission(session: Session) -> Disturbance:
     room = session.room
     scope = parties.RoleNumber.ANYBODY, room.person(), (EnterTradingOrder.code,), "", b""
-    made = parties.SetPermission(OPERATOR, "traders", parties.PermissionEffect.DENY, *scope, room.pick((0, 0, 2)), 0, 0)
+    made = parties.SetPermission(OPERATOR, "traders", parties.Effect.DENY, *scope, room.pick((0, 0, 2)), 0, 0)
     return [made], [parties.DropPermission(OPERATOR, "traders")]
 
 

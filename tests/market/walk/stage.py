@@ -67,19 +67,12 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Open, Operati
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.keys import Keypair
-from p2pledger.primitives.market.calendars import LateInstructionPolicy
+from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import LockInstruction
-from p2pledger.primitives.market.instruments import (
-    Accredit,
-    Describe,
-    HoldingNature,
-    InstrumentStatus,
-    SetStatus,
-    SetVenue,
-)
+from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus, SetVenue
 from p2pledger.primitives.market.links import AgreeLink
 from p2pledger.primitives.market.money import Attest, AuthoriseMoney, MoneyKind
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount, TrustIssuer
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_id, opened_account_id, stake_id
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import Reason
@@ -521,18 +514,17 @@ def found(stage: Stage, do: Callable[..., None], *, has_crowd: bool = True) -> N
     many = crowd()
     for part in (many[:130], many[130:]) if has_crowd else ():
         do([opening(name) for name in part], "alice")
-        do([RegisterAccount(opened(name), account("giant"), csdc, CustodyTier.INVESTOR, AccountKind.OWN)
-            for name in part], "giant", "csdc")  # fmt: skip
+        do([RegisterAccount(opened(name), account("giant"), csdc, Tier.INVESTOR, AccountKind.OWN) for name in part],
+           "giant", "csdc")  # fmt: skip
     pool, own = opened("pool"), opened("segregated")
     do(
         [
-            RegisterAccount(pool, account("broker"), csdc, CustodyTier.BROKER, AccountKind.OMNIBUS),
-            RegisterAccount(own, account("alice"), account("broker"), CustodyTier.INVESTOR,
-                            AccountKind.SEGREGATED, pool),
+            RegisterAccount(pool, account("broker"), csdc, Tier.BROKER, AccountKind.OMNIBUS),
+            RegisterAccount(own, account("alice"), account("broker"), Tier.INVESTOR, AccountKind.SEGREGATED, pool),
             Accredit(csdc, issuer, 0),
-            Describe(csdc, BOND, HoldingNature.NATIVE, "DBFTFB", "XSHG", "BOND", "CNY", 1_000_000, 1, 30_000, "CN"),
-            Describe(ccdc, BOND_ACROSS, HoldingNature.NATIVE, "DBFTFB", "", "BOND", "CNY", 1_000_000, 1, 30_000, "CN"),
-            Describe(ccdc, MIRROR, HoldingNature.MIRROR, "ESVUFR", "", "SHARE", "CNY", 0, 0, 0, "CN"),
+            Describe(csdc, BOND, Nature.NATIVE, "DBFTFB", "XSHG", "BOND", "CNY", 1_000_000, 1, 30_000, "CN"),
+            Describe(ccdc, BOND_ACROSS, Nature.NATIVE, "DBFTFB", "", "BOND", "CNY", 1_000_000, 1, 30_000, "CN"),
+            Describe(ccdc, MIRROR, Nature.MIRROR, "ESVUFR", "", "SHARE", "CNY", 0, 0, 0, "CN"),
             *(SetStatus(by, asset, InstrumentStatus.ACTIVE)
               for by, asset in ((csdc, BOND), (ccdc, BOND_ACROSS), (ccdc, MIRROR))),
             *(SetVenue(csdc, asset, account("sse"), True) for asset in (BOND, SHARE)),
@@ -567,6 +559,6 @@ def found(stage: Stage, do: Callable[..., None], *, has_crowd: bool = True) -> N
         "pboc", "icbc", "cmbc",
     )  # fmt: skip
     do([Attest(asset, 4_000_000, stage.now_ms, bytes(32)) for asset in (CASH, OTHER_CASH)], "auditor")
-    do([calendar("A"), calendar("B", utc_offset_minutes=600, late=LateInstructionPolicy.MOVE)], "operator")
+    do([calendar("A"), calendar("B", utc_offset_minutes=600, late=Lateness.MOVE)], "operator")
     do([AgreeLink(b"CSDC", b"CCDC", BOND[:12], 100_000), AgreeLink(b"CCDC", b"CSDC", BOND[:12], 100_000)],
        "csdc", "ccdc")  # fmt: skip

@@ -17,7 +17,7 @@ from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.contracts import Eligible
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.text.dates import day_text
@@ -191,9 +191,7 @@ def _income_after_a_freeze(episode):
     action = AnnounceAction(ISSUER, room.salt(), ActionKind.DIVIDEND, asset, 10, CASH, 1, day, day + 1, MARKET)
     episode.send(0, action)
     terms = {"account": POOL, "asset": asset, "expires_ms": episode.at(1, 16)}
-    episode.send(
-        episode.at(1, 9), Order(account("regulator"), account("court"), room.salt(), RegulatoryPower.FREEZE, **terms)
-    )
+    episode.send(episode.at(1, 9), Order(account("regulator"), account("court"), room.salt(), Power.FREEZE, **terms))
     episode.send(episode.at(1, 18), FundAction(action.id, CASH, 10))
     episode.send(episode.at(1, 19))
 

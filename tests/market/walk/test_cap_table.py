@@ -16,7 +16,7 @@ from p2pledger.primitives.market.cap_table import (
     SetShareClass,
     VestRecord,
 )
-from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from tests.market.features.corporate_actions.reorganising import MANDATORY, Kind, outturn, terms_of
 from tests.market.market_world import CASH, DAY_MS, HOUR_MS, SHARE, account
 from tests.market.walk.room import KINDS, SeededDice
@@ -69,7 +69,7 @@ def walk_with_records(seed):
         for terms in (MANDATORY["split"], MANDATORY["reverse_split"], merger):
             send(replace(terms, salt=room.salt(), record_day=room.today + 11))
             if terms is MANDATORY["reverse_split"]:
-                send(Order(*regulators, room.salt(), RegulatoryPower.FREEZE, account=account("alice"), asset=SHARE))
+                send(Order(*regulators, room.salt(), Power.FREEZE, account=account("alice"), asset=SHARE))
             for days in (1, 3, 7, 1, 1):
                 for _ in range(2):
                     walker.fill(kinds)

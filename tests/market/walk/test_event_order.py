@@ -7,7 +7,7 @@ import pytest
 from p2pledger.market.features.corporate_actions import record_dates
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from tests.market.market_world import CASH, account
 from tests.market.walk import stage
@@ -50,7 +50,7 @@ def _seizure_in_a_stop(episode):
     episode.send(0, FundAction(dividend.id, CASH, 100_000))
     episode.send(episode.at(0, 0) - 600_000, StopMarket(*regulators, room.salt(), episode.at(1, 9)))
     terms = {"account": POOL, "asset": episode.asset, "target": account("auditor")}
-    episode.send(episode.at(1, 8), Order(*regulators, room.salt(), RegulatoryPower.FORCED_TRANSFER, **terms))
+    episode.send(episode.at(1, 8), Order(*regulators, room.salt(), Power.FORCED_TRANSFER, **terms))
     episode.send(episode.at(2, 17))
 
 

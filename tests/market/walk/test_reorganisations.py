@@ -7,7 +7,7 @@ import pytest
 
 from p2pledger.market.catalogue import CATALOGUE
 from p2pledger.market.feature import Follower
-from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from tests.market.market_world import account
 from tests.market.walk import stage
@@ -59,7 +59,7 @@ def _seizure_in_a_stop(episode):
     room, regulators = episode.room, (account("regulator"), account("court"))
     episode.send(episode.at(0, -0.5), StopMarket(*regulators, room.salt(), episode.at(0, 0.5)))
     terms = {"account": room.pick((*episode.parties, POOL)), "asset": episode.asset, "target": account("court")}
-    episode.send(episode.at(0, 0.1), Order(*regulators, room.salt(), RegulatoryPower.CLAWBACK, **terms))
+    episode.send(episode.at(0, 0.1), Order(*regulators, room.salt(), Power.CLAWBACK, **terms))
     episode.send(episode.at(0, 0.6))
     episode.send(episode.at(0, 2))
 

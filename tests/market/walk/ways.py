@@ -73,7 +73,7 @@ from p2pledger.primitives.market import actions, contracts, escrow, instructions
 from p2pledger.primitives.market.board import SendQuote
 from p2pledger.primitives.market.credit import CommitUnits, ReleaseUnits, ReserveUnits
 from p2pledger.primitives.market.governance import PortHolding
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.names import asset_text
 from tests.market.walk import (
@@ -345,7 +345,7 @@ class _Walked:
                 ways.leave(act.asset, row.other(act.by), PLEDGED, act.amount, act.contract)
             case contracts.EndContract():
                 self._pledged_back(act.contract)
-            case orders.Order(power=RegulatoryPower.CLAWBACK | RegulatoryPower.FORCED_TRANSFER):
+            case orders.Order(power=Power.CLAWBACK | Power.FORCED_TRANSFER):
                 self._order(act)
 
     def _holders_paid(self, identifier: bytes) -> None:
@@ -542,7 +542,7 @@ class _Walked:
         """All of a bucket in its scope that its power takes from: never what settles; of what is locked, and of
         escrows, a clawback takes nothing. What was set aside in the same block counts as well."""
         accounts = {order.account} if order.account else set(accounts_of(self.before, order.party))
-        is_forced = order.power is RegulatoryPower.FORCED_TRANSFER
+        is_forced = order.power is Power.FORCED_TRANSFER
         for (asset, account, bucket, reference), amount in (Counter(self.spots) + self.found.into).items():
             if account not in accounts or order.asset not in (b"", asset) or bucket in (SETTLING, PAID_IN, PLEDGED):
                 continue

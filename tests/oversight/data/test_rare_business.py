@@ -16,7 +16,7 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, SettlePart, part_id
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, SetHold
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import asset_text
 from tests.market.authority import by_authority
@@ -83,7 +83,7 @@ def test_an_allocation_has_no_reference_if_its_side_gave_none_and_a_cancelled_re
 def test_a_movement_names_its_regulatory_order(days):
     def seizure(quantity, **terms):
         return by_authority(
-            power=RegulatoryPower.FORCED_TRANSFER, account=CAROL, asset=SHARE, quantity=quantity, target=DAVE, **terms
+            power=Power.FORCED_TRANSFER, account=CAROL, asset=SHARE, quantity=quantity, target=DAVE, **terms
         )
 
     now, later = seizure(3), seizure(7, catches_later=True)

@@ -32,7 +32,7 @@ from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPa
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Instruct, Origin, SetHold, Settle
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, PostCover
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import IssueClaim, TrustIssuer
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.schema.forms import Operation
@@ -128,7 +128,7 @@ class TradingDays:
             account("regulator"),
             account("court"),
             number.to_bytes(16, "big"),
-            RegulatoryPower.FREEZE,
+            Power.FREEZE,
             account("broker"),
             catches_later=True,
             expires_ms=at(day, 12),

@@ -14,17 +14,17 @@ from p2pledger.primitives.chain.votes import Vote, VoteKind
 from p2pledger.primitives.market.changes import (
     AssetCap,
     ExpelMember,
+    Method,
     Question,
     SetBylaw,
     SetPermission,
     SetVotingRule,
     UnlinkLedger,
-    VotingMethod,
 )
 from p2pledger.primitives.market.links import AgreeLink, Reconcile
 from p2pledger.primitives.market.money import Quarantine, SetPaymentPolicy
 from p2pledger.primitives.market.orders import Appeal
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber
+from p2pledger.primitives.market.parties import Effect, RoleNumber
 from p2pledger.primitives.market.rscoin import EndRscoin
 from p2pledger.primitives.text.dates import time_text
 from tests.market.closing import close
@@ -142,12 +142,10 @@ def test_changes_of_the_rulebook_are_sentences():
     states = {world.height: (world.version, world.place)}
     since = world.height
     enact(world, ExpelMember(account("broker")))
-    enact(world, SetBylaw("fees", "None are due."), SetVotingRule(Question.RULES, VotingMethod.THRESHOLD, 60))
+    enact(world, SetBylaw("fees", "None are due."), SetVotingRule(Question.RULES, Method.THRESHOLD, 60))
     enact(
         world,
-        SetPermission(
-            "cap", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (Issue.code,), "", b"", 5_000, 0, 4_102_444_800_000
-        ),
+        SetPermission("cap", Effect.DENY, RoleNumber.ANYBODY, b"", (Issue.code,), "", b"", 5_000, 0, 4_102_444_800_000),
     )
     states[world.height] = world.version, world.place
     past = SimpleNamespace(

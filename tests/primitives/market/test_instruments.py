@@ -6,7 +6,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction, Transacti
 from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Describe,
-    HoldingNature,
+    Nature,
     SetHolderRules,
     is_valid_cfi,
     is_valid_currency,
@@ -44,7 +44,7 @@ def test_instrument_operation_codes_lie_between_the_party_codes() -> None:
 @pytest.mark.parametrize(
     "operation",
     [
-        Describe(A, BOND, HoldingNature.MIRROR, "DBFTFB", "XSHG", "BD26", "CNY", 10, 20_000, 21_000, "DE", (A, A)),
+        Describe(A, BOND, Nature.MIRROR, "DBFTFB", "XSHG", "BD26", "CNY", 10, 20_000, 21_000, "DE", (A, A)),
         SetHolderRules(A, BOND, ("qualified",), ("sanctioned",), ("CN", "DE"), 200, 250_000),
     ],
     ids=lambda operation: type(operation).__name__,

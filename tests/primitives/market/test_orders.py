@@ -10,7 +10,7 @@ from p2pledger.primitives.chain.transactions import SignedTransaction, Transacti
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import ESCROW_OPERATIONS, FulfilEscrow, OpenEscrow, ReturnEscrow
-from p2pledger.primitives.market.orders import ORDER_OPERATIONS, Appeal, Order, RegulatoryPower
+from p2pledger.primitives.market.orders import ORDER_OPERATIONS, Appeal, Order, Power
 from p2pledger.primitives.names import asset_id, object_id
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.small_market import key
@@ -18,11 +18,11 @@ from tests.market.small_market import key
 A, B, C = (bytes(31) + letter for letter in (b"a", b"b", b"c"))
 SALT, BOND = bytes(16), asset_id("DE0005140008@CSDC")
 
-ORDER = Order(A, B, SALT, RegulatoryPower.CLAWBACK, C, C, BOND, 7, A, 9, 8, (Bucket.LOCKED, Bucket.FREE), True, B)
+ORDER = Order(A, B, SALT, Power.CLAWBACK, C, C, BOND, 7, A, 9, 8, (Bucket.LOCKED, Bucket.FREE), True, B)
 ESCROW = OpenEscrow(A, SALT, BOND, 5, B, (A, C), 2, 3, 4, A, 6)
 EXAMPLES: tuple[Operation, ...] = (
     ORDER,
-    Order(A, B, SALT, RegulatoryPower.RELEASE, lifts=ORDER.id),
+    Order(A, B, SALT, Power.RELEASE, lifts=ORDER.id),
     Appeal(ORDER.id, C, B),
     ESCROW,
     OpenEscrow(A, SALT, BOND, 5, B, after_height=1, expires_ms=6),

@@ -8,14 +8,14 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.parties import (
     PARTY_OPERATIONS,
     AccountKind,
-    CustodyTier,
+    Effect,
     IssueClaim,
-    PermissionEffect,
     RegisterAccount,
     RegisterParty,
     Role,
     RoleNumber,
     SetPermission,
+    Tier,
     is_valid_country,
     is_valid_lei,
 )
@@ -77,10 +77,8 @@ def test_the_codes_leave_room_for_instruments_between_them() -> None:
 
 OPERATIONS = (
     RegisterParty(A, B, "Fund", "5493001KJTIIGC8Y1R12", "DE", (RoleNumber.BROKER, RoleNumber.INVESTOR)),
-    RegisterAccount(A, B, A, CustodyTier.BROKER, AccountKind.OMNIBUS, B),
-    SetPermission(
-        A, "no big transfers", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (1, 50), "DB", b"CSDC", 1_000, 5, 9
-    ),
+    RegisterAccount(A, B, A, Tier.BROKER, AccountKind.OMNIBUS, B),
+    SetPermission(A, "no big transfers", Effect.DENY, RoleNumber.ANYBODY, b"", (1, 50), "DB", b"CSDC", 1_000, 5, 9),
     IssueClaim(A, B, "qualified", "", 7),
 )
 

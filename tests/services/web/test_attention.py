@@ -13,8 +13,8 @@ from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import DeclareDefault
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.services.web import attention, ladder, members, read_context, repos
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.records import json_of
@@ -157,9 +157,7 @@ def test_a_quarantine_a_break_an_order_and_a_parked_task(break_task):
     market.do(Issue(BOND_ACROSS, account("carol"), 700), "issuer")
     market.do(Reconcile(BOND_ACROSS, TODAY, 690, bytes(32)), "ccdc")
     market.do(
-        by_authority(power=RegulatoryPower.FREEZE, account=account("dave"), asset=BOND, catches_later=True),
-        "regulator",
-        "court",
+        by_authority(power=Power.FREEZE, account=account("dave"), asset=BOND, catches_later=True), "regulator", "court"
     )
     escrow(market)
     market.do(Quarantine(account("pboc"), CASH, True, bytes(32)), "pboc")
@@ -205,9 +203,9 @@ def test_a_pending_recovery_is_shown_to_its_owner_and_guardians():
 def test_a_custodian_sees_the_trouble_of_its_clients_and_is_told_its_scope(monkeypatch):
     market = founded()
     pool, held = market.open("broker", "pool"), market.open("alice", "held")
-    upper = RegisterAccount(pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    upper = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     market.do(upper, "broker", "pool", "csdc")
-    entry = RegisterAccount(held, account("alice"), account("broker"), CustodyTier.INVESTOR, AccountKind.OWN, pool)
+    entry = RegisterAccount(held, account("alice"), account("broker"), Tier.INVESTOR, AccountKind.OWN, pool)
     market.do(entry, "alice", "held", "broker")
     market.do(instruct("bob", (Leg(held, account("bob"), BOND, 1),)), "bob")
     close(market)
@@ -219,7 +217,7 @@ def test_a_custodian_sees_the_trouble_of_its_clients_and_is_told_its_scope(monke
 
 def test_the_cash_ladder_says_that_its_balance_is_frozen():
     market = founded()
-    market.do(by_authority(power=RegulatoryPower.FREEZE, account=account("alice"), asset=CASH), "regulator", "court")
+    market.do(by_authority(power=Power.FREEZE, account=account("alice"), asset=CASH), "regulator", "court")
     for name, is_frozen in (("alice", True), ("bob", False)):
         lines = ladder.ladder(look_at(market), account(name)).lines
         assert [line.is_under_order for line in lines if line.asset == CASH] == [is_frozen]

@@ -28,7 +28,7 @@ from p2pledger.lab.bench.year.plan import Plan
 from p2pledger.lab.load.trades import isin_of
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation, Transaction, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.market.calendars import NO_OFFSET, CloseDay, LateInstructionPolicy, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, CloseDay, Lateness, SetCalendar
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.fails import AuthorisePenalties, SetFailRules
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Instruct, Leg, Origin
@@ -184,9 +184,7 @@ class Business:
                 Define(MONEY, AssetKind.MONEY, 2, bank, "Renminbi"),
                 *(Define(each, AssetKind.SECURITY, 0, issuer, asset_text(each)) for each in _SECURITIES),
                 *(
-                    SetCalendar(
-                        depository, name, NO_OFFSET, (5, 6), _HOLIDAYS, 480, 1_080, 960, LateInstructionPolicy.REFUSE
-                    )
+                    SetCalendar(depository, name, NO_OFFSET, (5, 6), _HOLIDAYS, 480, 1_080, 960, Lateness.REFUSE)
                     for name in (GROSS, NETTED)
                 ),
             ]

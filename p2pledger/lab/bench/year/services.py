@@ -43,7 +43,7 @@ from p2pledger.primitives.market.cross_ledger import CheckpointLink, CrossLeg, C
 from p2pledger.primitives.market.governance import CastVote, Option, Propose
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind
-from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
 from p2pledger.primitives.market.programs import Allowance, CallProgram, DeployProgram, PublishProgramFile, address_of
 from p2pledger.primitives.market.reorganisations import AnnounceReorganisation, Outturn, ReorganisationKind
 from p2pledger.primitives.market.trading import BookPhase, Side, TimeInForce
@@ -192,7 +192,7 @@ class FeatureWorkload:
         closes_ms = self._business.time_ms(day, 11)
         made = offerings.OpenOffering(
             *(_COMPANY, self._salt(), _OFFERED, 100, _PRICE, _CASH, closes_ms, f"S-{day}"),
-            offerings.AllotmentMethod.PRO_RATA,
+            offerings.Method.PRO_RATA,
         )
         bids = [offerings.Subscribe(each, made.id, 100) for each in (_INVESTOR, _DEALER)]
         yield 10, "company CSDC investor dealer", [made, *bids]
@@ -380,7 +380,7 @@ class FeatureWorkload:
     def _orders(self, day: int) -> _Steps:
         """Generate an overnight freeze with an appeal, and a market-wide stop of six minutes in the evening."""
         until_ms, regulators = self._business.time_ms(day + 1, 7), (_REGULATOR, _COURT)
-        terms = RegulatoryPower.PARTIAL_FREEZE, b"", _DEALER, _POOLED, 10, _SECRET, until_ms, until_ms
+        terms = Power.PARTIAL_FREEZE, b"", _DEALER, _POOLED, 10, _SECRET, until_ms, until_ms
         freeze = Order(_REGULATOR, _COURT, self._salt(), *terms)
         yield 14, "regulator court dealer", [freeze, Appeal(freeze.id, _DEALER, _SECRET)]
         yield 20, "regulator court", [StopMarket(*regulators, self._salt(), self._business.time_ms(day, 20.1))]

@@ -11,13 +11,13 @@ from p2pledger.lab.demo.venues import plan
 from p2pledger.lab.demo.venues.plan import MONEY, SHARE, Way
 from p2pledger.oversight.reports.liquidity import Position, funding_for
 from p2pledger.primitives.chain.transactions import Define, Issue, Operation
-from p2pledger.primitives.market.calendars import NO_OFFSET, LateInstructionPolicy, SetCalendar
+from p2pledger.primitives.market.calendars import NO_OFFSET, Lateness, SetCalendar
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.fails import AuthorisePenalties, Categorised, SetFailRules
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.netting import JoinMarket, NettingMode, PostCover, SetNetting
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, genesis_account_id
 
 __all__ = ["BANK", "DEPOSITORY", "MEMBERS", "Act", "holdings", "stages"]
@@ -59,7 +59,7 @@ def stages(seed: int) -> Iterator[list[Act]]:
     assets = [
         Define(MONEY, AssetKind.MONEY, plan.DECIMALS, BANK, "Renminbi"),
         Define(SHARE, AssetKind.SECURITY, 0, DEPOSITORY, "Sample share"),
-        RegisterAccount(DEPOSITORY, DEPOSITORY, DEPOSITORY, CustodyTier.DEPOSITORY, AccountKind.OWN),
+        RegisterAccount(DEPOSITORY, DEPOSITORY, DEPOSITORY, Tier.DEPOSITORY, AccountKind.OWN),
         *(SetVenue(DEPOSITORY, SHARE, genesis_account_id(venue), True) for venue in plan.VENUES),
     ]
     yield [Act(("CSDC", "ICBC"), assets)]
@@ -70,9 +70,7 @@ def stages(seed: int) -> Iterator[list[Act]]:
 
 def _market(way: Way, seed: int) -> Iterator[Operation]:
     market, mode = way.market, NettingMode.BOTH if way.closes else NettingMode.GROSS
-    yield SetCalendar(
-        DEPOSITORY, market, NO_OFFSET, (), (), plan.OPENING, plan.CUT_OFF, plan.CLOSE, LateInstructionPolicy.REFUSE
-    )
+    yield SetCalendar(DEPOSITORY, market, NO_OFFSET, (), (), plan.OPENING, plan.CUT_OFF, plan.CLOSE, Lateness.REFUSE)
     yield SetNetting(DEPOSITORY, market, mode, way.closes, MONEY, publishers=(DEPOSITORY,))
     liquid = (Categorised(SHARE, "liquid_shares"),)
     yield SetFailRules(DEPOSITORY, market, MONEY, (DEPOSITORY,), securities=liquid, greatest_age=_PRICE_DAYS)
@@ -91,13 +89,13 @@ def _trader(way: Way, trader: str) -> Act:
     if trader in plan.BROKERS:
         lender, cap = "ICBC", plan.COVER
         operations = [
-            RegisterAccount(account, account, DEPOSITORY, CustodyTier.BROKER, AccountKind.OWN, DEPOSITORY),
+            RegisterAccount(account, account, DEPOSITORY, Tier.BROKER, AccountKind.OWN, DEPOSITORY),
             PostCover(account, way.market, MONEY, cap),
         ]
     else:
         lender, cap = way.member(plan.BROKER_OF[trader]), 0
         broker = genesis_account_id(lender)
-        operations = [RegisterAccount(account, account, broker, CustodyTier.INVESTOR, AccountKind.SEGREGATED, broker)]
+        operations = [RegisterAccount(account, account, broker, Tier.INVESTOR, AccountKind.SEGREGATED, broker)]
     operations += [
         JoinMarket(account, way.market, MONEY, cap),
         AuthorisePenalties(account, way.market, MONEY, plan.SPARE_CASH),

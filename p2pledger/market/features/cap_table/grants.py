@@ -53,7 +53,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import vesting
 from p2pledger.primitives.market.cap_table import CancelOptions, ExerciseOptions, GrantKind, GrantOptions, RecordVesting
-from p2pledger.primitives.market.cap_table_events import CertificateCause, GrantSplit, NewCertificate
+from p2pledger.primitives.market.cap_table_events import GrantSplit, NewCertificate, Occasion
 from p2pledger.primitives.market.instruments import is_valid_currency
 from p2pledger.primitives.market.vesting import LAST_DAY, Step, Trigger
 from p2pledger.primitives.names import asset_text
@@ -399,7 +399,7 @@ class ExerciseOptionsRule:
         event = replace(operation, price=row.price, money=money)
         apply_exercise(journal, event)
         journal.append(event)
-        certify(journal, CertificateCause.EXERCISE, (), [NewCertificate("", asset, holder, quantity)], operation.grant)
+        certify(journal, Occasion.EXERCISE, (), [NewCertificate("", asset, holder, quantity)], operation.grant)
         purpose = Purpose(row, row.id)
         move(books, place, Movement(asset, None, FREE_SPOT, holder, FREE_SPOT, quantity, Cause.CREATION, code, purpose))
         if row.price:

@@ -55,7 +55,7 @@ from p2pledger.primitives.market.cap_table import (
     RecordVesting,
     SetShareClass,
 )
-from p2pledger.primitives.market.cap_table_events import CertificateCause, Event, GrantSplit, NewCertificate, Split
+from p2pledger.primitives.market.cap_table_events import Event, GrantSplit, NewCertificate, Occasion, Split
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -152,7 +152,7 @@ def _restate_holder(books: Books, place: BlockContext, change: Change, key: byte
     for label, quantity in row.certificates if change.is_rescaling else ():
         old += quantity
         share, new = int(old * change.kept) - new, int(old * change.kept)
-        certify(journal, CertificateCause.SPLIT, [label], [NewCertificate("", asset, account, share)] if share else [])
+        certify(journal, Occasion.SPLIT, [label], [NewCertificate("", asset, account, share)] if share else [])
     note = "fractions of a split" if change.is_rescaling else change.terms.kind.name.lower().replace("_", " ")
     reconcile(journal, asset, account, books.holding(asset, account).total, note)
 

@@ -40,7 +40,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, Change, Question
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import PermissionEffect, Role, SetPermission
+from p2pledger.primitives.market.parties import Effect, Role, SetPermission
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalStatus
@@ -241,9 +241,9 @@ def _activate_rules(books: Books, place: BlockContext, change: to.ActivateRules)
 def _set_permission(books: Books, place: BlockContext, change: to.SetPermission, is_trial: bool) -> None:
     if not change.instrument_class and not change.register:
         is_limited = change.role or change.party or change.most_amount or change.until_ms
-        if change.effect is PermissionEffect.DENY and not is_limited:
+        if change.effect is Effect.DENY and not is_limited:
             raise Refused(Reason.LOCKS_OUT, "denied to everybody, everywhere and for ever")
-        if change.effect is PermissionEffect.ALLOW and 0 < change.until_ms < place.time_ms:
+        if change.effect is Effect.ALLOW and 0 < change.until_ms < place.time_ms:
             raise Refused(Reason.LOCKS_OUT, "it has run out, and would allow nobody")
     if change.register and books.register(change.register) is None:
         raise Refused(Reason.UNKNOWN_REGISTER)
@@ -264,7 +264,7 @@ def _set_voting_rule(books: Books, rule: to.SetVotingRule) -> None:
         if max(rule.threshold, rule.quorum) > 66:
             raise Refused(Reason.LOCKS_OUT, "a silent third could block it: threshold and quorum up to 66")
         _require(min(rule.threshold, rule.quorum) >= 50, "this question needs a threshold and a quorum of 50 or more")
-        _require(rule.default is to.DeadlineOutcome.REJECT, "silence cannot accept this question")
+        _require(rule.default is to.Default.REJECT, "silence cannot accept this question")
     books.put(VotingRuleRow, VotingRuleRow.key(bytes((rule.question,))), VotingRuleRow(rule))
 
 

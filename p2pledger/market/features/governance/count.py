@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from itertools import permutations
 from typing import TypeAlias
 
-from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, DeadlineOutcome, SetVotingRule, VotingMethod
+from p2pledger.primitives.market.changes import CONSTITUTIONAL_CATEGORIES, Default, Method, SetVotingRule
 from p2pledger.primitives.market.governance import NO_CHANGE
 from p2pledger.primitives.responses.governance import ProposalStatus, VoterLine
 
@@ -79,29 +79,27 @@ def verdict_of(rules: Sequence[SetVotingRule], voters: Sequence[VoterLine], opti
 
 def _by_rule(rule: SetVotingRule, voters: Sequence[VoterLine], options: int, is_over: bool) -> Verdict:
     # If nobody has a stake left, seats count: otherwise the question could never be decided again.
-    by_stake = rule.method is VotingMethod.STAKE and any(voter.stake for voter in voters)
+    by_stake = rule.method is Method.STAKE and any(voter.stake for voter in voters)
     weighed = [(voter.ranking, voter.stake if by_stake else voter.seats) for voter in voters]
     ballots = [(ranking, weight) for ranking, weight in weighed if ranking is not None]
     total, cast = sum(weight for _, weight in weighed), sum(weight for _, weight in ballots)
     missing = 0 if is_over else total - cast
     has_quorum = 100 * cast > rule.quorum * total
     prefer = preferences_of(ballots, options)
-    winners = schulze_winners(prefer) if rule.method is VotingMethod.RANKED else [1]
+    winners = schulze_winners(prefer) if rule.method is Method.RANKED else [1]
     winner = winners[0]
 
     def carries(option: int, more_for: int, more_against: int) -> bool:
         in_favour, against = prefer[option][NO_CHANGE] + more_for, prefer[NO_CHANGE][option] + more_against
         if rule.question in CONSTITUTIONAL_CATEGORIES and 2 * in_favour <= total:
             return False
-        return 100 * in_favour > rule.threshold * (
-            total if rule.method is VotingMethod.THRESHOLD else in_favour + against
-        )
+        return 100 * in_favour > rule.threshold * (total if rule.method is Method.THRESHOLD else in_favour + against)
 
-    rivals = [other for other in range(options + 1) if other != winner and rule.method is VotingMethod.RANKED]
+    rivals = [other for other in range(options + 1) if other != winner and rule.method is Method.RANKED]
     is_safe = not missing or all(prefer[winner][other] > prefer[other][winner] + missing for other in rivals)
     if has_quorum and is_safe and winner != NO_CHANGE and carries(winner, 0, missing):
         return Verdict(ProposalStatus.ACCEPTED, winner, "a tie went to the first option" if winners[1:] else "")
-    if rule.default is DeadlineOutcome.ACCEPT and all(ranking[0] == 1 for ranking, _ in ballots if ranking):
+    if rule.default is Default.ACCEPT and all(ranking[0] == 1 for ranking, _ in ballots if ranking):
         if is_over or len(ballots) == len(voters):
             return Verdict(ProposalStatus.ACCEPTED, 1, "by default: nobody objected")
         return Verdict(ProposalStatus.OPEN)

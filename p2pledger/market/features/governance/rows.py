@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.membership import is_expelled
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.primitives.deferred import dataclass
-from p2pledger.primitives.market.changes import DesignateOperator, Question, SetVotingRule, VotingMethod
+from p2pledger.primitives.market.changes import DesignateOperator, Method, Question, SetVotingRule
 from p2pledger.primitives.market.governance import Option
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus, VoterLine
 from p2pledger.primitives.schema.forms import since
@@ -126,7 +126,7 @@ def eight(number: int) -> bytes:
 def voting_rule(books: Books, question: Question) -> SetVotingRule:
     """Return the voting rule for a question. The default, which needs no genesis entry, is two thirds of all seats."""
     row = books.row(VotingRuleRow, VotingRuleRow.key(bytes((question,))))
-    return SetVotingRule(question, VotingMethod.THRESHOLD) if row is None else row.rule
+    return SetVotingRule(question, Method.THRESHOLD) if row is None else row.rule
 
 
 def operator_at(books: Books, time_ms: int) -> DesignateOperator | None:

@@ -27,7 +27,7 @@ from p2pledger.market.features.governance.rows import (
 )
 from p2pledger.market.features.governance.seats import voters_of
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.changes import AdmitReader, VotingMethod
+from p2pledger.primitives.market.changes import AdmitReader, Method
 from p2pledger.primitives.market.governance import MAX_CHANGES, CastVote, Decree, Option, Propose, WithdrawProposal
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.governance import ProposalLine, ProposalStatus
@@ -105,7 +105,7 @@ class ProposeRule:
         changes = [decoded(option.changes, place.rules_version) for option in options]
         rules = rules_for(books, place, [change for option in changes for change in option])
         for rule in rules:
-            if len(options) > 1 and rule.method is not VotingMethod.RANKED:
+            if len(options) > 1 and rule.method is not Method.RANKED:
                 raise Refused(
                     Reason.BAD_PROPOSAL, f"several options need a ranked rule for {rule.question.name.lower()}"
                 )

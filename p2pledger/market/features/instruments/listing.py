@@ -27,8 +27,8 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetStatus,
     SetVenue,
     is_valid_cfi,
@@ -87,8 +87,8 @@ class DescribeRule:
         )
         if operation.issue_size and used_issue_size(books, place, asset) > operation.issue_size:
             raise Refused(Reason.ABOVE_ISSUE_SIZE, rule=f"issue size of {asset_text(asset)}")
-        was_mirror = present is not None and present.nature is HoldingNature.MIRROR
-        if was_mirror and operation.nature is not HoldingNature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
+        was_mirror = present is not None and present.nature is Nature.MIRROR
+        if was_mirror and operation.nature is not Nature.MIRROR and place.has(Gate.LIMITS_SPAN_REGISTERS):
             require_issuable(books, place, asset, 0)  # Its units become real without being issued.
             require_authorised(books, place, asset)
         require_distinct(books, NameKind.TICKER, operation.ticker, asset[:12], place.rules_version)

@@ -27,7 +27,7 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards
 from p2pledger.primitives.market.allotment import RATE_TICK, bidder_cap
-from p2pledger.primitives.market.offerings import AllotmentMethod, OpenCampaign, OpenOffering
+from p2pledger.primitives.market.offerings import Method, OpenCampaign, OpenOffering
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
@@ -76,12 +76,12 @@ def require_sound_offering(books: Books, place: BlockContext, terms: OpenOfferin
 def _require_sound_method(terms: OpenOffering) -> None:
     method = terms.method
     for name, is_given, is_needed in (
-        ("max_price", terms.max_price, method is AllotmentMethod.PRICE_AUCTION),
+        ("max_price", terms.max_price, method is Method.PRICE_AUCTION),
         ("max_rate", terms.max_rate != NO_RATE, method.is_by_rate),
         ("term", terms.term, method.is_by_rate),
-        ("witness", terms.witness, method is AllotmentMethod.LOTTERY),
-        ("issuer_hash", terms.issuer_hash, method is AllotmentMethod.LOTTERY),
-        ("witness_hash", terms.witness_hash, method is AllotmentMethod.LOTTERY),
+        ("witness", terms.witness, method is Method.LOTTERY),
+        ("issuer_hash", terms.issuer_hash, method is Method.LOTTERY),
+        ("witness_hash", terms.witness_hash, method is Method.LOTTERY),
     ):
         _require(bool(is_given) is is_needed, f"{method.name.lower()} {'needs' if is_needed else 'has no'} {name}")
     _require(method.is_auction or not terms.max_noncompetitive, "only an auction has max_noncompetitive")
@@ -89,7 +89,7 @@ def _require_sound_method(terms: OpenOffering) -> None:
     _require(not terms.witness or terms.issuer_hash != terms.witness_hash, "the two secrets are the same")
     if method.is_by_rate:
         _require(terms.max_rate > NO_RATE and not terms.max_rate % RATE_TICK, "max_rate is a multiple of 0.001%")
-        _require(method is AllotmentMethod.DISCOUNT_AUCTION or terms.term <= MAX_NOTE_YEARS, "term is at most 50 years")
+        _require(method is Method.DISCOUNT_AUCTION or terms.term <= MAX_NOTE_YEARS, "term is at most 50 years")
         _require(price_at(terms, 0)[1] > 0, "max_rate leaves no price")
 
 

@@ -12,7 +12,7 @@ from math import gcd
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
 from p2pledger.primitives.market.allotment import COUPON_STEP, PAR, bill_price, divide_round_up, note_price
-from p2pledger.primitives.market.offerings import AllotmentMethod, OpenOffering
+from p2pledger.primitives.market.offerings import Method, OpenOffering
 from p2pledger.primitives.text.prices import PRICE_SCALE
 from p2pledger.primitives.text.rates import NO_RATE
 
@@ -35,7 +35,7 @@ def price_at(terms: OpenOffering, rank: int) -> tuple[int, int]:
     """Return (unit price, fraction of it that is paid) if the offering clears at this rank. ``PAR`` is 100 %."""
     if not terms.method.is_by_rate:
         return limit_of(terms, rank), PAR
-    per_hundred = note_price if terms.method is AllotmentMethod.YIELD_AUCTION else bill_price
+    per_hundred = note_price if terms.method is Method.YIELD_AUCTION else bill_price
     return terms.price, per_hundred(limit_of(terms, rank) - NO_RATE, terms.term)
 
 
@@ -46,7 +46,7 @@ def _highest_price(terms: OpenOffering, rank: int) -> tuple[int, int]:
     par.
     """
     rank = max(rank, int(terms.method.is_auction))
-    if terms.method is AllotmentMethod.YIELD_AUCTION and rank > COUPON_STEP:
+    if terms.method is Method.YIELD_AUCTION and rank > COUPON_STEP:
         return terms.price, PAR
     return price_at(terms, rank)
 

@@ -44,9 +44,9 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.allotment import RATE_TICK, bidder_cap
 from p2pledger.primitives.market.offerings import (
     MAX_BIDS,
-    AllotmentMethod,
     BidRate,
     CancelOffering,
+    Method,
     OpenCampaign,
     OpenOffering,
     RevealSecret,
@@ -142,7 +142,7 @@ class SubscribeRule:
     def execute(self, books: Books, operation: Subscribe, place: BlockContext) -> None:
         row = require_offering(books, operation.offering)
         terms, price = row.terms, operation.price
-        if price and terms.method is not AllotmentMethod.PRICE_AUCTION:
+        if price and terms.method is not Method.PRICE_AUCTION:
             raise Refused(Reason.BAD_SUBSCRIPTION, rule="only a price auction takes a price")
         if price and not terms.price <= price <= terms.max_price:
             raise Refused(Reason.BAD_SUBSCRIPTION, rule="the price is outside the auction's range")
@@ -195,7 +195,7 @@ def _add_bid(
         if level_demand(books, identifier, 0) + quantity + terms.lot_units > terms.quantity:
             raise Refused(Reason.OFFERING_FULL, rule="one lot remains for competitive bids")
     if not old.bids:
-        if terms.method is AllotmentMethod.LOT_THEN_PRO_RATA and row.subscribers >= terms.quantity // terms.lot_units:
+        if terms.method is Method.LOT_THEN_PRO_RATA and row.subscribers >= terms.quantity // terms.lot_units:
             raise Refused(Reason.OFFERING_FULL, rule="no lot is left for another investor")
         new = replace(new, is_newcomer=is_newcomer(books, terms.security, party, row.newcomers))
         books.put(Subscriber, Subscriber.key(identifier, party), Subscriber(number))

@@ -29,7 +29,7 @@ from p2pledger.market.reading.access import NoView, Reading, optional
 from p2pledger.market.reading.budget import Pager, cursor_of, page_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.market.allotment import basis_points_filled, bid_to_cover, coupon_for
-from p2pledger.primitives.market.offerings import AllotmentMethod, OpenOffering, Verdict
+from p2pledger.primitives.market.offerings import Method, OpenOffering, Verdict
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.offerings import (
     BidLine,
@@ -125,9 +125,7 @@ def line_of(read: Reading, identifier: bytes, row: OfferingRow) -> OfferingLine:
         raised=decimal_text(row.raised, money_decimals),
         final_price=final_price,
         high_rate=rate_text(high_rate) if has_rate else "",
-        coupon=rate_text(NO_RATE + coupon_for(high_rate - NO_RATE))
-        * (terms.method is AllotmentMethod.YIELD_AUCTION)
-        * has_rate,
+        coupon=rate_text(NO_RATE + coupon_for(high_rate - NO_RATE)) * (terms.method is Method.YIELD_AUCTION) * has_rate,
         price_per_100=decimal_text(row.per_hundred, 6) if has_rate else "",
         percent_filled=decimal_text(filled, 2) if row.price else "",
         bid_to_cover=decimal_text(bid_to_cover(row.demand, row.sold), 2) if row.sold else "",

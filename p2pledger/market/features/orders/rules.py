@@ -53,7 +53,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Appeal, Order, Power
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.reasons import Reason
 
@@ -126,7 +126,7 @@ class OrderRule:
             operation.lifts,
             only=operation.only,
         )
-        if order.power is RegulatoryPower.RELEASE:
+        if order.power is Power.RELEASE:
             _lift(books, place, identifier, order)
             return
         _enter(books, identifier, order)
@@ -264,14 +264,11 @@ def _require_fitting(operation: Order) -> None:
     power = operation.power
     require(len(set(operation.consumes)) == len(operation.consumes), "a bucket twice")
     if operation.only:
-        require(
-            power in (RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER),
-            "only a seizure names locks and encumbrances",
-        )
+        require(power in (Power.CLAWBACK, Power.FORCED_TRANSFER), "only a seizure names locks and encumbrances")
         require(bool(operation.account and operation.asset), "locks and encumbrances need an account and an asset")
         require(not operation.catches_later, "a seizure of named locks and encumbrances catches no later credits")
         require(len(set(operation.only)) == len(operation.only), "a lock or encumbrance twice")
-    if power is RegulatoryPower.RELEASE:
+    if power is Power.RELEASE:
         terms = (
             operation.party, operation.account, operation.asset, operation.quantity, operation.target,
             operation.expires_ms, operation.appeal_until_ms, operation.consumes, operation.catches_later,
@@ -282,22 +279,20 @@ def _require_fitting(operation: Order) -> None:
     somebody = bool(operation.party or operation.account)
     require(not operation.lifts, "only a release lifts an order")
     require(somebody or bool(operation.asset), "no scope")
-    if power in (RegulatoryPower.FREEZE, RegulatoryPower.PARTIAL_FREEZE):
+    if power in (Power.FREEZE, Power.PARTIAL_FREEZE):
         require(not operation.target, "a freeze has no target")
         named = operation.consumes or tuple(Bucket)
         later = any(TABLE[bucket, power] is Outcome.EFFECTIVE_WHEN_ENCUMBRANCE_ENDS for bucket in named)
         require(not later or Bucket.FREE in named, "what is held when it is free needs the free bucket")
-    if power is RegulatoryPower.FREEZE:
+    if power is Power.FREEZE:
         require(not operation.quantity, "a freeze has no quantity")
-    elif power is RegulatoryPower.PARTIAL_FREEZE:
+    elif power is Power.PARTIAL_FREEZE:
         require(bool(operation.quantity), "no quantity")
     else:
         require(bool(operation.target), "no target")
     require(not operation.quantity or bool(operation.asset), "a quantity of no asset")
     if not somebody:
-        require(
-            power is RegulatoryPower.FREEZE and operation.catches_later, "over everybody there is only a lasting freeze"
-        )
+        require(power is Power.FREEZE and operation.catches_later, "over everybody there is only a lasting freeze")
 
 
 def _require_scope(books: Books, operation: Order) -> None:

@@ -37,7 +37,7 @@ from p2pledger.market.holdings.due import DueKind, resume_postponed, schedule
 from p2pledger.market.holdings.stop import STOP_KEY, MarketStop, current_stop
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.orders import MAX_STOP_MS, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import MAX_STOP_MS, Power, StopMarket
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
@@ -79,9 +79,8 @@ class StopMarketRule:
         if former and (replaced := books.row(OrderRow, former.order)) and replaced.stands_at(now_ms):
             end_order(books, place, former.order, replaced, OrderStatus.LIFTED)
         order = OrderRow(
-            RegulatoryPower.FREEZE, operation.authority, operation.approver, party=b"", account=b"", asset=b"",
-            quantity=0, document=operation.document, entered_height=place.height, entered_ms=now_ms,
-            expires_ms=until_ms,
+            Power.FREEZE, operation.authority, operation.approver, party=b"", account=b"", asset=b"", quantity=0,
+            document=operation.document, entered_height=place.height, entered_ms=now_ms, expires_ms=until_ms,
             appeal_until_ms=0, consumes=(), catches_later=True, target=b"", lifts=b"",
         )  # fmt: skip
         books.put(OrderRow, identifier, order)

@@ -35,11 +35,11 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.market.lookalikes import is_valid_name
 from p2pledger.primitives.market.parties import (
     AccountKind,
-    CustodyTier,
     RegisterAccount,
     RegisterParty,
     Role,
     RoleNumber,
+    Tier,
     is_valid_country,
     is_valid_lei,
 )
@@ -50,19 +50,19 @@ __all__ = ["GRANTED_BY_DEPOSITORIES", "RULES", "require_fitting"]
 
 GRANTED_BY_DEPOSITORIES: Final = frozenset({Role.VENUE, Role.ISSUER, Role.BANK, Role.BROKER, Role.INVESTOR})
 """The roles that a depository may grant and revoke. The others are offices, granted by an operator or by a vote."""
-_CUSTODIANS: Final[Mapping[CustodyTier, frozenset[Role]]] = MappingProxyType(
+_CUSTODIANS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
     {
-        CustodyTier.INVESTOR: frozenset({Role.BROKER, Role.BANK, Role.DEPOSITORY}),
-        CustodyTier.BROKER: frozenset({Role.BANK, Role.DEPOSITORY}),
-        CustodyTier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
+        Tier.INVESTOR: frozenset({Role.BROKER, Role.BANK, Role.DEPOSITORY}),
+        Tier.BROKER: frozenset({Role.BANK, Role.DEPOSITORY}),
+        Tier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
     }
 )
 """The roles that may be the custodian of an account, by tier."""
-_OWNERS: Final[Mapping[CustodyTier, frozenset[Role]]] = MappingProxyType(
+_OWNERS: Final[Mapping[Tier, frozenset[Role]]] = MappingProxyType(
     {
-        CustodyTier.INVESTOR: frozenset(Role),
-        CustodyTier.BROKER: frozenset({Role.BROKER, Role.BANK}),
-        CustodyTier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
+        Tier.INVESTOR: frozenset(Role),
+        Tier.BROKER: frozenset({Role.BROKER, Role.BANK}),
+        Tier.DEPOSITORY: frozenset({Role.DEPOSITORY}),
     }
 )
 """The roles that may own an account, by tier."""
@@ -208,11 +208,9 @@ def require_fitting(books: Books, operation: RegisterAccount) -> None:
     if not custodian_roles & _CUSTODIANS[tier]:
         raise Refused(Reason.BAD_CUSTODY, rule=f"custodian of tier {tier.name.lower()}")
     owner_roles = _roles(books, operation.owner)
-    if tier is not CustodyTier.INVESTOR and not owner_roles & _OWNERS[tier]:
+    if tier is not Tier.INVESTOR and not owner_roles & _OWNERS[tier]:
         raise Refused(Reason.BAD_CUSTODY, rule=f"owner of tier {tier.name.lower()}")
-    if operation.kind is AccountKind.OMNIBUS and not owner_roles & (
-        _OWNERS[CustodyTier.BROKER] | _OWNERS[CustodyTier.DEPOSITORY]
-    ):
+    if operation.kind is AccountKind.OMNIBUS and not owner_roles & (_OWNERS[Tier.BROKER] | _OWNERS[Tier.DEPOSITORY]):
         raise Refused(Reason.BAD_CUSTODY, rule="owner of an omnibus account")
     if not operation.upper:
         if not custodian_roles & _TOP:

@@ -24,7 +24,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.money import (
     Attest,
     AuthoriseMoney,
-    LockedTradePolicy,
+    LockedTrades,
     MoneyKind,
     Quarantine,
     SetPaymentPolicy,
@@ -166,7 +166,7 @@ class QuarantineRule:
         if not is_own and not has_role(books, authority, Role.REGULATOR):
             raise Refused(Reason.WRONG_MONEY, "a central bank quarantines money of its own currency")
         since_ms = (money.quarantined_ms or place.time_ms) if operation.on else 0
-        holds = operation.on and operation.locked_trades is LockedTradePolicy.HOLD
+        holds = operation.on and operation.locked_trades is LockedTrades.HOLD
         changed = replace(money, quarantined_ms=since_ms, document=operation.document, holds_locked=holds)
         books.put(Money, asset, changed)
         set_asset_flag(books, asset, AssetFlag.QUARANTINED, operation.on)

@@ -45,7 +45,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.lookalikes import is_valid_name
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier
+from p2pledger.primitives.market.parties import AccountKind, Tier
 from p2pledger.primitives.market.programs import (
     MAX_PROGRAMS,
     MAX_SLOTS,
@@ -98,7 +98,7 @@ class DeployProgramRule:
             orders.require_no_party_seizure(books, place, party)
 
         books.put_account(program, Account(SUSPENDED_POLICY, int(AccountFlag.PROGRAM)))
-        books.put(Owner, program, Owner(party, party, CustodyTier.INVESTOR, AccountKind.OWN))
+        books.put(Owner, program, Owner(party, party, Tier.INVESTOR, AccountKind.OWN))
         books.put(PartyAccount, party + program, PartyAccount())
         orders.refresh_account(books, program)
         books.put(ProgramRow, ProgramRow.key(program), ProgramRow(party, place.rules_version, operation.slots))

@@ -44,6 +44,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
+    Adjusted,
     ChangeRepoRate,
     DeliverRepoPart,
     EndRepo,
@@ -52,7 +53,6 @@ from p2pledger.primitives.market.repos import (
     PairOffRepos,
     RepoKind,
     RepriceRepo,
-    RepricingTarget,
     RollRepo,
     SubstituteRepo,
 )
@@ -125,7 +125,7 @@ class RepriceRepoRule:
     def execute(self, books: Books, operation: RepriceRepo, place: BlockContext) -> None:
         row, prices = _open_repo(books, place, operation.repo, operation.code)
         delivery = Delivery(operation.code)
-        if operation.adjust is RepricingTarget.COLLATERAL:
+        if operation.adjust is Adjusted.COLLATERAL:
             _change(
                 books,
                 place,

@@ -47,7 +47,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.business_causes import BusinessCause
 from p2pledger.primitives.market.repos import (
-    IncomeRecipient,
+    IncomeTo,
 )
 
 __all__ = ["actions_on", "caught_up", "collect_debt", "current_repos", "is_held_back"]
@@ -83,7 +83,7 @@ def recorded_until_ms(books: Books, place: BlockContext, assets: Iterable[bytes]
 
 def _income_ends_ms(books: Books, row: RepoRow) -> int:
     """Return the time after which a pledge passes on no income, although it has not ended yet."""
-    if row.passes_title or row.income is not IncomeRecipient.BUYER or not row.end_day or row.seller in row.delay.short:
+    if row.passes_title or row.income is not IncomeTo.BUYER or not row.end_day or row.seller in row.delay.short:
         return U64_MAX
     return calendar_under(books, row.agreement).settlement_ms(row.roll_to or row.end_day)
 
@@ -117,7 +117,7 @@ def caught_up(books: Books, place: BlockContext, repos: Sequence[RepoRow], conve
             noted_ms, converted = recorded_until_ms(books, place, row.collateral), b""
             noted_ms = min(noted_ms, _income_ends_ms(books, row))
         payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
-        is_passed_on = row.is_running and (row.passes_title or row.income is IncomeRecipient.BUYER)
+        is_passed_on = row.is_running and (row.passes_title or row.income is IncomeTo.BUYER)
         for asset, action in [(each, action) for each in before.collateral for action in actions[each] if is_passed_on]:
             held, since_ms, last_ms = before.collateral[asset], before.noted_ms, min(until_ms[asset], noted_ms)
             if asset == converted:

@@ -47,7 +47,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
-    IncomeRecipient,
+    IncomeTo,
     MoveRepoMargin,
     OpenRepo,
     RepoKind,
@@ -143,9 +143,7 @@ class OpenRepoRule:
         require_amount(units)
         require_eligible(books, place, terms, seller, asset, units)
         if operation.kind is RepoKind.TITLE_TRANSFER:
-            require(
-                operation.income is IncomeRecipient.SELLER, "under a transfer of title the income goes to the seller"
-            )
+            require(operation.income is IncomeTo.SELLER, "under a transfer of title the income goes to the seller")
         calendar, prices = require_calendar(books, terms.calendar), Prices(books, place, terms)
         start_day = require_day(calendar, place, operation.start_day)
         if operation.end_day:

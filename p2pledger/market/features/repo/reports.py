@@ -31,7 +31,7 @@ from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.indexes import Index
 from p2pledger.primitives.market.actions import ActionKind
-from p2pledger.primitives.market.repos import IncomeRecipient
+from p2pledger.primitives.market.repos import IncomeTo
 from p2pledger.primitives.responses.views import TaskLine
 
 
@@ -121,7 +121,7 @@ def _manufactured_income(
     The forecast of corporate actions credits this income to today's holder, and these cash flows pass it on to the
     other side. Under a transfer of title it goes to the seller, even if the repo ends before the record date.
     """
-    if not row.is_running or not (row.passes_title or row.income is IncomeRecipient.BUYER):
+    if not row.is_running or not (row.passes_title or row.income is IncomeTo.BUYER):
         return
     payer, payee = (row.buyer, row.seller) if row.passes_title else (row.seller, row.buyer)
     actions = [

@@ -29,7 +29,7 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import Eligible
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
-    IncomeRecipient,
+    IncomeTo,
     NovatedTerms,
     RepoKind,
     agreement_id,
@@ -173,7 +173,7 @@ class RepoRow(PartRow):
     year_days: int
     start_day: int
     end_day: int
-    income: IncomeRecipient
+    income: IncomeTo
     owed: int
     """The repo's cash amount plus the interest accrued up to ``owed_day``."""
     owed_day: int

@@ -34,7 +34,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.frozen_records import replace
-from p2pledger.primitives.market.calendars import LateInstructionPolicy
+from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
     Origin,
 )
@@ -391,7 +391,7 @@ def settlement_day(calendar: CalendarRow, day: int, time_ms: int, rules_version:
         raise day_refused(Reason.BAD_VALUE_DATE, calendar, day, time_ms, rules_version)
     if time_ms <= calendar.cut_off_ms(day):
         return day
-    if calendar.late is LateInstructionPolicy.REFUSE:
+    if calendar.late is Lateness.REFUSE:
         raise day_refused(Reason.LATE, calendar, day, time_ms, rules_version)
     return calendar.business_day_from(max(day, calendar.day_of(time_ms)) + 1)
 

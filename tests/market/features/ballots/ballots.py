@@ -8,7 +8,7 @@ from p2pledger.market.overview import views
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.ballots import CallVote, CastBallot
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.ballots import Ballots, HoldersVote
 from p2pledger.primitives.responses.views import unpack
@@ -76,7 +76,7 @@ def votes_of(world, terms, *names):
 def with_pool(world):
     """The broker's omnibus account holds 600 of Alice's shares: 200 for Bob, 100 for Dave, 50 for the issuer."""
     pool = world.open("broker", "pool")
-    world.do(RegisterAccount(pool, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
+    world.do(RegisterAccount(pool, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
     shares = [Allocate(pool, b"", who, SHARE, units) for who, units in ((BOB, 200), (DAVE, 100), (ISSUER, 50))]
     world.do([Transfer(ALICE, pool, SHARE, 600), *shares], "alice", "broker")
     return pool

@@ -16,10 +16,10 @@ from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import FundAction, WithdrawAction
 from p2pledger.primitives.market.ballots import AppointProxy, MajorityBase, WithdrawVote
-from p2pledger.primitives.market.instruments import Describe, HoldingNature
+from p2pledger.primitives.market.instruments import Describe, Nature
 from p2pledger.primitives.market.links import AgreeLink, Cross
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.ballots import Ballots, Votes
@@ -177,18 +177,16 @@ def test_shares_vote_once_wherever_they_go_while_the_holders_are_recorded(world)
 
 def test_encumbered_shares_vote_and_those_of_the_issuer_or_a_mirror_do_not(world):
     treasury = world.open("issuer", "treasury")
-    world.do(
-        RegisterAccount(treasury, ISSUER, CSDC, CustodyTier.INVESTOR, AccountKind.OWN), "issuer", "treasury", "csdc"
-    )
+    world.do(RegisterAccount(treasury, ISSUER, CSDC, Tier.INVESTOR, AccountKind.OWN), "issuer", "treasury", "csdc")
     world.do([Issue(SHARE, ISSUER, 70), Issue(SHARE, treasury, 30), Lock(ALICE, SHARE, 400, BOB)], "issuer", "alice")
     world.do(Define(SHARE_ACROSS, int(AssetKind.SECURITY), 0, ISSUER, "Share of the issuer"), "ccdc", "issuer")
     world.do(Issue(SHARE_ACROSS, ALICE, 500), "issuer")
     world.do(
-        Describe(account("ccdc"), SHARE_ACROSS, HoldingNature.MIRROR, "ESVUFR", "", "S", "CNY", 0, 0, 0, "CN"),
+        Describe(account("ccdc"), SHARE_ACROSS, Nature.MIRROR, "ESVUFR", "", "S", "CNY", 0, 0, 0, "CN"),
         "ccdc",
         "issuer",
     )
-    world.do(Order(*AUTHORITIES, bytes(16), RegulatoryPower.FREEZE, account=CAROL), "regulator", "court")
+    world.do(Order(*AUTHORITIES, bytes(16), Power.FREEZE, account=CAROL), "regulator", "court")
     terms = opened(world)
     assert (votes_of(world, terms, "alice", "bob", "carol", "issuer"), tally(world, terms)[0]) == (
         [1_000, 0, 1_000, 0],

@@ -22,8 +22,8 @@ from p2pledger.primitives.market.board import (
     WithdrawPosting,
 )
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.trading import Side
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses.board import Postings
@@ -142,7 +142,7 @@ def test_worse_terms_cannot_take_over_the_identifier_of_a_quote(world):
 
 def _seizure(made):
     authorities = account("regulator"), account("court")
-    return Order(*authorities, salt(), RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, quantity=950, target=DAVE)
+    return Order(*authorities, salt(), Power.CLAWBACK, account=ALICE, asset=BOND, quantity=950, target=DAVE)
 
 
 ENDINGS = {
@@ -190,7 +190,7 @@ def test_a_request_ends_when_its_last_dealer_declines(world):
 def test_no_party_takes_more_than_one_place(world, monkeypatch):
     monkeypatch.setattr(rules, "MAX_DEALERS", 2)
     loose, second = world.open("alice", "loose"), world.open("alice", "second")
-    custody = RegisterAccount(second, ALICE, account("csdc"), CustodyTier.INVESTOR, AccountKind.OWN)
+    custody = RegisterAccount(second, ALICE, account("csdc"), Tier.INVESTOR, AccountKind.OWN)
     world.do(custody, "csdc", "alice", "second")
     world.do([Transfer(ALICE, each, BOND, 100) for each in (loose, second, DAVE)], "alice")
     asked = request(world)

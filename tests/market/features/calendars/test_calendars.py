@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, calendar_key
-from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, LateInstructionPolicy, OffsetChange
+from p2pledger.primitives.market.calendars import NO_OFFSET, HalfDay, Lateness, OffsetChange
 from p2pledger.primitives.market.instructions import Settle
 from tests.market.market_world import DAY_MS, START_MS, account, founded
 from tests.market.trading import TODAY, affirm, at, calendar, instruct, matched, state
@@ -24,7 +24,7 @@ def day(year: int, month: int, of_month: int) -> int:
 
 def row(*, offset: int = 0, weekend: tuple[int, ...] = (5, 6), holidays: tuple[int, ...] = ()) -> CalendarRow:
     return CalendarRow(
-        bytes(32), "X", 1, NO_OFFSET + offset, weekend, holidays, 8 * 60, 16 * 60, 14 * 60, LateInstructionPolicy.REFUSE
+        bytes(32), "X", 1, NO_OFFSET + offset, weekend, holidays, 8 * 60, 16 * 60, 14 * 60, Lateness.REFUSE
     )
 
 
@@ -120,10 +120,10 @@ def test_set_calendar_makes_and_replaces_a_calendar_whole() -> None:
     made = world.row(CalendarRow, calendar_key("TARGET"))
     assert made is not None
     assert (made.version, made.owner, made.holidays) == (1, account("operator"), (TODAY + 1,))
-    world.do(calendar(late=LateInstructionPolicy.MOVE), "operator")
+    world.do(calendar(late=Lateness.MOVE), "operator")
     changed = world.row(CalendarRow, calendar_key("TARGET"))
     assert changed is not None
-    assert (changed.version, changed.holidays, changed.late) == (2, (), LateInstructionPolicy.MOVE)
+    assert (changed.version, changed.holidays, changed.late) == (2, (), Lateness.MOVE)
 
 
 def test_who_may_keep_a_calendar() -> None:

@@ -1,7 +1,7 @@
 """A company's earlier history, and its import."""
 
 from p2pledger.primitives.market.cap_table import ImportHistory, PastEntry, SetShareClass
-from p2pledger.primitives.market.cap_table_events import CertificateCause, Certificates, NewCertificate, encode_event
+from p2pledger.primitives.market.cap_table_events import Certificates, NewCertificate, Occasion, encode_event
 from tests.market.features.cap_table.company import ALICE, ISSUER, PREFERRED, define
 from tests.market.market_world import founded
 
@@ -17,5 +17,5 @@ def history(first, *events, day=18_000, company=ISSUER):
 def importing():
     world = founded()
     define(world, PREFERRED)
-    world.do(history(1, CLASS, Certificates(CertificateCause.ISSUE, (), (FIRST,))), "issuer")
+    world.do(history(1, CLASS, Certificates(Occasion.ISSUE, (), (FIRST,))), "issuer")
     return world

@@ -9,7 +9,7 @@ from p2pledger.primitives.market.cap_table import (
     ImportedHolding,
     IssueImported,
 )
-from p2pledger.primitives.market.cap_table_events import CertificateCause, Certificates, NewCertificate
+from p2pledger.primitives.market.cap_table_events import Certificates, NewCertificate, Occasion
 from tests.market.features.cap_table.company import (
     ALICE,
     BOB,
@@ -36,7 +36,7 @@ def test_imported_certificates_keep_their_dates_and_get_their_shares_once():
     world.refuse("bad_history", opening, "issuer")
     world.do(Transfer(ALICE, BOB, PREFERRED, 1), "alice")
     assert (certificate(world, "F-7").day, certificate(world, "F-7").successors) == (18_000, ("F-8", "F-9"))
-    theft = Certificates(CertificateCause.RETRACTION, ("F-9",), ())
+    theft = Certificates(Occasion.RETRACTION, ("F-9",), ())
     world.refuse("bad_history", history(4, theft), "issuer", rule="the company is live")
     assert table(world).is_complete
 
@@ -44,7 +44,7 @@ def test_imported_certificates_keep_their_dates_and_get_their_shares_once():
 def test_a_crowded_holding_is_consolidated_when_its_shares_are_issued():
     world = importing()
     many = tuple(replace(FIRST, label=f"G-{number}") for number in range(100))
-    world.do(history(3, Certificates(CertificateCause.ISSUE, (), many)), "issuer")
+    world.do(history(3, Certificates(Occasion.ISSUE, (), many)), "issuer")
     world.do(IssueImported(ISSUER, (ImportedHolding(PREFERRED, ALICE),)), "issuer")
     assert (len(held(world, ALICE, PREFERRED)), world.free("alice", PREFERRED)) == (39, 10_100)
 
@@ -58,16 +58,16 @@ def test_a_crowded_holding_is_consolidated_when_its_shares_are_issued():
         ("bad_history", history(3, b"\xc1")),
         ("bad_history", history(3, b"\x92\x02\x00")),
         ("bad_history", history(3, COMMON)),
-        ("bad_history", history(3, Certificates(CertificateCause.CANCELLATION, ("F-7", "F-7"), ()))),
+        ("bad_history", history(3, Certificates(Occasion.CANCELLATION, ("F-7", "F-7"), ()))),
         (
             "bad_history",
-            history(3, Certificates(CertificateCause.TRANSFER, ("F-7",), (NewCertificate("a", PREFERRED, BOB, 99),))),
+            history(3, Certificates(Occasion.TRANSFER, ("F-7",), (NewCertificate("a", PREFERRED, BOB, 99),))),
         ),
-        ("bad_history", history(3, Certificates(CertificateCause.ISSUE, (), (replace(FIRST, label="9" * 16),)))),
-        ("identifier_used", history(3, Certificates(CertificateCause.ISSUE, (), (FIRST,)))),
-        ("unknown_account", history(3, Certificates(CertificateCause.ISSUE, (), (replace(FIRST, holder=bytes(32)),)))),
+        ("bad_history", history(3, Certificates(Occasion.ISSUE, (), (replace(FIRST, label="9" * 16),)))),
+        ("identifier_used", history(3, Certificates(Occasion.ISSUE, (), (FIRST,)))),
+        ("unknown_account", history(3, Certificates(Occasion.ISSUE, (), (replace(FIRST, holder=bytes(32)),)))),
         ("no_share_class", history(3, GRANT)),
-        ("no_share_class", history(1, Certificates(CertificateCause.ISSUE, (), (FIRST,)), company=DAVE)),
+        ("no_share_class", history(1, Certificates(Occasion.ISSUE, (), (FIRST,)), company=DAVE)),
         ("bad_cap_table_terms", history(1, CLASS, company=DAVE)),
     ],
 )

@@ -16,7 +16,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import decode_trusted, encode
 from p2pledger.primitives.market.channels import AppendEntry, CloseChannel, OpenChannel
 from p2pledger.primitives.market.orders import StopMarket
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.responses.channels import Channels
 from p2pledger.primitives.responses.packing import unpack
 from tests.market.closing import close
@@ -158,7 +158,7 @@ def test_a_channel_that_is_opened_again_in_one_block_begins_empty(world):
 
 
 def test_permissions_and_a_stop_apply(world):
-    denied = SetPermission(account("operator"), "quiet", PermissionEffect.DENY, RoleNumber(0), BOB, (AppendEntry.code,))
+    denied = SetPermission(account("operator"), "quiet", Effect.DENY, RoleNumber(0), BOB, (AppendEntry.code,))
     world.do(denied, "operator")
     world.refuse("not_permitted", entry(), "bob", rule="quiet")
     world.do(StopMarket(account("regulator"), account("court"), bytes(16), world.now_ms + 10**6), "regulator", "court")
@@ -167,7 +167,11 @@ def test_permissions_and_a_stop_apply(world):
 
 
 def test_rules_version_5_has_no_channels():
-    assert (OPEN.min_rules_version(), entry().min_rules_version(), CloseChannel(ALICE, "store").min_rules_version()) == (
+    assert (
+        OPEN.min_rules_version(),
+        entry().min_rules_version(),
+        CloseChannel(ALICE, "store").min_rules_version(),
+    ) == (
         6,
         6,
         6,

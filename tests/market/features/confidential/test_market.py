@@ -28,8 +28,8 @@ from p2pledger.primitives.market.confidential import (
 )
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount, RoleNumber
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.responses.confidential import Notes
@@ -98,7 +98,7 @@ def test_only_the_owner_withdraws_and_only_to_its_own_account():
 def test_a_withdrawal_escapes_no_freeze_of_an_owner_without_public_units(scope, catches_later):
     world = pooled()
     world.do(transfer(world, BOND, 70, ("dave", 40), ("alice", 30)), *SELLER)
-    world.do(order := by_authority(power=RegulatoryPower.FREEZE, catches_later=catches_later, **scope), *AUTHORITY)
+    world.do(order := by_authority(power=Power.FREEZE, catches_later=catches_later, **scope), *AUTHORITY)
     world.refuse("order_stops", withdrawal(world, 40), "dave")
     world.do(release(order), *AUTHORITY)
     assert not any(world.books.rows(PoolFreeze))
@@ -109,7 +109,7 @@ def test_a_withdrawal_escapes_no_freeze_of_an_owner_without_public_units(scope, 
 def test_a_partial_freeze_stops_withdrawals_and_entries_until_it_expires():
     world = pooled()
     terms = {"party": ALICE, "asset": BOND, "quantity": 850, "expires_ms": world.now_ms + DAY_MS}
-    world.do(by_authority(power=RegulatoryPower.PARTIAL_FREEZE, **terms), *AUTHORITY)
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, **terms), *AUTHORITY)
     world.refuse("order_stops", withdrawal(world, 30), "alice")
     entry = EnterPool(ALICE, BOND, 100, leg(world.books, BOND, {}, ("alice", 70), ("alice", 30)))
     world.refuse("order_stops", entry, "alice", "csdc")
@@ -121,16 +121,11 @@ def test_a_partial_freeze_stops_withdrawals_and_entries_until_it_expires():
 def test_a_freeze_of_one_account_spares_the_notes_of_its_partys_others():
     world = pooled()
     other = world.open("alice", "second")
-    world.do(
-        RegisterAccount(other, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED, b""),
-        "alice",
-        "second",
-        "csdc",
-    )
+    world.do(RegisterAccount(other, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED, b""), "alice", "second", "csdc")
     outputs = [(replace(notes.ticket("alice"), account=other), 40), (notes.ticket("alice"), 30)]
     paying, _ = cheap_leg(dict([note_of(world, BOND, 70)]), outputs, notes.first_keys())
     world.do(replace(sale(world), leg=paying), *SELLER)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE), *AUTHORITY)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE), *AUTHORITY)
     world.refuse("order_stops", withdrawal(world, 30), "alice")
     world.do(withdrawal(world, 40), "alice", "second")
 
@@ -140,7 +135,7 @@ def test_a_freeze_of_notes_or_of_the_asset_stops_all_but_a_seizure():
         world = pooled()
         named = (note_of(world, BOND, 70)[0],)
         order = FreezeNotes(*REGULATORS, bytes(16), BOND, named)
-        order = order if of_notes else by_authority(power=RegulatoryPower.FREEZE, asset=BOND, catches_later=True)
+        order = order if of_notes else by_authority(power=Power.FREEZE, asset=BOND, catches_later=True)
         world.do(order, *AUTHORITY)
         for operation in (sale(world), leaving(world), withdrawal(world, 70)):
             world.refuse("order_stops", operation, *SELLER, "alice", rule=f"order {order.id.hex()[:8]}")
@@ -180,11 +175,9 @@ def test_a_clawback_proves_the_amount():
 
 def test_no_order_takes_from_a_pools_account_or_gives_to_it():
     world, pool = pooled(), pool_account(BOND)
-    world.refuse("pool_account", by_authority(power=RegulatoryPower.CLAWBACK, account=pool, target=BOB), *AUTHORITY)
-    world.refuse("pool_account", by_authority(power=RegulatoryPower.CLAWBACK, account=BOB, target=pool), *AUTHORITY)
-    founded(rules_version=4).refuse(
-        "unknown_account", by_authority(power=RegulatoryPower.FREEZE, account=pool), *AUTHORITY
-    )
+    world.refuse("pool_account", by_authority(power=Power.CLAWBACK, account=pool, target=BOB), *AUTHORITY)
+    world.refuse("pool_account", by_authority(power=Power.CLAWBACK, account=BOB, target=pool), *AUTHORITY)
+    founded(rules_version=4).refuse("unknown_account", by_authority(power=Power.FREEZE, account=pool), *AUTHORITY)
 
 
 # Income

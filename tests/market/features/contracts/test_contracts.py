@@ -37,15 +37,8 @@ from p2pledger.primitives.market.contracts import (
     SecureContract,
 )
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import (
-    AccountKind,
-    Allocate,
-    CustodyTier,
-    IssueClaim,
-    RegisterAccount,
-    TrustIssuer,
-)
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, IssueClaim, RegisterAccount, Tier, TrustIssuer
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import Contracts, Tasks, UnitsLine
 from p2pledger.primitives.text.dates import day_text, time_text
@@ -276,7 +269,7 @@ def test_a_house_does_not_pay_with_what_its_customers_have_in_its_account() -> N
     world = founded()
     world.open("alice", "pool")
     pool = opened("alice", "pool")
-    entry = RegisterAccount(pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
     world.do(Transfer(account("alice"), pool, BOND, 500), "alice")
     world.do(Allocate(pool, b"", account("carol"), BOND, 490), "broker")
@@ -333,17 +326,17 @@ def test_neither_side_can_pay_and_nobody_loses_anything() -> None:
     assert world.holding("alice", SHARE).locked == 0
 
 
-@pytest.mark.parametrize("power", [RegulatoryPower.FREEZE, RegulatoryPower.CLAWBACK])
-def test_an_order_reaches_collateral_when_it_is_free_again(power: RegulatoryPower) -> None:
+@pytest.mark.parametrize("power", [Power.FREEZE, Power.CLAWBACK])
+def test_an_order_reaches_collateral_when_it_is_free_again(power: Power) -> None:
     world = founded()
     identifier = begun(world, agreed(**loan()))
     pledge(world, identifier, "bob", BOND, 400)
-    target = {"target": account("csdc")} if power is RegulatoryPower.CLAWBACK else {}
+    target = {"target": account("csdc")} if power is Power.CLAWBACK else {}
     terms = {"account": account("bob"), "asset": BOND, "quantity": 1_000} if target else {"account": account("bob")}
     world.do(by_authority(power=power, catches_later=True, **terms, **target), "regulator", "court")
     assert amount_in(world.books, BOND, account("bob"), Spot(Bucket.PLEDGED, identifier)) == 400
     world.do(EndContract(identifier), "alice", "bob")
-    if power is RegulatoryPower.CLAWBACK:
+    if power is Power.CLAWBACK:
         assert (world.free("csdc", BOND), world.holding("bob", BOND).total) == (1_000, 0)
     else:
         world.refuse("order_stops", Transfer(account("bob"), account("alice"), BOND, 1), "bob")
@@ -541,16 +534,9 @@ def test_contracts_of_an_account_in_custody_are_those_of_its_owner() -> None:
     world = founded()
     alice, broker, ccdc = account("alice"), account("broker"), account("ccdc")
     top, pool, low = (world.open("alice", name) for name in ("top", "pool", "low"))
-    world.do(RegisterAccount(top, ccdc, ccdc, CustodyTier.DEPOSITORY, AccountKind.OWN), "ccdc", "top")
-    world.do(
-        RegisterAccount(pool, broker, ccdc, CustodyTier.BROKER, AccountKind.OMNIBUS, top), "broker", "pool", "ccdc"
-    )
-    world.do(
-        RegisterAccount(low, alice, broker, CustodyTier.INVESTOR, AccountKind.SEGREGATED, pool),
-        "alice",
-        "low",
-        "broker",
-    )
+    world.do(RegisterAccount(top, ccdc, ccdc, Tier.DEPOSITORY, AccountKind.OWN), "ccdc", "top")
+    world.do(RegisterAccount(pool, broker, ccdc, Tier.BROKER, AccountKind.OMNIBUS, top), "broker", "pool", "ccdc")
+    world.do(RegisterAccount(low, alice, broker, Tier.INVESTOR, AccountKind.SEGREGATED, pool), "alice", "low", "broker")
     terms = Terms.read(loan()).encode()
     world.do(AgreeContract(account("bob"), low, salt(), terms), "bob", "low")
     answer = told(world, Contracts, "contracts", alice)

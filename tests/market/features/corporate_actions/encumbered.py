@@ -16,13 +16,13 @@ from p2pledger.market.history.report import changed_rows
 from p2pledger.primitives.chain.transactions import Issue, Lock, Open, Release, Transfer
 from p2pledger.primitives.market.contracts import AgreeContract, Eligible, EndContract, PublishValue, SecureContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
     DeliverRepoPart,
     EndRepo,
-    IncomeRecipient,
+    IncomeTo,
     MoveRepoMargin,
     OpenRepo,
     RepoKind,
@@ -106,7 +106,7 @@ def escrow_of_two_owners(world, case):
     world.do(Issue(SHARE, case.owner, UNITS), "issuer")
     opening = OpenEscrow(case.owner, salt(), SHARE, 2 * UNITS, account("broker"), after_ms=1, expires_ms=2**50)
     world.do(opening, *SIDES)
-    _order(world, case, power=RegulatoryPower.FORCED_TRANSFER, quantity=UNITS, target=case.other)
+    _order(world, case, power=Power.FORCED_TRANSFER, quantity=UNITS, target=case.other)
     case.id, case.ending = opening.id, [ReturnEscrow(opening.id, account("broker"))]
 
 
@@ -128,7 +128,7 @@ def pledged_repo_repaid(world, case):
 
 
 def pledge_with_income_to_buyer(world, case):
-    _repo(world, case, RepoKind.PLEDGED_REPO, income=IncomeRecipient.BUYER)
+    _repo(world, case, RepoKind.PLEDGED_REPO, income=IncomeTo.BUYER)
 
 
 def pledge_enforced(world, case):
@@ -186,7 +186,7 @@ def contract_collateral_forfeited(world, case):
     world.do(Transfer(case.owner, account("dave"), CASH, MONEY), *SIDES)
     world.do(Lock(case.other, CASH, MONEY - LOAN, case.owner), *SIDES)
     # An order takes the loan as it arrives, so the borrower cannot repay it.
-    _order(world, case, CASH, power=RegulatoryPower.CLAWBACK, quantity=LOAN, catches_later=True, target=account("dave"))
+    _order(world, case, CASH, power=Power.CLAWBACK, quantity=LOAN, catches_later=True, target=account("dave"))
     case.ending = []
 
 
@@ -214,54 +214,52 @@ def _freeze(world, case, **terms):
 
 
 def freeze(world, case):
-    _freeze(world, case, power=RegulatoryPower.FREEZE, catches_later=True)
+    _freeze(world, case, power=Power.FREEZE, catches_later=True)
 
 
 def freeze_of_present_units(world, case):
-    _freeze(world, case, power=RegulatoryPower.FREEZE)
+    _freeze(world, case, power=Power.FREEZE)
 
 
 def partial_freeze(world, case):
-    _freeze(world, case, power=RegulatoryPower.PARTIAL_FREEZE, quantity=UNITS)
+    _freeze(world, case, power=Power.PARTIAL_FREEZE, quantity=UNITS)
 
 
 def lasting_partial_freeze(world, case):
-    _freeze(world, case, power=RegulatoryPower.PARTIAL_FREEZE, quantity=UNITS, catches_later=True)
+    _freeze(world, case, power=Power.PARTIAL_FREEZE, quantity=UNITS, catches_later=True)
 
 
 def freeze_of_a_party(world, case):
     world.do(
-        RegisterAccount(case.owner, account("dealer"), account("csdc"), CustodyTier.BROKER, AccountKind.OWN),
+        RegisterAccount(case.owner, account("dealer"), account("csdc"), Tier.BROKER, AccountKind.OWN),
         *SIDES,
         "dealer",
         "csdc",
     )
-    _freeze(world, case, power=RegulatoryPower.FREEZE, account=b"", party=account("dealer"), catches_later=True)
+    _freeze(world, case, power=Power.FREEZE, account=b"", party=account("dealer"), catches_later=True)
 
 
 def clawback_of_locked_units(world, case):
     _lock(world, case)
-    case.id = _order(world, case, power=RegulatoryPower.CLAWBACK, target=case.other).id
+    case.id = _order(world, case, power=Power.CLAWBACK, target=case.other).id
 
 
 def clawback_of_later_credits(world, case):
     """The units come from ``other`` on day 3."""
     world.do(Transfer(case.owner, case.other, SHARE, UNITS), *SIDES)
-    case.id = _order(
-        world, case, power=RegulatoryPower.CLAWBACK, quantity=UNITS, catches_later=True, target=account("court")
-    ).id
+    case.id = _order(world, case, power=Power.CLAWBACK, quantity=UNITS, catches_later=True, target=account("court")).id
     case.ending = [Transfer(case.other, case.owner, SHARE, UNITS)]
 
 
 def omnibus_share(world, case, customer="bob"):
-    entry = RegisterAccount(case.owner, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(case.owner, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, *SIDES, "csdc")
     world.do(Allocate(case.owner, b"", account(customer), SHARE, UNITS), *SIDES)
 
 
 def freeze_of_a_customer(world, case):
     omnibus_share(world, case, "dave")
-    _freeze(world, case, power=RegulatoryPower.FREEZE, account=b"", party=account("dave"), catches_later=True)
+    _freeze(world, case, power=Power.FREEZE, account=b"", party=account("dave"), catches_later=True)
 
 
 def election(world, case):

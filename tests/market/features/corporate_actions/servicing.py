@@ -7,7 +7,7 @@ from p2pledger.market.conditions.corporate_actions import ActionRow
 from p2pledger.market.overview.views import view
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.views import unpack
 from tests.market.authority import by_authority
 from tests.market.market_world import BOND, CASH, World, account, founded
@@ -88,7 +88,7 @@ def called(world: World, **terms: Any) -> AnnounceAction:
 
 def funded(world, **terms):
     world.do(Issue(CASH, ISSUER, 10**18), "icbc")
-    freeze = by_authority(power=RegulatoryPower.FREEZE, account=account("dave"), asset=CASH, catches_later=True)
+    freeze = by_authority(power=Power.FREEZE, account=account("dave"), asset=CASH, catches_later=True)
     world.do(freeze, "regulator", "court")
     action = announced(world, **terms)
     fund(world, action, 10**18)

@@ -13,10 +13,10 @@ from p2pledger.market.conditions.instruments import circulating
 from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transfer
 from p2pledger.primitives.market.actions import Rounding
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
-from p2pledger.primitives.market.instruments import Describe, HoldingNature, SetHolderRules
+from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink, Cross
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.responses.views import Actions, Income
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.servicing import (
@@ -42,7 +42,7 @@ ALICE, BOB, CAROL, DAVE, CSDC = map(account, ("alice", "bob", "carol", "dave", "
 @pytest.mark.parametrize("budget", [1, 1_024])
 def test_the_last_coupon_and_the_principal_are_paid_and_the_bond_is_gone(budget: int) -> None:
     world = market(due_per_block=budget)
-    world.do(Describe(CSDC, BOND, HoldingNature.NATIVE, "DBFTFB", "", "BOND", "CNY", 0, 1, 0, "CN"), "csdc", "issuer")
+    world.do(Describe(CSDC, BOND, Nature.NATIVE, "DBFTFB", "", "BOND", "CNY", 0, 1, 0, "CN"), "csdc", "issuer")
     world.refuse("inactive", Transfer(ALICE, BOB, BOND, 1), "alice")
     action, before = called(world), money_of(world)
     fund(world, announced(world))
@@ -58,16 +58,14 @@ def test_encumbered_units_are_paid_to_whoever_has_them_when_they_come_free() -> 
     world.do([Lock(ALICE, BOND, 100, DAVE), escrow], "alice")
     legs = dvp(quantity=300)
     world.do(lock(matched(world, legs, settle_day=TODAY + 5), "alice"), "alice")
-    freeze = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=50)
+    freeze = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=50)
     world.do(freeze, "regulator", "court")
     action, before = called(world), money_of(world)
     run_to(world, at(TODAY + 1))
     assert gains(world, before) == {"alice": 3_500, "bob": 10_000}
     assert told(world, Actions, "actions", BOND).lines[0].next.startswith("650 units are left")
     assert [line.amount for line in told(world, Income, "income", ALICE).lines] == [6_500]
-    world.do(
-        by_authority(power=RegulatoryPower.CLAWBACK, account=ISSUER, asset=CASH, target=CSDC), "regulator", "court"
-    )
+    world.do(by_authority(power=Power.CLAWBACK, account=ISSUER, asset=CASH, target=CSDC), "regulator", "court")
 
     before, price = money_of(world), legs[1].amount
     world.do(FulfilEscrow(escrow.id), "carol", at_ms=at(TODAY + 3))
@@ -79,7 +77,7 @@ def test_encumbered_units_are_paid_to_whoever_has_them_when_they_come_free() -> 
     world.do(Release(ALICE, BOND, 100, DAVE), "dave")
     run_to(world, at(TODAY + 6))
     assert gains(world, before) == {"alice": 1_000}
-    world.do(by_authority(power=RegulatoryPower.RELEASE, lifts=freeze.id), "regulator", "court")
+    world.do(by_authority(power=Power.RELEASE, lifts=freeze.id), "regulator", "court")
     run_to(world, at(TODAY + 7))
     assert gains(world, before) == {"alice": 1_500}
     assert (row_of(world, action).status, row_of(world, action).paid) == (ActionStatus.PAID, 20_000)
@@ -121,12 +119,7 @@ def test_what_does_not_fit_is_refused_by_name(terms: dict[str, Any], rule: str) 
 def pooled(world: World) -> bytes:
     """An omnibus account of the broker with 600 bonds: 301 are carol's, 201 dave's."""
     pool = world.open("broker", "pool")
-    world.do(
-        RegisterAccount(pool, account("broker"), CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS),
-        "broker",
-        "csdc",
-        "pool",
-    )
+    world.do(RegisterAccount(pool, account("broker"), CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "csdc", "pool")
     world.do([SetHolderRules(CSDC, BOND, most_holders=10), Transfer(ALICE, pool, BOND, 600)], "csdc", "alice")
     world.do([Allocate(pool, b"", CAROL, BOND, 301), Allocate(pool, b"", DAVE, BOND, 201)], "broker")
     return pool
@@ -158,13 +151,13 @@ def test_customers_of_the_record_day_get_their_part_of_a_coupon(blocks_before: i
 def test_customers_are_redeemed_each_for_himself(budget: int) -> None:
     world = market(due_per_block=budget)
     pool = pooled(world)
-    freeze = by_authority(power=RegulatoryPower.FREEZE, party=DAVE, catches_later=True)
+    freeze = by_authority(power=Power.FREEZE, party=DAVE, catches_later=True)
     world.do(freeze, "regulator", "court")
     called(world)
     run_to(world, at(TODAY + 1))
     assert dict(beneficiaries_of(world.books, pool, CASH)) == {CAROL: 3_010}
     assert dict(beneficiaries_of(world.books, pool, BOND)) == {DAVE: 201}
-    world.do(by_authority(power=RegulatoryPower.RELEASE, lifts=freeze.id), "regulator", "court")
+    world.do(by_authority(power=Power.RELEASE, lifts=freeze.id), "regulator", "court")
     run_to(world, at(TODAY + 2))
     assert dict(beneficiaries_of(world.books, pool, CASH)) == {CAROL: 3_010, DAVE: 2_010}
     assert (world.books.holding(CASH, pool).free, circulating(world.books, BOND)) == (6_000, 0)

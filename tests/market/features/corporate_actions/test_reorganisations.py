@@ -16,7 +16,7 @@ from p2pledger.market.holdings.due import Postponed
 from p2pledger.market.overview import views
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, WithdrawAction
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.reorganisations import Elect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.names import AssetKind, asset_id
@@ -249,9 +249,7 @@ def test_a_frozen_election_is_void(world):
     terms = announce(world, VOLUNTARY["tender"])
     elect(world, terms, "alice", 1_000)
     elect(world, terms, "carol", 500)
-    freeze = Order(
-        account("regulator"), account("court"), bytes(16), RegulatoryPower.FREEZE, account=ALICE, asset=SHARE
-    )
+    freeze = Order(account("regulator"), account("court"), bytes(16), Power.FREEZE, account=ALICE, asset=SHARE)
     world.do(freeze, "regulator", "court")
     carry_out(world, terms)
     assert (held(world, "alice"), held(world, "carol")) == ((1_000, 0, 50_000), (500, 0, 187_500))

@@ -35,21 +35,21 @@ from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetHolderRules,
     SetStatus,
 )
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import PermissionEffect
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Effect
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
 from p2pledger.primitives.market.repos import (
+    Adjusted,
     DeliverRepoPart,
     MoveRepoMargin,
     OpenRepo,
     RepoKind,
     RepriceRepo,
-    RepricingTarget,
     SubstituteRepo,
 )
 from p2pledger.primitives.names import asset_text
@@ -159,7 +159,7 @@ def test_outturns_count_at_the_old_haircut_and_other_money_at_par(world):
     world.pass_days(1)
     assert require_agreement(world.books, AGREEMENT.id).called == 16_000 - 50 * 160 - 5_000
     world.refuse("bad_repo", OpenRepo(ALICE, BOB, salt(), RepoKind.PLEDGE, NEW_SHARE, 10, CASH), *BOTH)
-    world.do(RepriceRepo(identifier, RepricingTarget.CASH), *BOTH)
+    world.do(RepriceRepo(identifier, Adjusted.CASH), *BOTH)
     assert require_repo(world.books, identifier).cash == 13_000
 
 
@@ -178,7 +178,7 @@ def test_a_substitution_and_a_partial_delivery_move_all_outturns(world):
 def test_an_odd_partial_call_leaves_pledges_and_freezes_whole(world):
     world.do(Issue(SHARE, DAVE, 3), "issuer")
     identifier = repo(world)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), *REGULATORS)
     cash = world.free("alice", CASH)
     reorganise(world, MANDATORY["partial_call"])
     collateral = require_repo(world.books, identifier).collateral
@@ -366,7 +366,7 @@ def test_retained_collateral_secures_the_outturns_of_the_debt(world):
 
 @pytest.mark.parametrize("action", MANDATORY | VOLUNTARY)
 def test_a_freeze_of_all_holders_stops_whatever_pays_value_out(world, action):
-    world.do(order := by_authority(power=RegulatoryPower.FREEZE, asset=SHARE, catches_later=True), *REGULATORS)
+    world.do(order := by_authority(power=Power.FREEZE, asset=SHARE, catches_later=True), *REGULATORS)
     lapsed = carry_out(world, announce(world, (MANDATORY | VOLUNTARY)[action])).lapsed
     assert lapsed == ("" if action == "split" else f"{name_of(order.id)} freezes all holders")
     assert free(world, "alice") == (2_000 if action == "split" else 1_000, 0, 50_000)
@@ -388,13 +388,13 @@ def movable(world, holder=ALICE):
 )
 def test_a_partial_freeze_holds_its_share_rounded_up(world, action, expected, catches_later):
     terms = {"party": ALICE, "asset": SHARE, "quantity": 300, "catches_later": catches_later}
-    world.do(by_authority(power=RegulatoryPower.PARTIAL_FREEZE, **terms), *REGULATORS)
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, **terms), *REGULATORS)
     reorganise(world, MANDATORY[action])
     assert movable(world) == expected
 
 
 def test_later_credits_stay_free_under_a_freeze_of_present_units(world):
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=ALICE), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, party=ALICE), *REGULATORS)
     world.do(Transfer(CAROL, ALICE, SHARE, 100), "carol")
     reorganise(world, terms_of(Kind.SPIN_OFF, outturn(NEW_SHARE, 2), outturn(CASH, 1)))
     assert movable(world) == (100, 200, 10_000)
@@ -407,7 +407,7 @@ def test_later_credits_stay_free_under_a_freeze_of_present_units(world):
 def test_a_lasting_freeze_extends_to_a_successor_unless_the_holder_had_some(world, scope, had, expected):
     if had:
         world.do(Issue(NEW_SHARE, ALICE, had), "issuer")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, asset=SHARE, catches_later=True, **{scope: ALICE}), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, asset=SHARE, catches_later=True, **{scope: ALICE}), *REGULATORS)
     reorganise(world, MANDATORY["merger"])
     world.do([Transfer(CAROL, ALICE, NEW_SHARE, 5), Transfer(CAROL, ALICE, CASH, 5)], "carol")
     assert movable(world) == (0, expected, 50_005)
@@ -415,7 +415,7 @@ def test_a_lasting_freeze_extends_to_a_successor_unless_the_holder_had_some(worl
 
 def test_a_lasting_clawback_takes_later_credits_of_the_successor_but_no_money(world):
     terms = {"party": BOB, "asset": SHARE, "target": DAVE, "catches_later": True}
-    world.do(by_authority(power=RegulatoryPower.CLAWBACK, **terms), *REGULATORS)
+    world.do(by_authority(power=Power.CLAWBACK, **terms), *REGULATORS)
     reorganise(world, MANDATORY["merger"])
     world.do([Transfer(CAROL, BOB, NEW_SHARE, 5), Transfer(CAROL, BOB, CASH, 5)], "carol")
     assert (free(world, "bob"), free(world, "dave")) == ((0, 0, 50_005), (0, 5, 0))
@@ -426,7 +426,7 @@ def test_a_party_is_frozen_while_one_of_its_assets_converts(world, step):
     world.set_parameters(due_per_block=1)
     terms = announce(world, MANDATORY["spin_off"])
     carry_out(world, terms, step)
-    world.do(order := by_authority(power=RegulatoryPower.FREEZE, party=ALICE), *REGULATORS)
+    world.do(order := by_authority(power=Power.FREEZE, party=ALICE), *REGULATORS)
     carry_out(world, terms)
     world.pass_days(0.01)
     assert movable(world) == (0, 0, 0)
@@ -440,7 +440,7 @@ def test_two_seizures_share_the_outturns_of_a_lock(world):
     world.do(Lock(ALICE, SHARE, 1_000, CAROL), "alice")
     for target, quantity in ((BOB, 333), (DAVE, 667)):
         terms = {"account": ALICE, "asset": SHARE, "quantity": quantity, "target": target}
-        world.do(by_authority(power=RegulatoryPower.CLAWBACK, **terms), *REGULATORS)
+        world.do(by_authority(power=Power.CLAWBACK, **terms), *REGULATORS)
     reorganise(world, MANDATORY["merger"])
     world.do([Release(ALICE, NEW_SHARE, 428, CAROL), Release(ALICE, CASH, 125_285, CAROL)], "carol")
     assert free(world, "alice") == (0, 0, 50_000)
@@ -450,7 +450,7 @@ def test_two_seizures_share_the_outturns_of_a_lock(world):
 def test_a_frozen_escrow_stays_frozen_in_its_outturns(world):
     world.do(Transfer(ALICE, DAVE, CASH, 50_000), "alice")
     world.do(escrow := OpenEscrow(ALICE, salt(), SHARE, 1_000, BOB, after_ms=1, expires_ms=2**50), "alice")
-    world.do(order := by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE), *REGULATORS)
+    world.do(order := by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), *REGULATORS)
     reorganise(world, MANDATORY["cash_merger"])
     world.refuse("order_stops", FulfilEscrow(escrow.id), "bob")
     world.do(release(order), *REGULATORS)
@@ -461,9 +461,7 @@ def test_a_frozen_escrow_stays_frozen_in_its_outturns(world):
 def test_title_to_one_outturn_of_an_escrow_passes(world):
     world.do(escrow := OpenEscrow(ALICE, salt(), SHARE, 1_000, BOB, after_ms=1, expires_ms=2**50), "alice")
     reorganise(world, MANDATORY["spin_off"])
-    world.do(
-        by_authority(power=RegulatoryPower.FORCED_TRANSFER, account=ALICE, asset=NEW_SHARE, target=DAVE), *REGULATORS
-    )
+    world.do(by_authority(power=Power.FORCED_TRANSFER, account=ALICE, asset=NEW_SHARE, target=DAVE), *REGULATORS)
     assert check_invariants(world.version) == []
     world.do(FulfilEscrow(escrow.id), "bob")
     assert free(world, "bob") == (1_000, 285, 50_357)
@@ -474,9 +472,7 @@ def test_title_to_one_outturn_of_an_escrow_passes(world):
 
 def test_issue_size_and_holder_counts_follow(world):
     world.do(Accredit(account("regulator"), ISSUER, 0), "regulator")
-    description = Describe(
-        CSDC, SHARE, HoldingNature.NATIVE, "ESVUFR", "XSHG", "ACME", "CNY", 2_103, 20_514, 0, "CN", ()
-    )
+    description = Describe(CSDC, SHARE, Nature.NATIVE, "ESVUFR", "XSHG", "ACME", "CNY", 2_103, 20_514, 0, "CN", ())
     world.do([description, SetStatus(CSDC, SHARE, InstrumentStatus.ACTIVE)], "csdc", "issuer")
     world.do(SetHolderRules(CSDC, SHARE, most_holders=3), "csdc")
     world.do(Issue(SHARE, DAVE, 3), "issuer")
@@ -518,12 +514,7 @@ def test_a_permission_is_enacted_while_an_asset_in_its_scope_converts():
     world.set_parameters(due_per_block=1)
     terms = announce(world, MANDATORY["split"])
     carry_out(world, terms, Step.PREPARE)
-    enact(
-        world,
-        changes.SetPermission(
-            "small", PermissionEffect.DENY, 0, b"", (Transfer.code,), register=b"CSDC", most_amount=9
-        ),
-    )
+    enact(world, changes.SetPermission("small", Effect.DENY, 0, b"", (Transfer.code,), register=b"CSDC", most_amount=9))
     assert converting_assets(world.books) == [SHARE]
     assert carry_out(world, terms).lapsed == ""
     world.refuse("not_permitted", Transfer(ALICE, BOB, SHARE, 10), "alice")

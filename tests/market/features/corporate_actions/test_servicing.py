@@ -25,7 +25,7 @@ from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Fund
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.escrow import OpenEscrow
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.views import Actions, Income, Tasks
 from p2pledger.primitives.text.rates import NO_RATE, read_rate
 from tests.market.authority import by_authority
@@ -81,9 +81,7 @@ def encumber(world: World) -> None:
     world.do(OpenEscrow(alice, salt(), BOND, 200, bob, after_ms=at(TODAY + 9), expires_ms=at(TODAY + 10)), "alice")
     sold = matched(world, dvp(quantity=300), settle_day=TODAY + 5)
     world.do(lock(sold, "alice"), "alice")
-    world.do(
-        by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=alice, asset=BOND, quantity=50), "regulator", "court"
-    )
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, account=alice, asset=BOND, quantity=50), "regulator", "court")
 
 
 def test_every_unit_earns_for_the_account_that_holds_it_whatever_it_is_doing() -> None:
@@ -94,7 +92,7 @@ def test_every_unit_earns_for_the_account_that_holds_it_whatever_it_is_doing() -
     fund(world, action)
     encumber(world)
     owed = {"account": bob, "asset": CASH, "quantity": 51_000, "catches_later": True, "target": csdc}
-    world.do(by_authority(power=RegulatoryPower.CLAWBACK, **owed), "regulator", "court")
+    world.do(by_authority(power=Power.CLAWBACK, **owed), "regulator", "court")
     before = money_of(world)
     taken = world.free("csdc", CASH)
     run_to(world, at(TODAY + 1))
@@ -107,7 +105,7 @@ def test_a_freeze_of_the_holder_reaches_what_he_is_paid() -> None:
     world = market()
     action = announced(world)
     fund(world, action)
-    everything = by_authority(power=RegulatoryPower.FREEZE, account=account("bob"), catches_later=True)
+    everything = by_authority(power=Power.FREEZE, account=account("bob"), catches_later=True)
     world.do(everything, "regulator", "court")
     before = money_of(world)
     run_to(world, at(TODAY + 1))
@@ -115,17 +113,17 @@ def test_a_freeze_of_the_holder_reaches_what_he_is_paid() -> None:
     world.refuse("order_stops", Transfer(account("bob"), account("alice"), CASH, 1), "bob")
 
 
-@pytest.mark.parametrize("power", [RegulatoryPower.FREEZE, RegulatoryPower.CLAWBACK])
-def test_an_order_over_the_issuer_gets_what_is_left_over_and_nothing_else(power: RegulatoryPower) -> None:
+@pytest.mark.parametrize("power", [Power.FREEZE, Power.CLAWBACK])
+def test_an_order_over_the_issuer_gets_what_is_left_over_and_nothing_else(power: Power) -> None:
     world = market()
     action = announced(world)
     fund(world, action)
-    target = {"target": account("csdc")} if power is RegulatoryPower.CLAWBACK else {}
+    target = {"target": account("csdc")} if power is Power.CLAWBACK else {}
     world.do(by_authority(power=power, account=ISSUER, asset=CASH, **target), "regulator", "court")
     before = money_of(world)
     run_to(world, at(TODAY + 1))
     assert gains(world, before) == {"alice": 15_000, "bob": 15_000}
-    if power is RegulatoryPower.CLAWBACK:
+    if power is Power.CLAWBACK:
         assert (world.free("csdc", CASH), world.holding("issuer", CASH).total) == (70_000, 0)
     else:
         world.refuse("order_stops", Transfer(ISSUER, account("alice"), CASH, 1), "issuer")

@@ -12,12 +12,12 @@ from p2pledger.primitives.market.cross_ledger import Earmark, RelayVotes
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
+    Nature,
     SetHolderRules,
 )
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.restrictions import RestrictTransfers
 from p2pledger.primitives.names import AssetKind
 from tests.market.authority import by_authority
@@ -41,17 +41,17 @@ def order(world, power, **terms):
 
 
 def denial(*codes):
-    return SetPermission(account("operator"), "none", PermissionEffect.DENY, RoleNumber.INVESTOR, b"", codes)
+    return SetPermission(account("operator"), "none", Effect.DENY, RoleNumber.INVESTOR, b"", codes)
 
 
 def suspend(world):
-    described = Describe(CSDC, SHARE, HoldingNature.NATIVE, "ESVUFR", "", "SHARE", "CNY", 0, 0, 0, "CN")
+    described = Describe(CSDC, SHARE, Nature.NATIVE, "ESVUFR", "", "SHARE", "CNY", 0, 0, 0, "CN")
     world.do([Accredit(CSDC, account("issuer"), 0), described], "csdc", "issuer")
 
 
 OBSTACLES = {
-    "freeze of the deliverer": ("order_stops", lambda a: order(a, RegulatoryPower.FREEZE, party=ALICE)),
-    "freeze of the asset": ("order_stops", lambda a: order(a, RegulatoryPower.FREEZE, asset=SHARE, catches_later=True)),
+    "freeze of the deliverer": ("order_stops", lambda a: order(a, Power.FREEZE, party=ALICE)),
+    "freeze of the asset": ("order_stops", lambda a: order(a, Power.FREEZE, asset=SHARE, catches_later=True)),
     "holder rules": ("ineligible", lambda a: a.do(SetHolderRules(CSDC, SHARE, ("qualified",)), "csdc")),
     "number of holders": ("holder_limit", lambda a: a.do(SetHolderRules(CSDC, SHARE, most_holders=2), "csdc")),
     "inactive instrument": ("inactive", suspend),
@@ -77,7 +77,7 @@ def test_a_quarantine_that_holds_locked_trades_does_not_hold_an_earmark():
     a.do(Define(BASE_CASH, int(AssetKind.MONEY), 2, account("pboc"), "reserves"), "pboc")
     with_money(a)
     terms = earmarked(a, b, CASH, CAROL)
-    a.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTradePolicy.HOLD), "pboc")
+    a.do(Quarantine(account("pboc"), CASH, True, bytes(32), LockedTrades.HOLD), "pboc")
     a.refuse("quarantined", trade((a, (CAROL, BOB, CASH, 1)), (b, (BOB, ALICE, CASH, 1))).earmark(a.hash), "carol")
     finish(a, b, terms)
 
@@ -108,7 +108,7 @@ def test_an_earmark_reserves_the_last_place_among_the_holders(settles):
 def test_a_frozen_receiver_gets_frozen_units():
     a, b = linked()
     terms = earmarked(a, b)
-    assert order(a, RegulatoryPower.FREEZE, party=BOB, catches_later=True) == "ok"
+    assert order(a, Power.FREEZE, party=BOB, catches_later=True) == "ok"
     finish(a, b, terms)
     assert (a.free("bob", SHARE), disposable(a.books, a.place, SHARE, BOB)) == (10, 0)
 
@@ -117,8 +117,8 @@ def test_a_frozen_receiver_gets_frozen_units():
 def test_a_clawback_gets_earmarked_units_only_if_they_return(settles):
     a, b = linked()
     terms = earmarked(a, b)
-    assert order(a, RegulatoryPower.FORCED_TRANSFER, account=ALICE, asset=SHARE, target=COURT) == "out_of_reach"
-    assert order(a, RegulatoryPower.CLAWBACK, account=ALICE, asset=SHARE, target=COURT) == "ok"
+    assert order(a, Power.FORCED_TRANSFER, account=ALICE, asset=SHARE, target=COURT) == "out_of_reach"
+    assert order(a, Power.CLAWBACK, account=ALICE, asset=SHARE, target=COURT) == "ok"
     finish(a, b, terms, settles)
     assert (a.free("court", SHARE), a.free("bob", SHARE)) == (1_000 - 10 * settles, 10 * settles)
 

@@ -6,7 +6,7 @@ from p2pledger.market.catalogue import check_invariants
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.confidential import pool_account
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from tests.market.features.confidential.notes import open_pool
 from tests.market.features.cross_ledger.ledgers import (
     ALICE,
@@ -47,7 +47,7 @@ def test_a_later_debt_is_collected_from_whoever_gets_the_units(settles):
 def test_an_omnibus_account_earmarks_only_the_units_of_the_house(settles):
     a, b = linked()
     broker, omnibus = account("broker"), a.open("broker", "omnibus")
-    a.do(RegisterAccount(omnibus, broker, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS), "broker", "omnibus", "csdc")
+    a.do(RegisterAccount(omnibus, broker, CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "omnibus", "csdc")
     a.do([SetHolderRules(CSDC, SHARE, most_holders=9), Transfer(ALICE, omnibus, SHARE, 30)], "csdc", "alice")
     a.do(Allocate(omnibus, b"", DAVE, SHARE, 20), "broker", "omnibus")
     terms, more = (trade((a, (omnibus, BOB, SHARE, units)), (b, PAYMENT)) for units in (10, 11))

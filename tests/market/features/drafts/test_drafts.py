@@ -12,7 +12,7 @@ from p2pledger.primitives.chain.transactions import Operation, SetPolicy, Transa
 from p2pledger.primitives.market.changes import SetParameter
 from p2pledger.primitives.market.drafts import DeclineDraft, ExecuteDraft, SignDraft
 from p2pledger.primitives.market.governance import CastVote
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.responses.keys import DraftLine, DraftList
@@ -61,7 +61,7 @@ def test_a_trade_settles_once_hours_and_millions_of_blocks_later(world: World) -
 
 
 def test_an_order_of_two_regulators(world: World) -> None:
-    order = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=BOND)
+    order = by_authority(power=Power.FREEZE, account=ALICE, asset=BOND)
     draft = posted(world, order, by="regulator")
     world.do(TRADE[0], "alice")
     world.do([ExecuteDraft(draft, account("court")), order], "court")

@@ -4,7 +4,7 @@ import hashlib
 
 from p2pledger.market.features.escrow.rules import EscrowRow
 from p2pledger.primitives.market.escrow import OpenEscrow
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from tests.market.authority import by_authority
 from tests.market.market_world import BOND, DAY_MS, START_MS, World, account
 
@@ -29,6 +29,6 @@ def row_of(world: World, opened: OpenEscrow) -> EscrowRow:
 
 
 def frozen(world: World, **terms: object) -> Order:
-    order = by_authority(**{"power": RegulatoryPower.FREEZE, "account": ALICE, "catches_later": True, **terms})
+    order = by_authority(**{"power": Power.FREEZE, "account": ALICE, "catches_later": True, **terms})
     world.do(order, "regulator", "court")
     return order

@@ -12,7 +12,7 @@ from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import next_due_ms
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority, release
 from tests.market.features.escrow.escrows import ALICE, BOB, CAROL, DAVE, SECRET, frozen, hashed, opening, row_of
 from tests.market.market_world import BOND, DAY_MS, START_MS, World, account, founded
@@ -209,7 +209,7 @@ def test_the_parts_of_an_escrow_go_back_to_whose_they_are(world: World) -> None:
     world.do(opened, "alice")
     for name, quantity in (("carol", 800), ("dave", 50)):
         order = by_authority(
-            power=RegulatoryPower.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=quantity, target=account(name)
+            power=Power.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=quantity, target=account(name)
         )
         world.do(order, "regulator", "court")
     assert row_of(world, opened).parts == tuple(sorted(((ALICE, 150), (CAROL, 100), (DAVE, 50))))
@@ -222,7 +222,7 @@ def test_a_clawback_takes_of_what_comes_back_no_more_than_it_waits_for(world: Wo
     opened = hashed()
     world.do(opened, "alice")
     world.do(Transfer(ALICE, CAROL, BOND, 700), "alice")
-    order = by_authority(power=RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, quantity=120, target=DAVE)
+    order = by_authority(power=Power.CLAWBACK, account=ALICE, asset=BOND, quantity=120, target=DAVE)
     world.do(order, "regulator", "court")
     world.wait_until(START_MS + 2 * DAY_MS)
     assert (world.free("alice", BOND), world.free("dave", BOND)) == (180, 120)

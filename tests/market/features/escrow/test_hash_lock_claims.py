@@ -22,22 +22,15 @@ from p2pledger.primitives.market.escrow import FulfilEscrow, ReturnEscrow
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetHolderRules,
     SetStatus,
 )
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind, Quarantine, SetPaymentPolicy
 from p2pledger.primitives.market.netting import DeclareDefault
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import (
-    AccountKind,
-    CustodyTier,
-    PermissionEffect,
-    RegisterAccount,
-    RoleNumber,
-    SetPermission,
-)
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.responses.escrow import HashLock
 from tests.market.authority import by_authority, release
@@ -76,7 +69,7 @@ def payment_policy(world):
 
 
 def inactive_status(world):
-    described = Describe(CSDC, BOND, HoldingNature.NATIVE, "DBFTFB", "XSHG", "BOND", "CNY", 1_000_000, 1, 30_000, "CN")
+    described = Describe(CSDC, BOND, Nature.NATIVE, "DBFTFB", "XSHG", "BOND", "CNY", 1_000_000, 1, 30_000, "CN")
     active = SetStatus(CSDC, BOND, InstrumentStatus.ACTIVE)
     world.do([Accredit(CSDC, account("issuer"), 0), described, active], "csdc", "issuer")
     return BOND, lambda on: world.do(replace(active, status=InstrumentStatus(not on)), "csdc")
@@ -113,7 +106,7 @@ def test_the_beneficiary_gets_the_money_of_a_bond_that_matures_under_an_order(is
     assert (row_of(world, opened).status, world.free("bob", CASH)) == (EscrowStatus.FULFILLED, before + 2 * 1_300)
 
 
-@pytest.mark.parametrize("power", [RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER])
+@pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])
 def test_a_claim_has_priority_over_a_seizure(power):
     world = founded()
     opened, order = locked(world), frozen(world)
@@ -285,7 +278,7 @@ def test_a_deferral_does_not_revive_the_signature_of_an_expired_or_executed_tran
 def test_an_owner_sends_from_any_of_its_accounts_unless_that_is_the_beneficiary(is_own_lock, monkeypatch):
     world = servicing.market()
     depot = world.open("alice", "depot")
-    world.do(RegisterAccount(depot, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.OWN), "alice", "depot", "csdc")
+    world.do(RegisterAccount(depot, ALICE, CSDC, Tier.INVESTOR, AccountKind.OWN), "alice", "depot", "csdc")
     opened = replace(hashed(expires_ms=at(TODAY + 2)), account=depot, beneficiary=ALICE if is_own_lock else BOB)
     world.do([Transfer(ALICE, depot, BOND, 300), opened], "alice", "depot")
     overdue_record_dates(world, monkeypatch)
@@ -455,9 +448,7 @@ def test_a_permission_delays_a_claim_and_is_not_bypassed():
     world = founded()
     opened, until_ms = locked(world), world.now_ms + 2 * DAY_MS
     terms = {"party": BOB, "operations": (FulfilEscrow.code,), "until_ms": until_ms}
-    world.do(
-        SetPermission(account("operator"), "no escrows", PermissionEffect.DENY, RoleNumber.ANYBODY, **terms), "operator"
-    )
+    world.do(SetPermission(account("operator"), "no escrows", Effect.DENY, RoleNumber.ANYBODY, **terms), "operator")
     claim(world, opened)
     world.pass_days(1.9)
     world.refuse("not_permitted", FulfilEscrow(opened.id, (), SECRET), "bob")

@@ -11,15 +11,15 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
-    CustodyTier,
-    PermissionEffect,
+    Effect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
+    Tier,
 )
 from p2pledger.primitives.market.trading import (
     AdmitTrader,
@@ -63,13 +63,9 @@ class Flow:
         self.traders = list(self.signers)
         self.signers[SSE] = "sse"
         world.do(
-            RegisterAccount(second, account("alice"), CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED),
-            "alice",
-            "csdc",
+            RegisterAccount(second, account("alice"), CSDC, Tier.INVESTOR, AccountKind.SEGREGATED), "alice", "csdc"
         )
-        world.do(
-            RegisterAccount(omnibus, account("broker"), CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS), "broker", "csdc"
-        )
+        world.do(RegisterAccount(omnibus, account("broker"), CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "csdc")
         world.do([AdmitTrader(SSE, account(name), True) for name in NAMES], "sse")
         world.do([AuthoriseVenue(each, SSE, True) for each in self.traders], *NAMES)
         self.fund(omnibus)
@@ -85,9 +81,7 @@ class Flow:
             world.do(self.permission("no banks", RoleNumber.BANK), "operator")
 
     def permission(self, name, role, **terms):
-        return SetPermission(
-            account("operator"), name, PermissionEffect.DENY, role, b"", (EnterTradingOrder.code,), **terms
-        )
+        return SetPermission(account("operator"), name, Effect.DENY, role, b"", (EnterTradingOrder.code,), **terms)
 
     def size_and_price(self, side):
         rng = self.rng
@@ -204,9 +198,7 @@ class TroubledFlow(Flow):
             return signed(lifted, "regulator", "court")
         match rng.randrange(16):
             case 0:
-                self.freeze = by_authority(
-                    power=RegulatoryPower.FREEZE, account=account(name), asset=rng.choice((BOND, CASH))
-                )
+                self.freeze = by_authority(power=Power.FREEZE, account=account(name), asset=rng.choice((BOND, CASH)))
                 return signed(self.freeze, "regulator", "court")
             case 1 | 2:
                 limits = {"most_holders": rng.choice((0, 3, 4, 5)), "most_share_ppm": rng.choice((0, 333_000))}

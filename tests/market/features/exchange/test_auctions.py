@@ -13,7 +13,7 @@ from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.calendars import CloseDay, HalfDay
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.trading import AuctionRule, BookPhase, HaltBook, PhaseChange, SetBookPhase, TimeInForce
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.features.exchange.venue import (
@@ -117,7 +117,7 @@ def test_orders_that_may_not_fill_do_not_move_the_price():
     frozen, washed, honest = bid("bob", 100, 120), ask("carol", 50, 80), bid("carol", 10, 100)
     world.do(Issue(BOND, account("carol"), 50), "issuer")
     enter(world, frozen, washed, honest, ask("alice", 10, 96))
-    by_regulator(world, RegulatoryPower.FREEZE, "bob", asset=CASH)
+    by_regulator(world, Power.FREEZE, "bob", asset=CASH)
     phase(world, "continuous")
     assert [outcome_of(world, each) for each in (frozen, washed, honest)] == [
         ("cancelled", 0, 0, "order_stops"),
@@ -142,7 +142,7 @@ def test_a_large_auction_spreads_over_blocks_and_survives_a_freeze():
     enter(world, *(ask("alice", 1, 100) for _ in range(40)), ask("bob", 40, 104), bid("carol", 40, 110))
     world.do(SetBookPhase(SSE, BOOK, BookPhase.CONTINUOUS), "sse")
     assert world.block(world.signed(bid("bob", 1, 1), "bob"))[0].reason.title == "block_full"
-    by_regulator(world, RegulatoryPower.FREEZE, "alice", asset=BOND)
+    by_regulator(world, Power.FREEZE, "alice", asset=BOND)
     run(world)
     filled = book(world).ticker
     assert (filled.volume, filled.first_price // FEN, depth(world)[0]) == (40, 100, [])

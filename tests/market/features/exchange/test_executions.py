@@ -5,7 +5,7 @@ from dataclasses import replace
 from p2pledger.market.features.exchange.executions import executions_of
 from p2pledger.market.features.exchange.order_rules import MAX_MATCHES
 from p2pledger.market.history.report import told
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.trading import BookPhase, SetBookPhase, TimeInForce
 from p2pledger.primitives.reasons import Reason
 from tests.market.features.exchange.venue import BOOK, FEN, SSE, TERMS, ask, bid, cancel, enter, listed, name_of, phase
@@ -73,7 +73,7 @@ def test_each_end_says_who_or_what_caused_it():
         account("regulator"),
         account("court"),
         salt(),
-        RegulatoryPower.CLAWBACK,
+        Power.CLAWBACK,
         account=account("bob"),
         asset=BOND,
         quantity=5,

@@ -12,8 +12,8 @@ from p2pledger.market.features.exchange.rows import FinishedOrder, finished_orde
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.trading import AdmitTrader, EnterTradingOrder, HaltBook, SelfTradePolicy
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.features.exchange.venue import (
@@ -168,10 +168,10 @@ def test_a_freeze_cancels_an_order_when_it_would_fill_and_a_seizure_at_once():
     world = listed()
     frozen, seized = ask("alice", 10, 100), ask("bob", 1_000, 101)
     enter(world, frozen, seized)
-    freeze = by_regulator(world, RegulatoryPower.FREEZE, "alice", asset=BOND)
+    freeze = by_regulator(world, Power.FREEZE, "alice", asset=BOND)
     assert outcome_of(world, enter(world, bid("carol", 10, 101))) == ("filled", 10, 1_010)
     assert finished_order(world.books, world.now_ms, frozen.id).rule == f"order {freeze.id.hex()[:8]}"
-    by_regulator(world, RegulatoryPower.CLAWBACK, "bob", asset=BOND, quantity=5, target=account("court"))
+    by_regulator(world, Power.CLAWBACK, "bob", asset=BOND, quantity=5, target=account("court"))
     assert outcome_of(world, seized) == ("cancelled", 10, 1_010, "order_stops")
     assert (world.holding("bob", BOND), world.holding("alice", BOND)) == (Holding(985), Holding(1_000))
 
@@ -185,7 +185,7 @@ def test_a_freeze_cancels_an_order_when_it_would_fill_and_a_seizure_at_once():
             SetPermission(
                 account("operator"),
                 "no",
-                PermissionEffect.DENY,
+                Effect.DENY,
                 RoleNumber.ANYBODY,
                 account("carol"),
                 (EnterTradingOrder.code,),

@@ -19,7 +19,7 @@ from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.drafts import ExecuteDraft, PostDraft, SignDraft, encode_operations
 from p2pledger.primitives.market.instructions import AuthoriseVenue
 from p2pledger.primitives.market.instruments import SetVenue
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.market.trading import BookPhase, HaltBook, SetBookPhase, Side, TimeInForce
 from p2pledger.primitives.responses.views import Positions, Tasks
@@ -96,9 +96,7 @@ def test_positions_sum_the_trading_orders_beyond_a_limit(monkeypatch, scope):
     world = listed()
     enter(world, *(ask("alice", 100, 100) for _ in range(8)))
     if scope is not None:
-        by_regulator(
-            world, RegulatoryPower.PARTIAL_FREEZE if scope else RegulatoryPower.FREEZE, "alice", asset=BOND, **scope
-        )
+        by_regulator(world, Power.PARTIAL_FREEZE if scope else Power.FREEZE, "alice", asset=BOND, **scope)
     [line] = [each for each in read(world, Positions, "positions", ALICE).lines if each.asset == BOND]
     found = [(each.what, bool(each.reference), each.amount) for each in line.buckets]
     assert found == [("", False, 200), *[("trading_order", True, 100)] * 3, ("trading_order", False, 500)]
@@ -113,12 +111,12 @@ def test_matches_under_a_regulatory_order_cost_more_of_a_block_and_of_a_view(mon
     monkeypatch.setattr(views, "MAX_SCREENED_ROWS", 1_000)
     world = listed()
     enter(world, *(ask("alice", 10, 1) for _ in range(100)))
-    by_regulator(world, RegulatoryPower.PARTIAL_FREEZE, "alice", asset=BOND, quantity=1)
+    by_regulator(world, Power.PARTIAL_FREEZE, "alice", asset=BOND, quantity=1)
     taker = enter(world, bid("carol", 200, 1))
     assert sum(1 for _ in book(world).queue(Side.SELL)) == 100 - (2 + 20 // 8)
     run(world)
     assert outcome_of(world, taker) == ("filled", 200, 200)
-    by_regulator(world, RegulatoryPower.PARTIAL_FREEZE, "alice", asset=BOND, quantity=50)
+    by_regulator(world, Power.PARTIAL_FREEZE, "alice", asset=BOND, quantity=50)
     phase(world, "call")
     enter(world, bid("carol", 200, 1))
     assert indicative(world)[-1] == "levels"
@@ -140,8 +138,7 @@ def test_owners_get_their_reserves_back_while_an_auction_is_parked(monkeypatch):
     phase(world, "call")
     order = enter(world, ask("alice", 10, 100), bid("carol", 10, 100))
     world.may_fault, world.witnessed = True, False
-    # The core leaves the task to Python.
-    by_regulator(world, RegulatoryPower.PARTIAL_FREEZE, "alice", asset=BOND, quantity=1)
+    by_regulator(world, Power.PARTIAL_FREEZE, "alice", asset=BOND, quantity=1)  # The core leaves the task to Python.
     monkeypatch.setattr(agenda, "HANDLERS", {**agenda.HANDLERS, DueKind.UNCROSS_BOOK: lambda *_: 1 // 0})
     phase(world, "continuous")
     assert any("retry" in each.what for each in read(world, Tasks, "tasks", SSE).lines)

@@ -13,8 +13,8 @@ from p2pledger.market.features.governance.changes import try_changes
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.changes import DeadlineOutcome, Question, VotingMethod
-from p2pledger.primitives.market.parties import DropPermission, PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.changes import Default, Method, Question
+from p2pledger.primitives.market.parties import DropPermission, Effect, RoleNumber, SetPermission
 from p2pledger.primitives.schema.forms import schema_of
 from tests.market.features.governance.council import VOTERS, accept, council, enact, proposal, propose, rules, told
 from tests.market.market_world import BOND, DAY_MS, START_MS, account
@@ -22,8 +22,8 @@ from tests.market.small_market import key
 from tests.market.trading import calendar
 
 ALICE, BOB, NEW_KEY, BANK = account("alice"), account("bob"), key("eighth").public_key, (RoleNumber.BANK,)
-DENIAL = to.SetPermission("stop", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,))
-STRICT = to.SetVotingRule(Question.GOVERNANCE, VotingMethod.SEAT)
+DENIAL = to.SetPermission("stop", Effect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,))
+STRICT = to.SetVotingRule(Question.GOVERNANCE, Method.SEAT)
 REFUSED = {
     "relayer 1398: no transaction fits a block": ("bad_parameter", to.SetParameter("block_bytes", 100)),
     "a fee that nobody can pay": ("bad_parameter", to.SetParameter("least_fee", 1)),
@@ -33,11 +33,11 @@ REFUSED = {
     "a new key that could stop the chain": ("locks_out", to.SeatValidator("eighth", NEW_KEY, 4)),
     "no regulator": ("locks_out", to.ExpelMember(account("court")), to.SetRoles(account("regulator"), BANK)),
     "no transfers for anybody": ("locks_out", DENIAL),
-    "an allowance that has run out": ("locks_out", replace(DENIAL, effect=PermissionEffect.ALLOW, until_ms=1)),
+    "an allowance that has run out": ("locks_out", replace(DENIAL, effect=Effect.ALLOW, until_ms=1)),
     "no votes for banks": ("bad_permission", replace(DENIAL, role=RoleNumber.BANK, operations=(21,))),
     "unanimity": ("locks_out", replace(STRICT, threshold=99)),
     "a minority": ("bad_proposal", replace(STRICT, threshold=10)),
-    "silence": ("bad_proposal", replace(STRICT, default=DeadlineOutcome.ACCEPT)),
+    "silence": ("bad_proposal", replace(STRICT, default=Default.ACCEPT)),
     "no time to vote": ("bad_proposal", replace(STRICT, deadline_s=1)),
     "an operator for ever": ("bad_proposal", to.DesignateOperator(BOB, (Question.MEMBERS,), START_MS + 400 * DAY_MS)),
     "an operator of seats": ("bad_proposal", to.DesignateOperator(BOB, (Question.VALIDATORS,), START_MS + DAY_MS)),
@@ -116,9 +116,7 @@ def test_a_voted_permission_binds_and_only_a_vote_ends_it():
     world.refuse("not_permitted", Transfer(ALICE, BOB, BOND, 1), "alice", rule="stop")
     assert rules(world, "permissions")["stop"]["by"] == "governance"
     world.refuse("already_registered", DropPermission(operator, "stop"), "operator")
-    world.refuse(
-        "already_registered", SetPermission(operator, "stop", PermissionEffect.DENY, BANK[0], b"", (1,)), "operator"
-    )
+    world.refuse("already_registered", SetPermission(operator, "stop", Effect.DENY, BANK[0], b"", (1,)), "operator")
     enact(world, to.DropPermission("stop"))
     world.do(Transfer(ALICE, BOB, BOND, 1), "alice")
 

@@ -12,10 +12,10 @@ from p2pledger.market.features.governance.count import (
     schulze_winners,
     verdict_of,
 )
-from p2pledger.primitives.market.changes import DeadlineOutcome, Question, SetVotingRule, VotingMethod
+from p2pledger.primitives.market.changes import Default, Method, Question, SetVotingRule
 from p2pledger.primitives.responses.governance import VoterLine
 
-RANKED = SetVotingRule(Question.PARAMETERS, VotingMethod.RANKED, threshold=50)
+RANKED = SetVotingRule(Question.PARAMETERS, Method.RANKED, threshold=50)
 
 
 def voters(rankings):
@@ -65,11 +65,11 @@ def test_more_options_and_rankings_that_leave_some_out():
         assert schulze_winners(prefer) == winners_by_definition(rankings, range(5))
 
 
-@pytest.mark.parametrize("default", DeadlineOutcome)
-@pytest.mark.parametrize("method", VotingMethod)
+@pytest.mark.parametrize("default", Default)
+@pytest.mark.parametrize("method", Method)
 def test_no_missing_vote_could_change_an_early_decision_and_the_deadline_ends_all(method, default):
     dice, early = random.Random(7), 0
-    options = 2 if method is VotingMethod.RANKED else 1
+    options = 2 if method is Method.RANKED else 1
     ballots = [ranking for size in range(options + 1) for ranking in permutations(range(options + 1), size)]
     for _ in range(200):
         rule = SetVotingRule(Question.MEMBERS, method, dice.randrange(100), dice.randrange(100), default=default)

@@ -14,7 +14,7 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Origin
 from p2pledger.primitives.market.instruments import SetHolderRules, SetVenue
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount, RoleNumber
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, RoleNumber, Tier
 from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.notation.operations import OPERATIONS_BY_NAME
 from p2pledger.primitives.policies import Policy
@@ -92,9 +92,9 @@ def custody():
     """The broker holds 200 bonds for Bob and 100 for Carol in its pool, and keeps an account of Alice with its key."""
     world = council()
     for name, entry in (
-        ("pool", RegisterAccount(POOL, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)),
-        ("other pool", RegisterAccount(OTHER_POOL, DEALER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)),
-        ("kept", RegisterAccount(KEPT, ALICE, BROKER, CustodyTier.INVESTOR, AccountKind.SEGREGATED, POOL)),
+        ("pool", RegisterAccount(POOL, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)),
+        ("other pool", RegisterAccount(OTHER_POOL, DEALER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)),
+        ("kept", RegisterAccount(KEPT, ALICE, BROKER, Tier.INVESTOR, AccountKind.SEGREGATED, POOL)),
     ):
         world.open("alice", name)
         world.do(entry, "alice", "broker", "dealer", "csdc", name)

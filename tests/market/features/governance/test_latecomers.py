@@ -11,15 +11,15 @@ from p2pledger.market.reading.readers import ENTITLED, READERS, is_closed
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Pay, Release, Transaction, Transfer
 from p2pledger.primitives.market import changes as to
 from p2pledger.primitives.market.calendars import CloseDay
-from p2pledger.primitives.market.changes import Question, VotingMethod
+from p2pledger.primitives.market.changes import Method, Question
 from p2pledger.primitives.market.contracts import PublishValue
 from p2pledger.primitives.market.instruments import Accredit
 from p2pledger.primitives.market.links import AgreeLink, EndLink
 from p2pledger.primitives.market.netting import LeaveMarket, NettingMode
 from p2pledger.primitives.market.parties import (
     DropPermission,
+    Effect,
     IssueClaim,
-    PermissionEffect,
     RegisterParty,
     RevokeClaim,
     RoleNumber,
@@ -113,7 +113,7 @@ def test_it_takes_version_5_a_vote_and_its_time_lock(change):
     world = council()
     world.rules_version = 4
     powers = (Question.MEMBERS, Question.PARAMETERS, Question.PERMISSIONS)
-    lock = to.SetVotingRule(Question.GOVERNANCE, VotingMethod.THRESHOLD, time_lock_s=3_600)
+    lock = to.SetVotingRule(Question.GOVERNANCE, Method.THRESHOLD, time_lock_s=3_600)
     enact(world, EXPEL, lock, to.DesignateOperator(account("dealer"), powers, world.now_ms + DAY_MS))
     world.refuse("bad_proposal", proposal(change), "csdc", rule="a change is malformed")
     world.rules_version = 5
@@ -129,9 +129,7 @@ def test_it_takes_version_5_a_vote_and_its_time_lock(change):
 def test_the_successor_has_every_function_and_the_expelled_keeper_none():
     world = council()
     investor = RegisterParty(CCDC, account("dave"), "dave", "", "DE", (RoleNumber.INVESTOR,))
-    permission = SetPermission(
-        CCDC, "none", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,), "", b"CCDC"
-    )
+    permission = SetPermission(CCDC, "none", Effect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,), "", b"CCDC")
     netting = made("set_netting", by=CCDC, market="IB", mode="cash", money=CASH)
     world.do([calendar(CCDC, "IB"), netting, investor, permission], "ccdc", "dave")
     world.do([Accredit(CCDC, ISSUER, 0), link(b"CCDC", b"CSDC")], "ccdc", "csdc")

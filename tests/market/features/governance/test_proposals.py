@@ -8,7 +8,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.holdings.due import Due, DueKind, due_key, next_due_ms
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.changes import DeadlineOutcome, Question, VotingMethod
+from p2pledger.primitives.market.changes import Default, Method, Question
 from p2pledger.primitives.market.governance import CastVote, Option, WithdrawProposal
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.responses.governance import Proposals
@@ -71,7 +71,7 @@ def test_five_of_seven_decide_and_the_next_block_enacts():
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("method", VotingMethod)
+@pytest.mark.parametrize("method", Method)
 @pytest.mark.parametrize("question", Question)
 def test_every_question_ends_by_its_deadline_although_f_members_are_silent(question, method):
     world = council()
@@ -94,7 +94,7 @@ def test_every_question_ends_by_its_deadline_although_f_members_are_silent(quest
 
 @pytest.mark.parametrize(
     ("method", "end"),
-    [(VotingMethod.THRESHOLD, "rejected"), (VotingMethod.SEAT, "enacted"), (VotingMethod.STAKE, "rejected")],
+    [(Method.THRESHOLD, "rejected"), (Method.SEAT, "enacted"), (Method.STAKE, "rejected")],
 )
 def test_the_method_decides_what_three_small_against_one_large_mean(method, end):
     world = ruled(method, {"sse": 4}, threshold=50)
@@ -107,7 +107,7 @@ def test_the_method_decides_what_three_small_against_one_large_mean(method, end)
 
 
 def test_a_large_stake_decides_alone():
-    world = ruled(VotingMethod.STAKE, {"sse": 13})
+    world = ruled(Method.STAKE, {"sse": 13})
     made = propose(world, MORE)
     vote(world, made, YES, "sse")
     assert status(world, made) == "accepted"
@@ -115,7 +115,7 @@ def test_a_large_stake_decides_alone():
 
 @pytest.mark.parametrize(("ranking", "value"), [(ABSTAIN, 2_000), (NO, 1_024)])
 def test_silence_accepts_where_the_rule_says_so_unless_somebody_objects(ranking, value):
-    world = ruled(VotingMethod.SEAT, default=DeadlineOutcome.ACCEPT, deadline_s=60)
+    world = ruled(Method.SEAT, default=Default.ACCEPT, deadline_s=60)
     vote(world, propose(world, MORE), ranking, "sse")
     while (due_ms := next_due_ms(world.version)) is not None:
         world.wait_until(due_ms)
@@ -126,7 +126,7 @@ def test_a_cycle_is_reported_and_the_first_option_wins_the_tie():
     options = tuple(option(replace(MORE, value=value), name=str(value)) for value in (300, 200, 100))
     made = replace(proposal(MORE), options=options)
     council().refuse("bad_proposal", made, "csdc", rule="several options need a ranked rule for parameters")
-    world = ruled(VotingMethod.RANKED)
+    world = ruled(Method.RANKED)
     world.do(made, "csdc")
     for voter, ranking in zip(VOTERS, [(2, 3, 1), (3, 1, 2), (1, 2, 3)] * 2 + [ABSTAIN], strict=True):
         vote(world, made, ranking, voter)
@@ -136,7 +136,7 @@ def test_a_cycle_is_reported_and_the_first_option_wins_the_tie():
 
 
 def test_a_lenient_rule_carries_nothing_of_another_question():
-    world = ruled(VotingMethod.THRESHOLD, threshold=0, quorum=0)
+    world = ruled(Method.THRESHOLD, threshold=0, quorum=0)
     alone, mixed = propose(world, MORE), propose(world, MORE, to.ExpelMember(account("sse")))
     vote(world, alone, YES, "csdc")
     vote(world, mixed, YES, "csdc")
@@ -146,13 +146,13 @@ def test_a_lenient_rule_carries_nothing_of_another_question():
 def test_the_rule_of_a_proposal_is_fixed_when_it_is_made():
     world = council()
     made = propose(world, MORE)
-    enact(world, to.SetVotingRule(Question.PARAMETERS, VotingMethod.THRESHOLD, threshold=0, quorum=0))
+    enact(world, to.SetVotingRule(Question.PARAMETERS, Method.THRESHOLD, threshold=0, quorum=0))
     vote(world, made, YES, "csdc")
     assert status(world, made) == "open"
 
 
 def test_a_time_lock_holds_and_leaves_time_to_cancel():
-    world = ruled(VotingMethod.THRESHOLD, time_lock_s=3_600)
+    world = ruled(Method.THRESHOLD, time_lock_s=3_600)
     kept, regretted = propose(world, MORE), propose(world, replace(MORE, value=5))
     accept(world, kept)
     unlocked_ms = world.now_ms + 3_600_000
@@ -283,7 +283,7 @@ def test_the_operator_does_not_take_a_seat_that_is_being_voted_on():
     enact(world, to.SeatValidator("eighth", NEW_KEY))
 
 
-@pytest.mark.parametrize("method", VotingMethod)
+@pytest.mark.parametrize("method", Method)
 def test_three_of_seven_do_not_unseat_the_others_because_one_votes_against(method):
     world = council()
     enact(world, to.SetVotingRule(Question.VALIDATORS, method, threshold=50))
@@ -296,4 +296,4 @@ def test_three_of_seven_do_not_unseat_the_others_because_one_votes_against(metho
 
 def test_no_option_is_named_like_the_number_of_another():
     options = option(MORE, name="2"), option(replace(MORE, value=5), name="1")
-    ruled(VotingMethod.RANKED).refuse("bad_proposal", replace(proposal(MORE), options=options), "csdc")
+    ruled(Method.RANKED).refuse("bad_proposal", replace(proposal(MORE), options=options), "csdc")

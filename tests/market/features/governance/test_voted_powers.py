@@ -14,8 +14,8 @@ from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.chain.transactions import OPERATIONS, SetValidators
 from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.changes import Question, VotingMethod
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.changes import Method, Question
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import RoleNumber
 from p2pledger.primitives.responses.governance import Proposals
 from p2pledger.primitives.schema.forms import operation_name
@@ -74,7 +74,7 @@ def test_turning_it_on_suspends_sponsored_regulators_until_a_vote_confirms_them(
 
     def taking():
         terms = {"account": account("alice"), "asset": BOND, "quantity": 5, "target": account("operator")}
-        return replace(by_authority(power=RegulatoryPower.FORCED_TRANSFER, **terms), authority=one, approver=two)
+        return replace(by_authority(power=Power.FORCED_TRANSFER, **terms), authority=one, approver=two)
 
     world.do(taking(), *signers)
     enact(
@@ -151,7 +151,7 @@ def test_node_keys_activate_rules_after_the_time_lock():
 
 
 @pytest.mark.parametrize(
-    "change", [to.SetVotingRule(Question.VALIDATORS, VotingMethod.THRESHOLD), to.SetParameter("voted_powers", 0)]
+    "change", [to.SetVotingRule(Question.VALIDATORS, Method.THRESHOLD), to.SetParameter("voted_powers", 0)]
 )
 def test_a_time_lock_delays_its_own_removal(change):
     world = guarded()

@@ -1,7 +1,7 @@
 """A market in which offices and seats need a vote."""
 
 from p2pledger.primitives.market import changes as to
-from p2pledger.primitives.market.changes import VotingMethod
+from p2pledger.primitives.market.changes import Method
 from p2pledger.primitives.market.parties import RegisterParty
 from tests.market.features.governance.council import council
 from tests.market.market_world import account
@@ -18,7 +18,7 @@ def guarded(**weights):
 
 
 def lock(question):
-    return to.SetVotingRule(question, VotingMethod.THRESHOLD, time_lock_s=WEEK_S)
+    return to.SetVotingRule(question, Method.THRESHOLD, time_lock_s=WEEK_S)
 
 
 def entry(party, name, *roles):

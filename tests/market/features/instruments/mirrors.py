@@ -1,6 +1,6 @@
 """An instrument that mirrors a register outside the ledger."""
 
-from p2pledger.primitives.market.instruments import Accredit, Describe, HoldingNature, InstrumentStatus, SetStatus
+from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus
 from tests.market.market_world import DAY_MS, START_MS, World, account
 
 TODAY = START_MS // DAY_MS
@@ -11,9 +11,7 @@ def mirrored(world: World, asset: bytes) -> None:
     """CCDC describes the asset as a mirror, and makes it active."""
     ticker = f"M{asset[5:10].decode()}"
     world.do(
-        Describe(
-            account("ccdc"), asset, HoldingNature.MIRROR, "DBFTFB", "XSHG", ticker, "CNY", 0, TODAY, 0, "CN", (DIGEST,)
-        ),
+        Describe(account("ccdc"), asset, Nature.MIRROR, "DBFTFB", "XSHG", ticker, "CNY", 0, TODAY, 0, "CN", (DIGEST,)),
         "ccdc",
         "issuer",
     )

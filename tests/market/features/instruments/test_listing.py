@@ -25,8 +25,8 @@ from p2pledger.primitives.errors import BadConfiguration
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetStatus,
     SetVenue,
 )
@@ -50,7 +50,7 @@ def world() -> World:
 def description(**changes: object) -> Describe:
     """The bond, of which 2,000 units are issued."""
     entry = Describe(
-        CSDC, BOND, HoldingNature.NATIVE, "DBFTFB", "XSHG", "BND26", "CNY", 5_000, 20_514, 24_166, "CN", (DOCUMENT,)
+        CSDC, BOND, Nature.NATIVE, "DBFTFB", "XSHG", "BND26", "CNY", 5_000, 20_514, 24_166, "CN", (DOCUMENT,)
     )
     return replace(entry, **changes)  # type: ignore[arg-type]
 
@@ -75,7 +75,7 @@ def test_a_description_is_kept_and_suspends_the_asset(world: World) -> None:
     world.do(description(), "csdc", "issuer")
     row = instrument_of(world.books, BOND)
     assert row == InstrumentRow(
-        InstrumentStatus.SUSPENDED, HoldingNature.NATIVE, "DBFTFB", "XSHG", "BND26", "CNY", 5_000, 20_514, 24_166, "CN",
+        InstrumentStatus.SUSPENDED, Nature.NATIVE, "DBFTFB", "XSHG", "BND26", "CNY", 5_000, 20_514, 24_166, "CN",
         (DOCUMENT,),
     )  # fmt: skip
     assert row is not None
@@ -254,7 +254,7 @@ def test_the_issue_size_is_that_of_the_instrument_in_all_registers_but_mirrors(w
     activated(world, issue_size=3_005)
     world.do(Issue(BOND, ALICE, 5), "issuer")
     world.refuse("above_issue_size", Issue(BOND, ALICE, 1), "issuer", rule="issue size of DE0005140008@CSDC")
-    mirror = description(by=CCDC, asset=BOND_ACROSS, nature=HoldingNature.MIRROR, issue_size=1_000)
+    mirror = description(by=CCDC, asset=BOND_ACROSS, nature=Nature.MIRROR, issue_size=1_000)
     world.do(mirror, "ccdc", "issuer")
     assert (outstanding(world.books, BOND), outstanding(world.books, BOND_ACROSS)) == (2_005, 1_000)
     world.do(Issue(BOND, ALICE, 1_000), "issuer")
@@ -270,7 +270,7 @@ def test_an_issuer_whose_accreditation_has_run_out_issues_no_more_but_what_is_ac
 
 
 def test_a_mirror_is_known_as_one(world: World) -> None:
-    world.do(description(by=CCDC, asset=BOND_ACROSS, nature=HoldingNature.MIRROR), "ccdc", "issuer")
+    world.do(description(by=CCDC, asset=BOND_ACROSS, nature=Nature.MIRROR), "ccdc", "issuer")
     assert is_mirror(world.books, BOND_ACROSS)
     assert not is_mirror(world.books, BOND)
 

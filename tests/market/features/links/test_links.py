@@ -16,7 +16,7 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Redeem,
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink, Cross, EndLink
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id, register_code
 from tests.market.market_world import (
     BOND,
@@ -206,13 +206,7 @@ def test_what_a_crossing_is_refused_for(world: World) -> None:
 def test_a_permission_of_either_register_may_forbid_a_crossing(world: World, register: bytes) -> None:
     keeper = "csdc" if register == CSDC else "ccdc"
     rule = SetPermission(
-        account(keeper),
-        "brokers alone cross",
-        PermissionEffect.ALLOW,
-        RoleNumber.BROKER,
-        b"",
-        (Cross.code,),
-        register=register,
+        account(keeper), "brokers alone cross", Effect.ALLOW, RoleNumber.BROKER, b"", (Cross.code,), register=register
     )
     world.do(rule, keeper)
     world.refuse("not_permitted", cross(1), "alice", rule="brokers alone cross")

@@ -20,9 +20,9 @@ from p2pledger.primitives.market import credit, fails
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.instructions import Cancel, SetHold
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, NettingMode
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.schema.forms import Operation
 from p2pledger.primitives.text.dates import DAY_MS
 from tests.market.authority import by_authority
@@ -34,7 +34,7 @@ from tests.market.trading import TODAY, at, dvp, lock, settle
 from tests.market.walk.credit import recount_credit
 
 
-def quarantine(on: bool, fate: LockedTradePolicy = LockedTradePolicy.SETTLE) -> Quarantine:
+def quarantine(on: bool, fate: LockedTrades = LockedTrades.SETTLE) -> Quarantine:
     return Quarantine(account("regulator"), CASH, on, bytes(32), fate)
 
 
@@ -66,11 +66,9 @@ def drawn(world: World, dice: random.Random) -> bytes:
         choices = [
             DeclareDefault(who, NET),
             CloseDay(SSE, NET, today, "storm"),
-            quarantine(True, dice.choice(list(LockedTradePolicy))),
-            by_authority(power=RegulatoryPower.FREEZE, account=who, asset=asset),
-            by_authority(
-                power=RegulatoryPower.CLAWBACK, account=who, asset=asset, target=other, catches_later=amount % 2 == 1
-            ),
+            quarantine(True, dice.choice(list(LockedTrades))),
+            by_authority(power=Power.FREEZE, account=who, asset=asset),
+            by_authority(power=Power.CLAWBACK, account=who, asset=asset, target=other, catches_later=amount % 2 == 1),
         ]
     return world.signed(dice.choice(choices), "sse", "dealer", "regulator", "court", *PEOPLE)
 

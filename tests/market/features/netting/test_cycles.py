@@ -32,8 +32,8 @@ from p2pledger.primitives.market.netting import (
     JoinMarket,
     NettingMode,
 )
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.responses.netting import CycleLegs, CycleNets, NettingMarket
 from p2pledger.primitives.responses.views import InstructionReasons, Tasks
 from tests.market.authority import by_authority
@@ -221,7 +221,7 @@ def test_work_is_bounded_while_balances_change_and_orders_come(seed: int) -> Non
         amount = max(1, world.free(source, asset))
         sent = [world.signed(Transfer(account(source), account(target), asset, amount), source)]
         if blocks == 16 + 2 * seed:
-            sent.append(world.signed(by_authority(power=RegulatoryPower.FREEZE, account=ALICE), "regulator", "court"))
+            sent.append(world.signed(by_authority(power=Power.FREEZE, account=ALICE), "regulator", "court"))
         outcome = world.outcome(sent)
         assert outcome.due.cost <= 64
         if outcome.receipt(0).succeeded:
@@ -235,7 +235,7 @@ def test_a_freeze_stops_what_is_not_paid_in(phase: Phase, settles: bool) -> None
     world = house(due_per_block=1, alice={BOND: 10}, bob={CASH: 1_000})
     sold = trade(world, "alice", "bob")
     run_until(world, phase)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE), "regulator", "court")
     closed(world)
     assert (is_settled(world, sold), state(world, sold).reason) == (settles, "" if settles else "SBLO")
 
@@ -244,7 +244,7 @@ def test_netting_carries_nothing_past_a_freeze_or_a_limit_on_holders() -> None:
     world = house(alice={BOND: 20}, bob={CASH: 1_000}, carol={CASH: 1_000})
     frozen = copy(world)
     pair = [trade(frozen, "alice", "dave"), trade(frozen, "dave", "alice")]
-    frozen.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE), "regulator", "court")
+    frozen.do(by_authority(power=Power.FREEZE, account=ALICE), "regulator", "court")
     closed(frozen)
     assert not any(is_settled(frozen, each) for each in pair)
 
@@ -259,7 +259,7 @@ def test_netting_carries_nothing_past_a_freeze_or_a_limit_on_holders() -> None:
 def test_an_omnibus_account_pays_in_the_part_of_the_house_only() -> None:
     world = house()
     pool = world.open("broker", "pool")
-    registered = RegisterAccount(pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    registered = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do([registered, Issue(BOND, pool, 20), AuthoriseVenue(pool, SSE, True)], "broker", "csdc", "pool", "issuer")
     world.do(Allocate(account=pool, asset=BOND, source=b"", target=CAROL, amount=5), "broker")
     world.do([traded([Leg(pool, BOB, BOND, 10)]) for _ in range(2)], "sse")
@@ -381,7 +381,7 @@ def test_the_core_and_python_agree_whatever_happens_during_a_close(seed: int) ->
             CloseCycle(NET, dice.randint(1, 2)),
             DeclareDefault(BOB, NET),
             SetVenue(account("csdc"), BOND, SSE, dice.random() < 0.8),
-            by_authority(power=RegulatoryPower.FREEZE, account=ALICE),
+            by_authority(power=Power.FREEZE, account=ALICE),
         )
         sent = [made[-1]] * (block < 25) + [dice.choice(mishaps)] * (dice.random() < 0.2)
         signers = ("sse", "dealer", "csdc", "regulator", "court", *PEOPLE)

@@ -11,7 +11,7 @@ from p2pledger.market.features.settlement.rows import Processing
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.netting import (
     CloseCycle,
     DeclareDefault,
@@ -165,7 +165,7 @@ def test_a_debtor_keeps_its_cover_while_a_quarantine_keeps_it_from_funding(defau
     world = with_money(capped())
     world.do(Issue(CASH, CAROL, 5_000), "icbc")
     trade(world, "alice", "bob", 50, 5_000)
-    world.do(quarantine := Quarantine(account("pboc"), CASH, True, bytes(32), LockedTradePolicy.SETTLE), "pboc")
+    world.do(quarantine := Quarantine(account("pboc"), CASH, True, bytes(32), LockedTrades.SETTLE), "pboc")
     world.refuse("quarantined", CloseCycle(NET, 1), "sse")
     run(world)
     assert losses(world, "bob") == {}

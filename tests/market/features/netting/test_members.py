@@ -22,7 +22,7 @@ from p2pledger.primitives.market.netting import (
     PostCover,
     WithdrawCover,
 )
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.responses.netting import Losses
 from p2pledger.primitives.responses.views import Tasks
 from tests.market.authority import by_authority
@@ -122,7 +122,7 @@ def test_who_is_short_stays_short_to_the_central_counterparty(cause: str) -> Non
     if cause == "PREA":
         world.do(SetHold(short, ALICE, True), "alice")
     if cause == "SBLO":
-        world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE), "regulator", "court")
+        world.do(by_authority(power=Power.FREEZE, account=ALICE), "regulator", "court")
     cycle = closed(world)
     assert (cycle.novated, cycle.settled, state(world, short).rule) == (1, 2, NOVATED)
     assert is_settled(world, onward)

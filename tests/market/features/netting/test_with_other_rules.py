@@ -9,10 +9,10 @@ from p2pledger.market.features.netting.cycles import Net, Phase
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
 from p2pledger.primitives.market.netting import CloseCycle, DeclareDefault, JoinMarket, PostCover
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.servicing import announced
 from tests.market.features.netting.house import (
@@ -36,7 +36,7 @@ ALICE, BOB, CAROL, CSDC = map(account, ("alice", "bob", "carol", "csdc"))
 
 
 def freeze(world: World, asset: bytes) -> None:
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=asset), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=BOB, asset=asset), "regulator", "court")
 
 
 def test_who_paid_in_and_became_a_creditor_gets_that_back_once() -> None:
@@ -66,14 +66,14 @@ def test_frozen_cover_secures_no_new_debit() -> None:
     assert (is_settled(world, bought), world.holding("bob", SHARE).total) == (False, 100)
 
 
-@pytest.mark.parametrize("power", [RegulatoryPower.FREEZE, RegulatoryPower.CLAWBACK])
-def test_cover_under_an_order_pays_only_for_trades_that_are_older(power: RegulatoryPower) -> None:
+@pytest.mark.parametrize("power", [Power.FREEZE, Power.CLAWBACK])
+def test_cover_under_an_order_pays_only_for_trades_that_are_older(power: Power) -> None:
     world = house(bob={CASH: 1_000})
     publish(world, BOND, "1")
     join(world, "alice", "carol")
     join(world, "bob", cover={CASH: 1_000})
     trade(world, "alice", "bob", 1, 300)
-    target = account("court") if power is RegulatoryPower.CLAWBACK else b""
+    target = account("court") if power is Power.CLAWBACK else b""
     world.do(by_authority(power=power, account=BOB, asset=CASH, target=target), "regulator", "court")
     trade(world, "carol", "bob", 1, 900)
     world.do(DeclareDefault(BOB, NET), "sse")
@@ -82,15 +82,15 @@ def test_cover_under_an_order_pays_only_for_trades_that_are_older(power: Regulat
 
 
 @pytest.mark.parametrize("defaults", [False, True])
-@pytest.mark.parametrize("fate", list(LockedTradePolicy))
-def test_a_quarantine_does_not_cost_a_solvent_debtor_its_cover(fate: LockedTradePolicy, defaults: bool) -> None:
+@pytest.mark.parametrize("fate", list(LockedTrades))
+def test_a_quarantine_does_not_cost_a_solvent_debtor_its_cover(fate: LockedTrades, defaults: bool) -> None:
     world = with_money(capped(cash=5_000))
     trade(world, "alice", "bob", 50, 5_000)
     world.do(quarantine := Quarantine(account("pboc"), CASH, True, bytes(32), fate), "pboc")
     if defaults:
         world.do(DeclareDefault(ALICE, NET), "sse")
     run(world)
-    if fate is LockedTradePolicy.HOLD:
+    if fate is LockedTrades.HOLD:
         assert world.free("alice", CASH) == 0
         world.refuse("quarantined", CloseCycle(NET, 1), "sse")
         world.do(replace(quarantine, on=False), "pboc")
@@ -122,7 +122,7 @@ def test_a_member_does_not_allocate_its_way_out_of_cover_and_guarantee() -> None
     world = house(central="dealer")
     join(world, "alice", "bob")
     empty = world.open("bob", "empty")
-    world.do(RegisterAccount(empty, BOB, CSDC, CustodyTier.INVESTOR, AccountKind.OWN), "bob", "csdc", "empty")
+    world.do(RegisterAccount(empty, BOB, CSDC, Tier.INVESTOR, AccountKind.OWN), "bob", "csdc", "empty")
     world.do(AllowPartial(ALICE, True), "alice")
     away = AllocateBlock(trade(world, "alice", "bob"), BOB, BOND, (Allocation(empty, 10),))
     world.refuse("bad_part", away, "bob", "empty")

@@ -4,7 +4,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.market.catalogue import check_invariants
 from p2pledger.market.features.obligations.rows import DebtCause, Obligation, obligation_id, owe
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from tests.market.features.corporate_actions.servicing import ISSUER, run_to
 from tests.market.market_world import CASH, DAY_MS, World, account, founded
 
@@ -38,7 +38,7 @@ def retry(world: World) -> None:
 
 def omnibus(world: World) -> bytes:
     pool = world.open("alice", "pool")
-    entry = RegisterAccount(pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
     return pool
 

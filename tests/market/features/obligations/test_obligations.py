@@ -17,7 +17,7 @@ from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.obligations import PayObligation, SetOffObligations, WriteOffObligation
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import Allocate
 from p2pledger.primitives.responses.obligations import Obligations
 from p2pledger.primitives.responses.views import Tasks
@@ -73,7 +73,7 @@ def test_a_ring_of_debts_causes_four_blocks_a_day() -> None:
 
 def test_a_freeze_stops_the_collection_of_the_units_that_it_holds() -> None:
     world = founded()
-    freeze = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=CASH, quantity=45_000)
+    freeze = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=CASH, quantity=45_000)
     world.do(freeze, "regulator", "court")
     [debt] = owed(world, (ALICE, DAVE, 8_000))
     retry(world)
@@ -120,7 +120,7 @@ def test_only_the_creditor_writes_off() -> None:
 def test_a_frozen_creditor_cannot_give_up_its_claim() -> None:
     world = founded()
     claim, debt = owed(world, (ALICE, BOB, 70), (BOB, ALICE, 90), asset=OTHER_CASH)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=BOB, catches_later=True), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, party=BOB, catches_later=True), "regulator", "court")
     world.refuse("order_stops", WriteOffObligation(BOB, claim, OTHER_CASH, 70), "bob")
     for name in ("alice", "bob"):
         world.refuse("order_stops", SetOffObligations(account(name), debt, claim), name)
@@ -303,7 +303,7 @@ def test_reports_on_a_party_do_not_read_each_debt() -> None:
 
 def test_units_that_a_freeze_kept_from_the_creditors_are_reserved_when_it_ends() -> None:
     world = founded()
-    freeze = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=CASH, quantity=45_000)
+    freeze = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=CASH, quantity=45_000)
     world.do(freeze, "regulator", "court")
     owed(world, (ALICE, DAVE, 8_000))
     retry(world)

@@ -10,14 +10,7 @@ from p2pledger.market.features.offerings.rows import require_offering
 from p2pledger.market.overview import views
 from p2pledger.market.sweep import next_work_ms
 from p2pledger.primitives.chain.transactions import Issue
-from p2pledger.primitives.market.offerings import (
-    AllotmentMethod,
-    Milestone,
-    OpenCampaign,
-    OpenOffering,
-    RevealSecret,
-    Subscribe,
-)
+from p2pledger.primitives.market.offerings import Method, Milestone, OpenCampaign, OpenOffering, RevealSecret, Subscribe
 from p2pledger.primitives.responses.offerings import OfferingLine, Subscriptions
 from p2pledger.primitives.responses.views import Tasks, unpack
 from tests.market.market_world import CASH, DAY_MS, SHARE, account
@@ -27,7 +20,7 @@ ISSUER, ALICE, BOB, CAROL, WITNESS = map(account, ("issuer", "alice", "bob", "ca
 YUAN = 10**8
 SECRETS = (b"i" * 32, b"w" * 32)
 LOTTERY = {
-    "method": AllotmentMethod.LOTTERY,
+    "method": Method.LOTTERY,
     "witness": WITNESS,
     "issuer_hash": sha256(SECRETS[0]).digest(),
     "witness_hash": sha256(SECRETS[1]).digest(),

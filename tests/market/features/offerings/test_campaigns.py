@@ -21,15 +21,8 @@ from p2pledger.primitives.market.offerings import (
     VoteInCampaign,
     WithdrawSubscription,
 )
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import (
-    AccountKind,
-    CustodyTier,
-    PermissionEffect,
-    RegisterAccount,
-    RoleNumber,
-    SetPermission,
-)
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Effect, RegisterAccount, RoleNumber, SetPermission, Tier
 from tests.market.authority import by_authority, release
 from tests.market.features.corporate_actions import reorganising
 from tests.market.features.offerings.campaigns import (
@@ -158,7 +151,7 @@ def test_investors_who_reject_a_report_and_wait_for_the_deadline_return_their_se
 
 @pytest.mark.parametrize("obstacle", ["lock", "freeze", "sale"])
 def test_a_repayment_waits_for_the_securities(world, obstacle):
-    made, freeze = funded(world), by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=SHARE)
+    made, freeze = funded(world), by_authority(power=Power.FREEZE, account=BOB, asset=SHARE)
     start, end, signers = {
         "lock": (Lock(BOB, SHARE, 30, DAVE), Release(BOB, SHARE, 30, DAVE), ("bob", "dave")),
         "freeze": (freeze, release(freeze), ("regulator", "court")),
@@ -253,8 +246,8 @@ def test_the_lead_investor_cannot_leave_and_a_campaign_without_investors_stops(w
 
 def test_a_stop_goes_ahead_while_the_issuer_and_all_money_are_frozen(world):
     made = funded(world)
-    orders = [by_authority(power=RegulatoryPower.FREEZE, account=ISSUER, catches_later=True)]
-    orders.append(by_authority(power=RegulatoryPower.FREEZE, asset=CASH, catches_later=True))
+    orders = [by_authority(power=Power.FREEZE, account=ISSUER, catches_later=True)]
+    orders.append(by_authority(power=Power.FREEZE, asset=CASH, catches_later=True))
     vote(world, made, b"", bob=STOP)
     world.do([*orders, VoteInCampaign(ALICE, made.id, STOP)], "regulator", "court", "alice")
     advance(world, made)
@@ -294,7 +287,7 @@ def test_a_campaign_that_falls_below_its_target_during_delivery_refunds_everybod
     world.wait_until(made.closes_ms)
     while line(world, made).status != "ranking":
         world.block()
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=CASH), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=CASH), "regulator", "court")
     world.pass_days(1)
     assert (line(world, made).status, line(world, made).reason) == ("stopped", "target missed at delivery")
     assert (cash(world, "bob", "issuer"), shares(world, "bob", "issuer")) == ([50_000, 0], [0, 100])
@@ -345,7 +338,7 @@ def test_a_founder_cannot_subscribe_through_related_accounts(world):
         ("kept", kept, "bob", "icbc"),
     ):
         world.do(
-            RegisterAccount(each, account(owner), account(custodian), CustodyTier.INVESTOR, AccountKind(0)),
+            RegisterAccount(each, account(owner), account(custodian), Tier.INVESTOR, AccountKind(0)),
             owner,
             name,
             custodian,
@@ -375,7 +368,7 @@ def test_a_founder_with_all_shares_cannot_take_unreleased_money(world):
     )
     document = report(world, made)
     silence = SetPermission(
-        account("operator"), "silence", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (VoteInCampaign.code,)
+        account("operator"), "silence", Effect.DENY, RoleNumber.ANYBODY, b"", (VoteInCampaign.code,)
     )
     for reason, operation, *signers in (
         ("related_party", VoteInCampaign(ISSUER, made.id, RELEASE, document), "issuer"),
@@ -411,15 +404,15 @@ def test_an_undeclared_ally_with_most_of_the_money_cannot_outvote_another_invest
 def test_claims_against_the_issuer_reach_only_released_money(world, claimant):
     made = funded(world)
     terms = {"account": ISSUER, "asset": CASH}
-    seizure = by_authority(power=RegulatoryPower.FORCED_TRANSFER, target=DAVE, **terms)
+    seizure = by_authority(power=Power.FORCED_TRANSFER, target=DAVE, **terms)
     world.refuse("out_of_reach", seizure, "regulator", "court")
     if claimant == "creditor":
         owe_to_dave(world, ISSUER, 10_000)
     else:
         order = (
-            replace(seizure, power=RegulatoryPower.CLAWBACK)
+            replace(seizure, power=Power.CLAWBACK)
             if claimant == "clawback"
-            else by_authority(power=RegulatoryPower.FREEZE, **terms)
+            else by_authority(power=Power.FREEZE, **terms)
         )
         world.do(order, "regulator", "court")
     vote(world, made, report(world, made), alice=RELEASE, bob=RELEASE, carol=RELEASE)

@@ -13,14 +13,14 @@ from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market import allotment
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offerings import (
-    AllotmentMethod,
     BidRate,
     CancelOffering,
+    Method,
     RevealSecret,
     Subscribe,
     WithdrawSubscription,
 )
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.parties import IssueClaim, RevokeClaim, TrustIssuer
 from p2pledger.primitives.responses.offerings import Draw, Offerings, Subscriptions
 from p2pledger.primitives.text.rates import read_rate
@@ -50,9 +50,9 @@ from tests.market.features.offerings.raising import (
 from tests.market.market_world import BOND, CASH, DAY_MS, HOUR_MS, SHARE, account, founded
 from tests.market.walk.books.offerings import awards
 
-AUCTION = {"method": AllotmentMethod.PRICE_AUCTION, "max_price": 3 * YUAN}
-NOTES = {"method": AllotmentMethod.YIELD_AUCTION, "max_rate": read_rate("5%"), "term": 10}
-BILLS = NOTES | {"method": AllotmentMethod.DISCOUNT_AUCTION, "term": 91}
+AUCTION = {"method": Method.PRICE_AUCTION, "max_price": 3 * YUAN}
+NOTES = {"method": Method.YIELD_AUCTION, "max_rate": read_rate("5%"), "term": 10}
+BILLS = NOTES | {"method": Method.DISCOUNT_AUCTION, "term": 91}
 
 
 @pytest.fixture
@@ -125,7 +125,7 @@ def test_a_note_below_the_least_coupon_is_funded_above_par(world):
     [
         {},
         {"over_allotment": 400},
-        {"method": AllotmentMethod.LOT_THEN_PRO_RATA},
+        {"method": Method.LOT_THEN_PRO_RATA},
         LOTTERY | {"quantity": 203},
         AUCTION,
         NOTES,
@@ -171,7 +171,7 @@ def test_many_subscribers_are_allotted_in_pages_as_a_sort_in_memory_would(terms)
         ({"target": 10_001}, "bad_offering", "the target exceeds the value on offer"),
         ({"term": 3}, "bad_offering", "pro_rata has no term"),
         ({"max_noncompetitive": 3}, "bad_offering", "only an auction has max_noncompetitive"),
-        ({"method": AllotmentMethod.LOTTERY}, "bad_offering", "lottery needs witness"),
+        ({"method": Method.LOTTERY}, "bad_offering", "lottery needs witness"),
         (AUCTION | {"max_price": 1}, "bad_offering", "max_price is below price"),
         (NOTES | {"term": 51}, "bad_offering", "term is at most 50 years"),
         (BILLS | {"max_rate": read_rate("400%")}, "bad_offering", "max_rate leaves no price"),
@@ -211,7 +211,7 @@ def test_wrong_subscriptions_are_refused_by_name(world):
 
 
 def test_one_lot_each_admits_as_many_investors_as_there_are_lots(world):
-    made = opened(world, offering(world, method=AllotmentMethod.LOT_THEN_PRO_RATA, lot=40), alice=40, bob=80)
+    made = opened(world, offering(world, method=Method.LOT_THEN_PRO_RATA, lot=40), alice=40, bob=80)
     world.refuse("offering_full", Subscribe(CAROL, made.id, 40), "carol")
     advance(world, made)
     assert allotted(world, made) == [40, 60]
@@ -240,11 +240,8 @@ def test_an_investor_who_cannot_take_delivery_is_refunded_and_the_others_get_its
     operation, reason = {
         "claim": (RevokeClaim(icbc, BOB, "kyc"), "ineligible (offering: kyc)"),
         "holder rule": (SetHolderRules(account("csdc"), SHARE, ("qualified",)), "ineligible (holder rule"),
-        "freeze": (by_authority(power=RegulatoryPower.FREEZE, party=BOB), "order_stops"),
-        "clawback": (
-            by_authority(power=RegulatoryPower.CLAWBACK, account=BOB, asset=CASH, target=regulator),
-            "order_stops",
-        ),
+        "freeze": (by_authority(power=Power.FREEZE, party=BOB), "order_stops"),
+        "clawback": (by_authority(power=Power.CLAWBACK, account=BOB, asset=CASH, target=regulator), "order_stops"),
     }[obstacle]
     world.do(operation, "icbc", "csdc", "issuer", "regulator", "court")
     advance(world, made)
@@ -273,7 +270,7 @@ def test_subscribers_count_towards_a_limit_on_holders(world):
 def test_an_offering_that_does_not_go_ahead_refunds_everybody(world, ending, status, reason):
     made = opened(world, offering(world, target=5_000 + (not ending)), alice=30, bob=20)
     if ending:
-        freeze = by_authority(power=RegulatoryPower.FREEZE, party=ISSUER)
+        freeze = by_authority(power=Power.FREEZE, party=ISSUER)
         world.do(CancelOffering(ISSUER, made.id) if ending == "cancel" else freeze, "issuer", "regulator", "court")
     advance(world, made)
     assert (line(world, made).status, line(world, made).reason[: len(reason)]) == (status, reason)
@@ -338,7 +335,7 @@ def test_a_winner_who_is_frozen_after_the_close_forfeits_its_lot_and_changes_no_
     frozen, other = allotment.draw_winners(allotment.draw_seed(made.id, *SECRETS), (1, 2, 3), 25, 10)
     who = (ALICE, BOB, CAROL)[frozen - 1]
     world.do(
-        [by_authority(power=RegulatoryPower.FREEZE, party=who), issuer, witness],
+        [by_authority(power=Power.FREEZE, party=who), issuer, witness],
         "regulator",
         "court",
         "issuer",

@@ -8,7 +8,7 @@ import pytest
 
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market import allotment
-from p2pledger.primitives.market.offerings import AllotmentMethod, BidRate, Subscribe
+from p2pledger.primitives.market.offerings import BidRate, Method, Subscribe
 from p2pledger.primitives.text.rates import read_rate
 from tests.market.features.offerings.raising import (
     ALICE,
@@ -47,7 +47,7 @@ def test_one_lot_then_pro_rata(examples):
 def test_one_lot_then_pro_rata_on_the_ledger(examples):
     """A ten-thousandth of the published offering: ten applicants ask for 1,400 of 350 shares."""
     rows, world = examples("lot_then_pro_rata"), founded()
-    made = offering(world, 350, method=AllotmentMethod.LOT_THEN_PRO_RATA, lot=20, over_allotment=10)
+    made = offering(world, 350, method=Method.LOT_THEN_PRO_RATA, lot=20, over_allotment=10)
     bids = [*(row["bid"] for row in rows), 340, *[100] * 6]
     opened(world, made)
     send(world, [Subscribe(who, made.id, bid) for who, bid in zip(crowd(world, 10, 10**6), bids, strict=True)])
@@ -77,7 +77,7 @@ def test_real_treasury_auctions_on_the_ledger(shared_data):
     for row in rows:
         world, offered, tendered = founded(), int(row["offered"]), int(row["tendered"])
         high, marginal = read_rate(f"{row['high_rate']}%"), 10**9
-        method = AllotmentMethod.YIELD_AUCTION if row["kind"] == "note" else AllotmentMethod.DISCOUNT_AUCTION
+        method = Method.YIELD_AUCTION if row["kind"] == "note" else Method.DISCOUNT_AUCTION
         terms = {"method": method, "term": int(row["term"]), "max_rate": read_rate("9%"), "over_allotment": 10**6}
         made = opened(world, offering(world, offered, security=BOND, lot=100, cap_percent=35, **terms))
         better = offered - int(Decimal(row["percent_at_high"]) * marginal / 100)

@@ -9,7 +9,7 @@ from p2pledger.market.features.offerings.rows import subscriptions
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.offerings import CancelOffering, LeaveCampaign, Milestone, Subscribe, VoteInCampaign
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.reorganising import (
     MANDATORY,
@@ -156,10 +156,10 @@ def test_a_redeemed_bond_is_repaid_once(world, pays, lead):
 
 
 @pytest.mark.parametrize("asset", [SHARE, CASH])
-@pytest.mark.parametrize("power", [RegulatoryPower.FREEZE, RegulatoryPower.CLAWBACK])
+@pytest.mark.parametrize("power", [Power.FREEZE, Power.CLAWBACK])
 @pytest.mark.parametrize("subject", [ISSUER, BOB])
 def test_an_order_on_either_side_stops_no_other_repayment(world, subject, power, asset):
-    made, target = funded(world), DAVE if power is RegulatoryPower.CLAWBACK else b""
+    made, target = funded(world), DAVE if power is Power.CLAWBACK else b""
     order = by_authority(power=power, account=subject, asset=asset, target=target, catches_later=True)
     world.do(order, "regulator", "court")
     stop(world, made)

@@ -11,7 +11,7 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.offers import TakeOffer, WithdrawOffer
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import asset_id
 from tests.market.market_world import BOND, CASH, DAY_MS, START_MS, World, account, founded
 from tests.market.trading import offer, salt
@@ -157,7 +157,7 @@ def test_an_order_of_authority_stops_the_taking_and_not_the_return(withdrawn: bo
     world = founded()
     identifier = placed(world)
     freeze = Order(
-        account("regulator"), account("court"), salt(), RegulatoryPower.FREEZE, account=account("alice"), asset=BOND,
+        account("regulator"), account("court"), salt(), Power.FREEZE, account=account("alice"), asset=BOND,
         document=bytes(range(32)),
     )  # fmt: skip
     world.do(freeze, "regulator", "court")

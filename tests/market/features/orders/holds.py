@@ -8,8 +8,8 @@ from p2pledger.market.conditions.orders import EVERY_ASSET, EVERYTHING, OrderOve
 from p2pledger.market.conditions.parties import Owner, PartyAccount
 from p2pledger.market.holdings.buckets import Encumbrance, encumbrance_key
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Tier
 from tests.market.authority import by_authority
 from tests.market.market_world import BOND, World, account
 
@@ -24,7 +24,7 @@ def with_holdings(world: World, dice: random.Random) -> Books:
     books = world.books
     for each in ACCOUNTS:
         if each != ALICE:
-            books.put(Owner, each, Owner(ALICE, account("csdc"), CustodyTier.INVESTOR, AccountKind.OWN))
+            books.put(Owner, each, Owner(ALICE, account("csdc"), Tier.INVESTOR, AccountKind.OWN))
             books.put(PartyAccount, ALICE + each, PartyAccount())
         encumbered = 0
         for number in range(dice.randrange(6)):
@@ -41,7 +41,7 @@ def with_holdings(world: World, dice: random.Random) -> Books:
 def with_orders(books: Books, dice: random.Random) -> None:
     for number in range(dice.randint(1, 4)):
         identifier = bytes([0xA0 + number]) * 32
-        power = dice.choice([RegulatoryPower.FREEZE, RegulatoryPower.PARTIAL_FREEZE, RegulatoryPower.CLAWBACK])
+        power = dice.choice([Power.FREEZE, Power.PARTIAL_FREEZE, Power.CLAWBACK])
         consumes = tuple(dice.sample(list(Bucket), dice.randrange(len(Bucket) + 1)))
         rest = (consumes, True, b"", b"")
         order = OrderRow(power, ALICE, ALICE, ALICE, b"", BOND, 0, bytes(32), number // 2, 0, 0, 0, *rest)
@@ -57,10 +57,8 @@ def with_orders(books: Books, dice: random.Random) -> None:
 
 
 def seizure(scope, quantity, **terms):
-    return by_authority(
-        power=RegulatoryPower.FORCED_TRANSFER, account=scope, asset=BOND, quantity=quantity, target=CSDC, **terms
-    )
+    return by_authority(power=Power.FORCED_TRANSFER, account=scope, asset=BOND, quantity=quantity, target=CSDC, **terms)
 
 
 def partial(quantity, **terms):
-    return by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=quantity, **terms)
+    return by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=quantity, **terms)

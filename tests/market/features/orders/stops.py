@@ -1,6 +1,6 @@
 """Begins and ends a market-wide stop."""
 
-from p2pledger.primitives.market.orders import Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Order, Power, StopMarket
 from tests.market.market_world import account
 
 REGULATORS = "regulator", "court"
@@ -16,4 +16,4 @@ def stopped(world, until_ms, at_ms=None):
 
 
 def release(order):
-    return Order(*map(account, REGULATORS), bytes(16), RegulatoryPower.RELEASE, lifts=order.id)
+    return Order(*map(account, REGULATORS), bytes(16), Power.RELEASE, lifts=order.id)

@@ -21,8 +21,8 @@ from p2pledger.primitives.chain.transactions import Lock as LockUnits
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from tests.market.authority import by_authority, release
 from tests.market.conditions.bucket_scenes import scene_of
 from tests.market.execution.metering import editing, with_pool
@@ -172,13 +172,7 @@ def test_income_follows_a_seizure_that_a_record_date_interrupts(monkeypatch, is_
 def test_units_that_return_are_taken_only_once(rules_version, taken):
     world = founded(rules_version=rules_version)
     world.do(LockUnits(ALICE, BOND, 50, BOB), "alice")
-    terms = {
-        "power": RegulatoryPower.CLAWBACK,
-        "account": ALICE,
-        "asset": BOND,
-        "target": CSDC,
-        "consumes": (Bucket.LOCKED,),
-    }
+    terms = {"power": Power.CLAWBACK, "account": ALICE, "asset": BOND, "target": CSDC, "consumes": (Bucket.LOCKED,)}
     world.do(by_authority(**terms, catches_later=True), *REGULATORS)
     world.do(Release(ALICE, BOND, 50, BOB), "bob")
     assert world.free("csdc", BOND) == taken
@@ -189,13 +183,7 @@ def test_units_that_return_to_an_omnibus_account_cost_its_customers_nothing(rule
     world = founded(rules_version=rules_version)
     pool = with_pool(world)
     world.do(LockUnits(pool, BOND, 50, ALICE), "broker", "pool")
-    terms = {
-        "power": RegulatoryPower.CLAWBACK,
-        "account": pool,
-        "asset": BOND,
-        "target": CSDC,
-        "consumes": (Bucket.LOCKED,),
-    }
+    terms = {"power": Power.CLAWBACK, "account": pool, "asset": BOND, "target": CSDC, "consumes": (Bucket.LOCKED,)}
     world.do(by_authority(**terms, catches_later=True), *REGULATORS)
     world.do(Allocate(pool, b"", BOB, BOND, 150), "broker")
     world.do(Release(pool, BOND, 50, ALICE), "alice")
@@ -206,13 +194,13 @@ def test_many_locks_do_not_block_a_regulator(monkeypatch):
     monkeypatch.setattr(limits, "MAX_READS", 300)
     world = with_locks(600)
     world.refuse("order_too_wide", seizure(ALICE, 1_400), *REGULATORS)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE), *REGULATORS)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE), *REGULATORS)
     for quantity in (1_200, 200, 200):
         world.do(seizure(ALICE, quantity), *REGULATORS)
     assert world.holding("csdc", BOND) == Holding(1_000, 600)
 
 
-@pytest.mark.parametrize("power", [RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER])
+@pytest.mark.parametrize("power", [Power.CLAWBACK, Power.FORCED_TRANSFER])
 def test_a_seizure_reaches_a_named_lock_behind_any_number_of_others(monkeypatch, power):
     monkeypatch.setattr(limits, "MAX_READS", 300)
     world = with_locks(600)
@@ -220,7 +208,7 @@ def test_a_seizure_reaches_a_named_lock_behind_any_number_of_others(monkeypatch,
     terms = {"power": power, "account": ALICE, "asset": BOND, "target": CSDC}
     world.refuse("order_too_wide", by_authority(**terms), *REGULATORS)
     world.do(by_authority(**terms, only=(BOB,)), *REGULATORS)
-    world.do(Release(ALICE if power is RegulatoryPower.CLAWBACK else CSDC, BOND, 900, BOB), "bob")
+    world.do(Release(ALICE if power is Power.CLAWBACK else CSDC, BOND, 900, BOB), "bob")
     assert (world.holding("csdc", BOND), world.holding("alice", BOND)) == (Holding(900, 0), Holding(100, 600))
 
 
@@ -283,9 +271,7 @@ def test_the_list_of_holds_agrees_with_the_guard_and_keeps_as_much_in_place(monk
         if seed % 4:
             books.put(prior_rights.Summed, prior_rights.Summed.key(), prior_rights.Summed())
             sums.sum_buckets(books, world.place, bytes(32))
-        order = by_authority(
-            power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=dice.randint(1, 40)
-        )
+        order = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=dice.randint(1, 40))
         row = orders.OrderRow(order.power, *[ALICE] * 2, b"", ALICE, BOND, 0, bytes(32), 0, 0, 0, 0, (), True, b"", b"")
         books.put(orders.OrderRow, order.id, row)
         books.put(orders.OrderOver, orders.over_key(ALICE, BOND, order.id), orders.OrderOver(holds=order.quantity))
@@ -350,8 +336,8 @@ def test_standing_orders_are_limited_and_the_others_still_pass(monkeypatch):
     monkeypatch.setattr(limits, "MAX_ORDERS_PER_ASSET", 2)
     monkeypatch.setattr(limits, "MAX_ROWS_PER_SUBJECT", 4)
     world.refuse("bad_order", partial(1), *REGULATORS, rule="at most 2 orders over one scope")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=CASH), *REGULATORS)
-    everything = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, catches_later=True)
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=CASH), *REGULATORS)
+    everything = by_authority(power=Power.FREEZE, account=ALICE, catches_later=True)
     world.refuse("bad_order", everything, *REGULATORS, rule="at most 4 orders over a subject's assets")
     world.do(Transfer(ALICE, BOB, BOND, 1), "alice")
     world.do(seizure(ALICE, 1), *REGULATORS)
@@ -362,9 +348,9 @@ def test_standing_orders_are_limited_and_the_others_still_pass(monkeypatch):
 def test_a_party_under_a_partial_freeze_gets_no_more_accounts_than_it_reads(monkeypatch, rules_version, title):
     monkeypatch.setattr(orders, "MAX_ACCOUNTS_TOGETHER", 1)
     world = founded(rules_version=rules_version)
-    order = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=5, catches_later=True)
+    order = by_authority(power=Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=5, catches_later=True)
     world.do(order, *REGULATORS)
-    entry = RegisterAccount(world.open("alice", "other"), ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.OWN)
+    entry = RegisterAccount(world.open("alice", "other"), ALICE, CSDC, Tier.INVESTOR, AccountKind.OWN)
     assert world.judged(entry, "alice", "other", "csdc")[0] == title
 
 
@@ -379,9 +365,7 @@ def walk_with_seizures(seed, count):
             asset = room.pick((BOND, CASH))
             refill = [Issue(asset, POOL, 90), *(Allocate(POOL, b"", each, asset, 30) for each in (BOB, CAROL, DAVE))]
             own = walker.stage.books.holding(asset, POOL).free - allocated(walker.stage.books, POOL, asset)
-            order = by_authority(
-                power=RegulatoryPower.CLAWBACK, account=POOL, asset=asset, quantity=own + 50, target=AUDITOR
-            )
+            order = by_authority(power=Power.CLAWBACK, account=POOL, asset=asset, quantity=own + 50, target=AUDITOR)
             walker.send([room.transaction(refill), room.transaction([order])], room.moment_of_next_block())
     walker.finish()
     return walker.tally

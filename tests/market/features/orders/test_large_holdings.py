@@ -12,8 +12,8 @@ from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.primitives.chain.transactions import Issue, Lock
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.responses.views import OrderRecords
 from tests.market.authority import by_authority
 from tests.market.conditions import bucket_scenes
@@ -51,10 +51,10 @@ def test_the_first_freeze_of_a_party_does_not_rest_on_unread_pledged_units(monke
     monkeypatch.setattr(sums, "ENCUMBRANCE_PAGE", 2 if is_long else 3)
     world = with_pledge()
     second = world.open("alice", "second")
-    world.do(RegisterAccount(second, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.OWN), "alice", "second", "csdc")
+    world.do(RegisterAccount(second, ALICE, CSDC, Tier.INVESTOR, AccountKind.OWN), "alice", "second", "csdc")
     escrow = OpenEscrow(second, bytes(16), BOND, 100, BOB, after_height=1, expires_ms=world.now_ms + DAY_MS)
     world.do([Issue(BOND, second, 100), escrow], "issuer", "second")
-    order = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=101)
+    order = by_authority(power=Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=101)
     if is_long:
         world.refuse("order_too_wide", order, *REGULATORS)
         world.do(partial(1), *REGULATORS)

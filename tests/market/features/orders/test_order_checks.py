@@ -13,16 +13,16 @@ from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
 from p2pledger.market.features.orders.invariants import check_orders
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance, Spot, encumbrance_key
 from p2pledger.primitives.market.escrow import OpenEscrow
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
 from tests.market.market_world import BOND, CASH, DAY_MS, World, account, founded
 from tests.market.small_market import altered
 
 ALICE, BOB = account("alice"), account("bob")
 ORDERS = (
-    by_authority(power=RegulatoryPower.FREEZE, party=ALICE, catches_later=True),
-    by_authority(power=RegulatoryPower.FREEZE, asset=CASH, catches_later=True),
-    by_authority(power=RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, quantity=1_000, target=BOB),
+    by_authority(power=Power.FREEZE, party=ALICE, catches_later=True),
+    by_authority(power=Power.FREEZE, asset=CASH, catches_later=True),
+    by_authority(power=Power.CLAWBACK, account=ALICE, asset=BOND, quantity=1_000, target=BOB),
 )
 ESCROW = OpenEscrow(ALICE, bytes(16), BOND, 300, BOB, after_height=9, expires_ms=2**60)
 

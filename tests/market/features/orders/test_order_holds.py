@@ -10,7 +10,7 @@ from p2pledger.market.conditions.held import holds_on
 from p2pledger.market.conditions.orders import EVERYTHING, OrderOver, OrderRow, over_key, spots_of
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from tests.market.features.orders.holds import ACCOUNTS, ALICE, with_holdings, with_orders
 from tests.market.market_world import BOND, World, founded
 
@@ -44,7 +44,7 @@ def test_who_has_many_locks_does_not_make_his_free_units_dear_to_judge(
         books.put_holding(BOND, ALICE, Holding(20, books.holding(BOND, ALICE).locked))
         identifier = b"\xa0" * 32
         order = OrderRow(
-            RegulatoryPower.PARTIAL_FREEZE, ALICE, ALICE, b"", ALICE, BOND, 5, bytes(32), 0, 0, 0, 0, (), True, b"", b""
+            Power.PARTIAL_FREEZE, ALICE, ALICE, b"", ALICE, BOND, 5, bytes(32), 0, 0, 0, 0, (), True, b"", b""
         )
         books.put(OrderRow, identifier, order)
         books.put(OrderOver, over_key(ALICE, BOND, identifier), OrderOver(holds=quantity))

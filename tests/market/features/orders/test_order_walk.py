@@ -22,8 +22,8 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, LockInstruction, Origin, Settle
 from p2pledger.primitives.market.offers import PlaceOffer, TakeOffer, WithdrawOffer
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.schema.forms import Operation
 from tests.market.authority import by_authority, release
 from tests.market.market_world import BOND, CASH, DAY_MS, SHARE, account, founded
@@ -38,9 +38,7 @@ class Walk:
         self.chance = random.Random(seed)
         self.world = founded()
         second = self.world.open("alice", "second")
-        entry = RegisterAccount(
-            second, account("alice"), account("csdc"), CustodyTier.INVESTOR, AccountKind.SEGREGATED, b""
-        )
+        entry = RegisterAccount(second, account("alice"), account("csdc"), Tier.INVESTOR, AccountKind.SEGREGATED, b"")
         self.world.do(entry, "alice", "second", "csdc")
         self.accounts = {name: account(name) for name in ("alice", "bob", "carol", "dave")} | {"second": second}
         self.orders: list[Order] = []
@@ -150,14 +148,7 @@ class Walk:
 
     def order(self) -> None:
         name, other = self.two()
-        power = self.chance.choice(
-            (
-                RegulatoryPower.FREEZE,
-                RegulatoryPower.PARTIAL_FREEZE,
-                RegulatoryPower.CLAWBACK,
-                RegulatoryPower.FORCED_TRANSFER,
-            )
-        )
+        power = self.chance.choice((Power.FREEZE, Power.PARTIAL_FREEZE, Power.CLAWBACK, Power.FORCED_TRANSFER))
         terms: dict[str, object] = {"catches_later": self.chance.random() < 0.5}
         if self.chance.random() < 0.3:
             terms["party"] = account("alice")
@@ -165,9 +156,9 @@ class Walk:
             terms["account"] = self.accounts[name]
         if self.chance.random() < 0.7 or len(terms) == 1:
             terms["asset"] = self.chance.choice(ASSETS)
-            if power is not RegulatoryPower.FREEZE:
+            if power is not Power.FREEZE:
                 terms["quantity"] = self.chance.randrange(1, 400)
-        if power in (RegulatoryPower.CLAWBACK, RegulatoryPower.FORCED_TRANSFER):
+        if power in (Power.CLAWBACK, Power.FORCED_TRANSFER):
             terms["target"] = self.accounts[other]
         if self.chance.random() < 0.5:
             terms["consumes"] = tuple(self.chance.sample(list(Bucket)[:5], self.chance.randrange(1, 6)))

@@ -18,7 +18,7 @@ from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.links import AgreeLink, Cross
-from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Appeal, Order, Power
 from p2pledger.primitives.names import register_code
 from tests.market.authority import by_authority, release
 from tests.market.market_world import BOND, BOND_ACROSS, CASH, DAY_MS, SHARE, START_MS, World, account, founded
@@ -48,7 +48,7 @@ def is_flagged(world: World, name: str) -> bool:
 
 def test_an_order_needs_two_regulators_of_different_parties() -> None:
     world = founded()
-    plain = {"power": RegulatoryPower.FREEZE, "account": ALICE}
+    plain = {"power": Power.FREEZE, "account": ALICE}
     world.refuse("unauthorised", by_authority(**plain), "regulator")
     world.refuse("not_permitted", by_authority(authority="broker", **plain), "broker", "court")
     world.refuse("second_approver", by_authority(approver="broker", **plain), "regulator", "broker")
@@ -59,7 +59,7 @@ def test_an_order_needs_two_regulators_of_different_parties() -> None:
 
 def test_the_same_order_twice_is_one() -> None:
     world = founded()
-    order = by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=100)
+    order = by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=BOND, quantity=100)
     world.do(order, "regulator", "court")
     world.refuse("identifier_used", order, "regulator", "court")
     assert usable(world) == 900
@@ -69,33 +69,33 @@ def test_the_same_order_twice_is_one() -> None:
 @pytest.mark.parametrize(
     ("what", "terms"),
     [
-        ("no scope", {"power": RegulatoryPower.FREEZE}),
-        ("a freeze has no quantity", {"power": RegulatoryPower.FREEZE, "account": ALICE, "asset": BOND, "quantity": 1}),
-        ("a freeze has no target", {"power": RegulatoryPower.FREEZE, "account": ALICE, "target": TARGET}),
-        ("no quantity", {"power": RegulatoryPower.PARTIAL_FREEZE, "account": ALICE, "asset": BOND}),
-        ("a quantity of no asset", {"power": RegulatoryPower.PARTIAL_FREEZE, "account": ALICE, "quantity": 1}),
-        ("no target", {"power": RegulatoryPower.CLAWBACK, "account": ALICE, "asset": BOND}),
+        ("no scope", {"power": Power.FREEZE}),
+        ("a freeze has no quantity", {"power": Power.FREEZE, "account": ALICE, "asset": BOND, "quantity": 1}),
+        ("a freeze has no target", {"power": Power.FREEZE, "account": ALICE, "target": TARGET}),
+        ("no quantity", {"power": Power.PARTIAL_FREEZE, "account": ALICE, "asset": BOND}),
+        ("a quantity of no asset", {"power": Power.PARTIAL_FREEZE, "account": ALICE, "quantity": 1}),
+        ("no target", {"power": Power.CLAWBACK, "account": ALICE, "asset": BOND}),
         (
             "the target is in the scope",
-            {"power": RegulatoryPower.CLAWBACK, "account": ALICE, "asset": BOND, "target": ALICE},
+            {"power": Power.CLAWBACK, "account": ALICE, "asset": BOND, "target": ALICE},
         ),
         (
             "the target is in the scope",
-            {"power": RegulatoryPower.CLAWBACK, "party": ALICE, "asset": BOND, "target": ALICE},
+            {"power": Power.CLAWBACK, "party": ALICE, "asset": BOND, "target": ALICE},
         ),
-        ("the account is not the party's", {"power": RegulatoryPower.FREEZE, "account": ALICE, "party": BOB}),
-        ("a bucket twice", {"power": RegulatoryPower.FREEZE, "account": ALICE, "consumes": (Bucket.FREE, Bucket.FREE)}),
+        ("the account is not the party's", {"power": Power.FREEZE, "account": ALICE, "party": BOB}),
+        ("a bucket twice", {"power": Power.FREEZE, "account": ALICE, "consumes": (Bucket.FREE, Bucket.FREE)}),
         (
             "what is held when it is free needs the free bucket",
-            {"power": RegulatoryPower.FREEZE, "account": ALICE, "consumes": (Bucket.LOCKED, Bucket.PENDING)},
+            {"power": Power.FREEZE, "account": ALICE, "consumes": (Bucket.LOCKED, Bucket.PENDING)},
         ),
-        ("only a release lifts an order", {"power": RegulatoryPower.FREEZE, "account": ALICE, "lifts": bytes(32)}),
-        ("a release names the order that it lifts", {"power": RegulatoryPower.RELEASE}),
-        ("a release has no terms of its own", {"power": RegulatoryPower.RELEASE, "lifts": bytes(32), "account": ALICE}),
-        ("over everybody there is only a lasting freeze", {"power": RegulatoryPower.FREEZE, "asset": BOND}),
+        ("only a release lifts an order", {"power": Power.FREEZE, "account": ALICE, "lifts": bytes(32)}),
+        ("a release names the order that it lifts", {"power": Power.RELEASE}),
+        ("a release has no terms of its own", {"power": Power.RELEASE, "lifts": bytes(32), "account": ALICE}),
+        ("over everybody there is only a lasting freeze", {"power": Power.FREEZE, "asset": BOND}),
         (
             "over everybody there is only a lasting freeze",
-            {"power": RegulatoryPower.CLAWBACK, "asset": BOND, "target": TARGET, "catches_later": True},
+            {"power": Power.CLAWBACK, "asset": BOND, "target": TARGET, "catches_later": True},
         ),
     ],
 )
@@ -107,25 +107,22 @@ def test_unknown_names_and_past_moments_are_refused() -> None:
     world = founded()
     stranger = bytes(range(32))
     for reason, terms in (
-        ("unknown_account", {"power": RegulatoryPower.FREEZE, "account": stranger}),
-        ("unknown_party", {"power": RegulatoryPower.FREEZE, "party": stranger}),
-        ("unknown_asset", {"power": RegulatoryPower.FREEZE, "asset": stranger[:16], "catches_later": True}),
-        ("unknown_account", {"power": RegulatoryPower.CLAWBACK, "account": ALICE, "target": stranger}),
-        ("unknown_order", {"power": RegulatoryPower.RELEASE, "lifts": stranger}),
-        ("order_expired", {"power": RegulatoryPower.FREEZE, "account": ALICE, "expires_ms": START_MS}),
-        ("order_expired", {"power": RegulatoryPower.FREEZE, "account": ALICE, "appeal_until_ms": START_MS}),
+        ("unknown_account", {"power": Power.FREEZE, "account": stranger}),
+        ("unknown_party", {"power": Power.FREEZE, "party": stranger}),
+        ("unknown_asset", {"power": Power.FREEZE, "asset": stranger[:16], "catches_later": True}),
+        ("unknown_account", {"power": Power.CLAWBACK, "account": ALICE, "target": stranger}),
+        ("unknown_order", {"power": Power.RELEASE, "lifts": stranger}),
+        ("order_expired", {"power": Power.FREEZE, "account": ALICE, "expires_ms": START_MS}),
+        ("order_expired", {"power": Power.FREEZE, "account": ALICE, "appeal_until_ms": START_MS}),
         (
             "order_short",
-            {"power": RegulatoryPower.CLAWBACK, "account": ALICE, "asset": BOND, "quantity": 1_001, "target": TARGET},
+            {"power": Power.CLAWBACK, "account": ALICE, "asset": BOND, "quantity": 1_001, "target": TARGET},
         ),
-        (
-            "order_short",
-            {"power": RegulatoryPower.CLAWBACK, "account": account("dave"), "asset": BOND, "target": TARGET},
-        ),
-        ("order_short", {"power": RegulatoryPower.FREEZE, "account": account("dave"), "asset": BOND}),
+        ("order_short", {"power": Power.CLAWBACK, "account": account("dave"), "asset": BOND, "target": TARGET}),
+        ("order_short", {"power": Power.FREEZE, "account": account("dave"), "asset": BOND}),
     ):
         world.refuse(reason, by_authority(**terms), "regulator", "court")
-    assert world.row(OrderRow, by_authority(power=RegulatoryPower.FREEZE, account=ALICE).id) is None
+    assert world.row(OrderRow, by_authority(power=Power.FREEZE, account=ALICE).id) is None
 
 
 # Scope ---------------------------------------------------------------------------------------------------------------
@@ -133,7 +130,7 @@ def test_unknown_names_and_past_moments_are_refused() -> None:
 
 def test_a_freeze_of_an_account_reaches_all_its_assets_and_nobody_else() -> None:
     world = founded()
-    order = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, catches_later=True)
+    order = by_authority(power=Power.FREEZE, account=ALICE, catches_later=True)
     world.do(order, "regulator", "court")
     name = f"order {order.id.hex()[:8]}"
     world.refuse("order_stops", give(1), "alice", rule=name)
@@ -148,16 +145,14 @@ def test_a_freeze_of_an_account_reaches_all_its_assets_and_nobody_else() -> None
 
 def test_a_freeze_of_an_asset_of_an_account_leaves_the_others() -> None:
     world = founded()
-    world.do(
-        by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=BOND, catches_later=True), "regulator", "court"
-    )
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=BOND, catches_later=True), "regulator", "court")
     world.refuse("order_stops", give(1), "alice")
     world.do(give(1, asset=SHARE), "alice")
 
 
 def test_an_asset_is_frozen_for_everybody() -> None:
     world = founded()
-    order = by_authority(power=RegulatoryPower.FREEZE, asset=BOND, catches_later=True)
+    order = by_authority(power=Power.FREEZE, asset=BOND, catches_later=True)
     world.do(order, "regulator", "court")
     for name, other in (("alice", "bob"), ("bob", "alice")):
         world.refuse("order_stops", give(1, to=other, who=name), name)
@@ -176,7 +171,7 @@ def test_an_asset_is_frozen_for_everybody() -> None:
 
 def test_the_target_can_be_anybody_else_and_the_taken_units_are_his() -> None:
     world = founded()
-    order = by_authority(power=RegulatoryPower.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=400, target=BOB)
+    order = by_authority(power=Power.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=400, target=BOB)
     world.do(order, "regulator", "court")
     assert (world.free("alice", BOND), world.free("bob", BOND)) == (600, 1_400)
     row = world.row(OrderRow, order.id)
@@ -191,7 +186,7 @@ def test_the_target_can_be_anybody_else_and_the_taken_units_are_his() -> None:
 
 def test_everything_of_an_account_can_be_taken_at_once() -> None:
     world = founded()
-    world.do(by_authority(power=RegulatoryPower.FORCED_TRANSFER, account=ALICE, target=BOB), "regulator", "court")
+    world.do(by_authority(power=Power.FORCED_TRANSFER, account=ALICE, target=BOB), "regulator", "court")
     assert [world.holding("alice", asset).total for asset in (BOND, SHARE, CASH)] == [0, 0, 0]
     assert [world.free("bob", asset) for asset in (BOND, SHARE, CASH)] == [2_000, 1_000, 100_000]
 
@@ -200,7 +195,7 @@ def test_everything_of_an_account_can_be_taken_at_once() -> None:
 
 
 def freeze_of(quantity: int, *, later: bool) -> Order:
-    power = RegulatoryPower.PARTIAL_FREEZE if quantity else RegulatoryPower.FREEZE
+    power = Power.PARTIAL_FREEZE if quantity else Power.FREEZE
     return by_authority(power=power, account=ALICE, asset=BOND, quantity=quantity, catches_later=later)
 
 
@@ -229,9 +224,7 @@ def test_a_freeze_of_everything_overlaps_with_a_partial_one() -> None:
         for order in sequence:
             world.do(order, "regulator", "court")
         assert usable(world) == 0
-        world.do(
-            release(next(order for order in sequence if order.power is RegulatoryPower.FREEZE)), "regulator", "court"
-        )
+        world.do(release(next(order for order in sequence if order.power is Power.FREEZE)), "regulator", "court")
         assert usable(world) == 700
 
 
@@ -263,9 +256,7 @@ def test_old_units_that_left_are_not_replaced_by_new_ones() -> None:
     world = founded()
     world.do(freeze_of(600, later=False), "regulator", "court")
     world.do(
-        by_authority(power=RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, quantity=900, target=TARGET),
-        "regulator",
-        "court",
+        by_authority(power=Power.CLAWBACK, account=ALICE, asset=BOND, quantity=900, target=TARGET), "regulator", "court"
     )
     assert world.free("alice", BOND) == 100
     world.do(give(1_000, to="alice", who="bob"), "bob")
@@ -275,7 +266,7 @@ def test_old_units_that_left_are_not_replaced_by_new_ones() -> None:
 # Pairs in both sequences ---------------------------------------------------------------------------------------------
 
 
-def take_of(quantity: int, power: RegulatoryPower = RegulatoryPower.CLAWBACK) -> Order:
+def take_of(quantity: int, power: Power = Power.CLAWBACK) -> Order:
     return by_authority(power=power, account=ALICE, asset=BOND, quantity=quantity, target=TARGET)
 
 
@@ -285,12 +276,11 @@ PAIRS: dict[str, tuple[Callable[[], Order], Callable[[], Order], tuple[int, int]
     "freeze, partial freeze": (lambda: freeze_of(0, later=True), lambda: freeze_of(400, later=False), (0, 1_000)),
     "partial freeze, clawback": (lambda: freeze_of(400, later=True), lambda: take_of(700), (0, 300)),
     "partial freeze, forced transfer": (
-        lambda: freeze_of(400, later=False), lambda: take_of(500, RegulatoryPower.FORCED_TRANSFER), (100, 500)),
+        lambda: freeze_of(400, later=False), lambda: take_of(500, Power.FORCED_TRANSFER), (100, 500)),
     "freeze, clawback": (lambda: freeze_of(0, later=True), lambda: take_of(700), (0, 300)),
     "freeze, forced transfer": (
-        lambda: freeze_of(0, later=False), lambda: take_of(700, RegulatoryPower.FORCED_TRANSFER), (0, 300)),
-    "clawback, forced transfer": (
-        lambda: take_of(300), lambda: take_of(200, RegulatoryPower.FORCED_TRANSFER), (500, 500)),
+        lambda: freeze_of(0, later=False), lambda: take_of(700, Power.FORCED_TRANSFER), (0, 300)),
+    "clawback, forced transfer": (lambda: take_of(300), lambda: take_of(200, Power.FORCED_TRANSFER), (500, 500)),
     "clawback, clawback": (lambda: take_of(300), lambda: take_of(200), (500, 500)),
 }  # fmt: skip
 
@@ -305,7 +295,7 @@ def test_pairs_come_out_alike_in_both_sequences(pair: str) -> None:
         assert (usable(world), world.holding("alice", BOND).total) == expected
         assert world.holding("csdc", BOND).total == 1_000 - expected[1]
         for order in sequence:
-            if order.power in (RegulatoryPower.FREEZE, RegulatoryPower.PARTIAL_FREEZE):
+            if order.power in (Power.FREEZE, Power.PARTIAL_FREEZE):
                 world.do(release(order), "regulator", "court")
         assert usable(world) == world.holding("alice", BOND).total
         assert not is_flagged(world, "alice")
@@ -331,7 +321,7 @@ def test_a_release_lifts_only_the_order_that_it_names_and_only_once() -> None:
 def test_a_clawback_that_catches_later_credits_takes_them_up_to_its_quantity() -> None:
     world = founded()
     order = by_authority(
-        power=RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, quantity=1_300, target=TARGET, catches_later=True
+        power=Power.CLAWBACK, account=ALICE, asset=BOND, quantity=1_300, target=TARGET, catches_later=True
     )
     world.do(order, "regulator", "court")
     assert (world.free("alice", BOND), world.free("csdc", BOND)) == (0, 1_000)
@@ -348,7 +338,7 @@ def test_a_clawback_that_catches_later_credits_takes_them_up_to_its_quantity() -
 
 def test_a_clawback_of_everything_later_goes_on_until_it_is_lifted() -> None:
     world = founded()
-    order = by_authority(power=RegulatoryPower.CLAWBACK, account=account("dave"), target=TARGET, catches_later=True)
+    order = by_authority(power=Power.CLAWBACK, account=account("dave"), target=TARGET, catches_later=True)
     world.do(order, "regulator", "court")
     world.do(give(200, to="dave"), "alice")
     world.do(give(300, to="dave", asset=SHARE), "alice")
@@ -368,11 +358,7 @@ def test_two_orders_that_wait_for_a_lock_never_count_the_same_units() -> None:
         world.do(orders[0], "regulator", "court")
         world.refuse("order_short", orders[1], "regulator", "court")
         third = by_authority(
-            power=RegulatoryPower.FORCED_TRANSFER,
-            account=ALICE,
-            asset=BOND,
-            quantity=800 - sequence[0],
-            target=account("dave"),
+            power=Power.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=800 - sequence[0], target=account("dave")
         )
         world.do(third, "regulator", "court")
         world.do(Release(ALICE, BOND, sequence[0], BOB), "bob")
@@ -387,7 +373,7 @@ def test_two_orders_that_wait_for_a_lock_never_count_the_same_units() -> None:
 def test_an_order_stands_to_its_last_millisecond_and_then_ends_by_itself() -> None:
     world = founded()
     until = world.now_ms + 10_000
-    order = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, expires_ms=until, catches_later=True)
+    order = by_authority(power=Power.FREEZE, account=ALICE, expires_ms=until, catches_later=True)
     world.do(order, "regulator", "court")
     world.refuse("order_stops", give(1), "alice", at_ms=until)
     world.do(give(1), "alice", at_ms=until + 1)
@@ -403,9 +389,7 @@ def test_an_order_whose_time_is_over_holds_nothing_though_nobody_has_ended_it() 
     world = founded()
     until = world.now_ms + 10_000
     world.do(
-        by_authority(power=RegulatoryPower.FREEZE, account=ALICE, expires_ms=until, catches_later=True),
-        "regulator",
-        "court",
+        by_authority(power=Power.FREEZE, account=ALICE, expires_ms=until, catches_later=True), "regulator", "court"
     )
     place = world.place
     assert holds_on(world.books, place, BOND, ALICE)
@@ -414,7 +398,7 @@ def test_an_order_whose_time_is_over_holds_nothing_though_nobody_has_ended_it() 
 
 def test_a_lifted_order_leaves_nothing_in_the_queue() -> None:
     world = founded()
-    order = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, expires_ms=world.now_ms + DAY_MS)
+    order = by_authority(power=Power.FREEZE, account=ALICE, expires_ms=world.now_ms + DAY_MS)
     world.do(order, "regulator", "court")
     world.do(release(order), "regulator", "court")
     row = world.row(OrderRow, order.id)
@@ -425,7 +409,7 @@ def test_a_lifted_order_leaves_nothing_in_the_queue() -> None:
 def test_an_appeal_is_recorded_in_time_by_whom_the_order_concerns() -> None:
     world = founded()
     until = world.now_ms + 60_000
-    order = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, appeal_until_ms=until)
+    order = by_authority(power=Power.FREEZE, account=ALICE, appeal_until_ms=until)
     world.do(order, "regulator", "court")
     document = bytes(range(32))
     world.refuse("unknown_order", Appeal(document, ALICE, document), "alice")
@@ -436,7 +420,7 @@ def test_an_appeal_is_recorded_in_time_by_whom_the_order_concerns() -> None:
     row = world.row(OrderRow, order.id)
     assert row is not None
     assert [(line.party, line.document) for line in row.appeals] == [(ALICE, document)]
-    late = by_authority(power=RegulatoryPower.FREEZE, account=BOB, appeal_until_ms=until)
+    late = by_authority(power=Power.FREEZE, account=BOB, appeal_until_ms=until)
     world.do(late, "regulator", "court")
     world.refuse("bad_appeal", Appeal(late.id, BOB, document), "bob", at_ms=until + 1)
     world.do(release(late), "regulator", "court")
@@ -446,14 +430,14 @@ def test_an_appeal_is_recorded_in_time_by_whom_the_order_concerns() -> None:
 def test_what_was_taken_can_be_appealed_against_while_the_order_says_so() -> None:
     world = founded()
     order = by_authority(
-        power=RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, target=TARGET, appeal_until_ms=world.now_ms + DAY_MS
+        power=Power.CLAWBACK, account=ALICE, asset=BOND, target=TARGET, appeal_until_ms=world.now_ms + DAY_MS
     )
     world.do(order, "regulator", "court")
     world.do(Appeal(order.id, ALICE, bytes(32)), "alice")
-    silent = by_authority(power=RegulatoryPower.CLAWBACK, account=BOB, asset=BOND, target=TARGET)
+    silent = by_authority(power=Power.CLAWBACK, account=BOB, asset=BOND, target=TARGET)
     world.do(silent, "regulator", "court")
     world.refuse("order_ended", Appeal(silent.id, BOB, bytes(32)), "bob")
-    halt = by_authority(power=RegulatoryPower.FREEZE, asset=CASH, catches_later=True)
+    halt = by_authority(power=Power.FREEZE, asset=CASH, catches_later=True)
     world.do(halt, "regulator", "court")
     world.do(Appeal(halt.id, account("icbc"), bytes(32)), "icbc")
     world.do(Appeal(halt.id, account("carol"), bytes(32)), "carol")
@@ -463,7 +447,7 @@ def test_what_was_taken_can_be_appealed_against_while_the_order_says_so() -> Non
 def test_whoever_is_frozen_can_still_sign() -> None:
     """Authority is no matter of flags: what an order forbids is judged where units move."""
     world = founded()
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, catches_later=True), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, catches_later=True), "regulator", "court")
     world.do(Lock(BOB, BOND, 10, ALICE), "bob")
     world.do(Release(BOB, BOND, 10, ALICE), "alice")
 
@@ -493,20 +477,13 @@ def test_what_is_held_does_not_leave_the_register() -> None:
 def test_an_order_over_all_assets_follows_into_the_other_register() -> None:
     world = linked()
     world.do(cross(100, 1), "alice")
-    order = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, catches_later=True)
+    order = by_authority(power=Power.FREEZE, account=ALICE, catches_later=True)
     world.do(order, "regulator", "court")
     world.refuse("order_stops", give(1, asset=BOND_ACROSS), "alice")
     world.do(release(order), "regulator", "court")
-    world.do(
-        by_authority(power=RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, target=TARGET), "regulator", "court"
-    )
+    world.do(by_authority(power=Power.CLAWBACK, account=ALICE, asset=BOND, target=TARGET), "regulator", "court")
     later = by_authority(
-        power=RegulatoryPower.CLAWBACK,
-        account=ALICE,
-        asset=BOND_ACROSS,
-        quantity=150,
-        target=TARGET,
-        catches_later=True,
+        power=Power.CLAWBACK, account=ALICE, asset=BOND_ACROSS, quantity=150, target=TARGET, catches_later=True
     )
     world.do(later, "regulator", "court")
     world.do(give(80, to="alice", who="bob"), "bob")
@@ -525,9 +502,7 @@ def test_what_an_order_moves_is_counted_by_the_rules_about_holders() -> None:
     world.do(give(10, to="carol"), "alice")
     world.refuse("holder_limit", give(10, to="dave"), "alice")
     world.do(
-        by_authority(
-            power=RegulatoryPower.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=5, target=account("dave")
-        ),
+        by_authority(power=Power.FORCED_TRANSFER, account=ALICE, asset=BOND, quantity=5, target=account("dave")),
         "regulator",
         "court",
     )
@@ -543,7 +518,7 @@ def test_rows_are_written_and_read_back_alike() -> None:
     world = founded()
     world.do(Lock(ALICE, BOND, 300, BOB), "alice")
     order = by_authority(
-        power=RegulatoryPower.CLAWBACK,
+        power=Power.CLAWBACK,
         account=ALICE,
         asset=BOND,
         quantity=2_000,

@@ -15,8 +15,8 @@ from p2pledger.market.features.orders import seizure as takings
 from p2pledger.primitives.chain.transactions import Lock, Release, Transfer
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.instructions import Affirm, Leg
-from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Appeal, Order, Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from tests.market.authority import by_authority, release
 from tests.market.market_world import BOND, CASH, SHARE, account, founded
 from tests.market.trading import instruct, lock, settle
@@ -35,7 +35,7 @@ class Household:
         self.world.do(Transfer(ALICE, self.one, BOND, 300), "alice")
 
     def register(self, opened: bytes, name: str) -> None:
-        entry = RegisterAccount(opened, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED, b"")
+        entry = RegisterAccount(opened, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED, b"")
         self.world.do(entry, "alice", name, "csdc")
 
     def usable(self, held_by: bytes, asset: bytes = BOND) -> int:
@@ -62,7 +62,7 @@ def home() -> Household:
 
 
 def test_a_freeze_of_a_party_reaches_all_its_accounts_and_those_to_come(home: Household) -> None:
-    order = by_authority(power=RegulatoryPower.FREEZE, party=ALICE, catches_later=True)
+    order = by_authority(power=Power.FREEZE, party=ALICE, catches_later=True)
     home.do(order)
     assert home.transfer(ALICE, 1, "alice") == "order_stops"
     assert home.transfer(home.one, 1, "one") == "order_stops"
@@ -78,12 +78,12 @@ def test_a_freeze_of_a_party_reaches_all_its_accounts_and_those_to_come(home: Ho
 
 def test_an_order_over_one_account_of_a_party_leaves_the_others(home: Household) -> None:
     for named in ({}, {"party": ALICE}):
-        order = by_authority(power=RegulatoryPower.FREEZE, account=home.one, catches_later=True, **named)
+        order = by_authority(power=Power.FREEZE, account=home.one, catches_later=True, **named)
         home.do(order)
         assert home.transfer(home.one, 1, "one") == "order_stops"
         assert home.transfer(ALICE, 1, "alice") == "ok"
         home.do(release(order))
-    own = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, catches_later=True)
+    own = by_authority(power=Power.FREEZE, account=ALICE, catches_later=True)
     home.do(own)
     assert home.transfer(ALICE, 1, "alice") == "order_stops"
     assert home.transfer(home.one, 1, "one") == "ok"
@@ -92,9 +92,7 @@ def test_an_order_over_one_account_of_a_party_leaves_the_others(home: Household)
 
 @pytest.mark.parametrize("later", [False, True])
 def test_a_quantity_over_a_party_is_one_over_its_accounts_together(home: Household, later: bool) -> None:
-    order = by_authority(
-        power=RegulatoryPower.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=800, catches_later=later
-    )
+    order = by_authority(power=Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=800, catches_later=later)
     home.do(order)
     accounts = (ALICE, home.one)
     assert sum(home.usable(opened) for opened in accounts) == 200
@@ -110,7 +108,7 @@ def test_a_quantity_over_a_party_is_one_over_its_accounts_together(home: Househo
 @pytest.mark.parametrize("later", [False, True])
 def test_two_quantities_over_a_party_add_up(home: Household, later: bool) -> None:
     orders = [
-        by_authority(power=RegulatoryPower.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=400, catches_later=later)
+        by_authority(power=Power.PARTIAL_FREEZE, party=ALICE, asset=BOND, quantity=400, catches_later=later)
         for _ in range(2)
     ]
     accounts = (ALICE, home.one)
@@ -124,9 +122,9 @@ def test_two_quantities_over_a_party_add_up(home: Household, later: bool) -> Non
 
 def test_of_an_order_over_the_party_and_one_over_an_account_each_has_its_own(home: Household) -> None:
     """300 in one account and 500 of the party: 800 of 1,000, whichever came first, and whichever account it is."""
-    over_party = {"power": RegulatoryPower.PARTIAL_FREEZE, "party": ALICE, "asset": BOND, "quantity": 500}
+    over_party = {"power": Power.PARTIAL_FREEZE, "party": ALICE, "asset": BOND, "quantity": 500}
     for opened in (home.one, ALICE):
-        over_account = {"power": RegulatoryPower.PARTIAL_FREEZE, "account": opened, "asset": BOND, "quantity": 300}
+        over_account = {"power": Power.PARTIAL_FREEZE, "account": opened, "asset": BOND, "quantity": 300}
         for sequence in ((over_account, over_party), (over_party, over_account)):
             orders = [by_authority(**terms, catches_later=True) for terms in sequence]
             for order in orders:
@@ -138,7 +136,7 @@ def test_of_an_order_over_the_party_and_one_over_an_account_each_has_its_own(hom
 
 def test_a_clawback_from_a_party_goes_through_its_accounts(home: Household) -> None:
     order = by_authority(
-        power=RegulatoryPower.CLAWBACK, party=ALICE, asset=BOND, quantity=900, target=CSDC, appeal_until_ms=2**60
+        power=Power.CLAWBACK, party=ALICE, asset=BOND, quantity=900, target=CSDC, appeal_until_ms=2**60
     )
     home.do(order)
     assert home.world.free("csdc", BOND) == 900
@@ -150,9 +148,7 @@ def test_a_clawback_from_a_party_goes_through_its_accounts(home: Household) -> N
 
 
 def test_a_clawback_from_a_party_catches_what_any_of_its_accounts_gets(home: Household) -> None:
-    order = by_authority(
-        power=RegulatoryPower.CLAWBACK, party=ALICE, asset=BOND, quantity=1_100, target=CSDC, catches_later=True
-    )
+    order = by_authority(power=Power.CLAWBACK, party=ALICE, asset=BOND, quantity=1_100, target=CSDC, catches_later=True)
     home.do(order)
     home.register(home.two, "two")
     home.world.do(Transfer(BOB, home.two, BOND, 60), "bob")
@@ -166,12 +162,12 @@ def test_a_clawback_from_a_party_catches_what_any_of_its_accounts_gets(home: Hou
 
 
 def test_the_target_of_a_taking_is_no_account_of_the_party(home: Household) -> None:
-    order = by_authority(power=RegulatoryPower.CLAWBACK, party=ALICE, asset=BOND, target=home.one)
+    order = by_authority(power=Power.CLAWBACK, party=ALICE, asset=BOND, target=home.one)
     home.world.refuse("bad_order", order, "regulator", "court", rule="the target is in the scope")
 
 
 def test_an_order_over_a_party_and_an_asset_leaves_its_other_assets(home: Household) -> None:
-    home.do(by_authority(power=RegulatoryPower.FREEZE, party=ALICE, asset=BOND, catches_later=True))
+    home.do(by_authority(power=Power.FREEZE, party=ALICE, asset=BOND, catches_later=True))
     home.world.do(Transfer(ALICE, BOB, CASH, 5), "alice")
     assert home.transfer(home.one, 1, "one") == "order_stops"
 
@@ -184,7 +180,7 @@ def test_proceeds_are_held_in_whichever_account_of_the_party_they_come_in(home: 
     world.do([entered, Affirm(entered.id, home.one, entered.digest)], "bob", "one")
     world.do(lock(entered.id, "bob"), "bob")
     orders = [
-        by_authority(power=RegulatoryPower.CLAWBACK, account=home.one, asset=BOND, quantity=quantity, target=CSDC)
+        by_authority(power=Power.CLAWBACK, account=home.one, asset=BOND, quantity=quantity, target=CSDC)
         for quantity in (100, 200)
     ]
     for order in orders:
@@ -204,7 +200,7 @@ def test_the_same_instruction_over_two_assets_is_not_counted_twice(home: Househo
     entered = instruct("bob", legs)
     world.do([entered, Affirm(entered.id, ALICE, entered.digest)], "bob", "alice")
     world.do(lock(entered.id, "bob"), "bob")
-    order = by_authority(power=RegulatoryPower.CLAWBACK, account=ALICE, target=CSDC, consumes=(Bucket.SETTLING,))
+    order = by_authority(power=Power.CLAWBACK, account=ALICE, target=CSDC, consumes=(Bucket.SETTLING,))
     home.do(order)
     before = home.usable(ALICE, CASH)
     world.do(settle(entered.id, "bob"), "bob")
@@ -217,21 +213,21 @@ def test_the_same_instruction_over_two_assets_is_not_counted_twice(home: Househo
 @pytest.mark.parametrize(
     ("module", "limit", "terms"),
     [
-        (orders, "MOST_ACCOUNTS", {"power": RegulatoryPower.FREEZE, "party": ALICE, "catches_later": True}),
-        (order_rules, "_MOST_SPREAD", {"power": RegulatoryPower.FREEZE, "party": ALICE}),
+        (orders, "MOST_ACCOUNTS", {"power": Power.FREEZE, "party": ALICE, "catches_later": True}),
+        (order_rules, "_MOST_SPREAD", {"power": Power.FREEZE, "party": ALICE}),
         (
             order_rules,
             "MAX_ACCOUNTS_TOGETHER",
             {
-                "power": RegulatoryPower.PARTIAL_FREEZE,
+                "power": Power.PARTIAL_FREEZE,
                 "party": ALICE,
                 "asset": BOND,
                 "quantity": 5,
                 "catches_later": True,
             },
         ),
-        (takings, "_MOST_LOOKS", {"power": RegulatoryPower.CLAWBACK, "party": ALICE, "target": CSDC}),
-        (takings, "_MOST_EFFECTS", {"power": RegulatoryPower.CLAWBACK, "party": ALICE, "asset": BOND, "target": CSDC}),
+        (takings, "_MOST_LOOKS", {"power": Power.CLAWBACK, "party": ALICE, "target": CSDC}),
+        (takings, "_MOST_EFFECTS", {"power": Power.CLAWBACK, "party": ALICE, "asset": BOND, "target": CSDC}),
     ],
 )
 def test_what_reaches_too_much_at_once_is_refused_and_leaves_no_trace(
@@ -251,7 +247,7 @@ def test_who_splits_a_holding_over_many_locks_is_reached_by_several_orders(
     controllers = ("bob", "carol", "dave", "broker", "dealer", "icbc")
     for name in controllers:
         home.world.do(Lock(ALICE, BOND, 100, account(name)), "alice")
-    terms = {"power": RegulatoryPower.CLAWBACK, "account": ALICE, "asset": BOND, "target": CSDC}
+    terms = {"power": Power.CLAWBACK, "account": ALICE, "asset": BOND, "target": CSDC}
     home.world.refuse("order_too_wide", by_authority(**terms, quantity=700), "regulator", "court")
     for _ in range(2):
         home.do(by_authority(**terms, quantity=300, consumes=(Bucket.LOCKED,)))

@@ -26,7 +26,7 @@ from p2pledger.primitives.market.contracts import ExerciseContract
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow
 from p2pledger.primitives.market.governance import Propose
 from p2pledger.primitives.market.offerings import Subscribe, WithdrawSubscription
-from p2pledger.primitives.market.orders import Appeal, Order, RegulatoryPower, StopMarket
+from p2pledger.primitives.market.orders import Appeal, Order, Power, StopMarket
 from p2pledger.primitives.market.reorganisations import Elect, ReorganisationKind
 from p2pledger.primitives.market.repos import EndRepo
 from p2pledger.primitives.market.trading import BookPhase
@@ -107,7 +107,7 @@ def test_an_appeal_is_a_task_of_both_regulators_for_thirty_days_or_until_the_ord
         return [{each.reference for each in own if each.what == "review_appeal"} for own in lines]
 
     world = founded()
-    world.do(freeze := by_authority(power=RegulatoryPower.FREEZE, account=ALICE), *REGULATORS)
+    world.do(freeze := by_authority(power=Power.FREEZE, account=ALICE), *REGULATORS)
     order = stopped(world, world.now_ms + DAY_MS)
     assert appeals() == [set(), set(), set()]
     world.do([Appeal(each.id, ALICE, bytes(32)) for each in (order, freeze)], "alice")

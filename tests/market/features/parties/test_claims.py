@@ -18,12 +18,12 @@ from p2pledger.primitives.chain.transactions import Issue, Lock, Release, Transf
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.parties import (
     AccountKind,
-    CustodyTier,
     IssueClaim,
     RegisterAccount,
     RegisterParty,
     RevokeClaim,
     RoleNumber,
+    Tier,
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
@@ -146,7 +146,7 @@ def test_a_fresh_account_is_no_way_around_what_excludes(world: World) -> None:
     world.do(rules(required=(), refused=("sanctioned",)), "csdc")
     fresh = world.open("bob", "fresh")
     world.refuse("ineligible", Transfer(ALICE, fresh, BOND, 1), "alice", rule=condition("not sanctioned"))
-    entry = RegisterAccount(fresh, BOB, account("csdc"), CustodyTier.INVESTOR, AccountKind.OWN)
+    entry = RegisterAccount(fresh, BOB, account("csdc"), Tier.INVESTOR, AccountKind.OWN)
     world.do(entry, "bob", "fresh", "csdc")
     world.do(Transfer(ALICE, fresh, BOND, 1), "alice")
 
@@ -169,7 +169,7 @@ def test_the_issuer_may_always_hold_and_accounts_of_one_party_may_exchange(world
     second = world.open("alice", "second")
     moved = Transfer(ALICE, second, BOND, 1)
     world.refuse("ineligible", moved, "alice")
-    entry = RegisterAccount(second, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    entry = RegisterAccount(second, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(entry, "alice", "second", "csdc")
     world.do(moved, "alice")
 

@@ -12,16 +12,16 @@ from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
 from p2pledger.primitives.chain.transactions import Issue, Lock, Redeem, Release, Transfer
-from p2pledger.primitives.market.instruments import Describe, HoldingNature, SetHolderRules
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import (
     AccountKind,
     Allocate,
-    CustodyTier,
-    PermissionEffect,
+    Effect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
+    Tier,
 )
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.reasons import Reason
@@ -39,7 +39,7 @@ def world() -> World:
     """The broker's pool holds 500 units of the bond: Bob's share is 200, Carol's 100, the house's 200."""
     world = founded()
     world.open("alice", "pool")
-    entry = RegisterAccount(POOL, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(POOL, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
     world.do(Transfer(ALICE, POOL, BOND, 500), "alice")
     world.do([Allocate(POOL, HOUSE, BOB, BOND, 200), Allocate(POOL, HOUSE, CAROL, BOND, 100)], "broker")
@@ -72,13 +72,13 @@ def test_each_refusal_of_allocate(world: World) -> None:
     world.refuse("unknown_party", Allocate(POOL, bytes(32), BOB, BOND, 1), "broker")
     world.refuse("insufficient_allocation", Allocate(POOL, BOB, CAROL, BOND, 201), "broker", rule="share")
     world.refuse("insufficient_allocation", Allocate(POOL, HOUSE, BOB, BOND, 201), "broker", rule=HOUSE_RULE)
-    denied = SetPermission(account("operator"), "no", PermissionEffect.DENY, RoleNumber.BROKER, b"", (Allocate.code,))
+    denied = SetPermission(account("operator"), "no", Effect.DENY, RoleNumber.BROKER, b"", (Allocate.code,))
     world.do(denied, "operator")
     world.refuse("not_permitted", Allocate(POOL, BOB, CAROL, BOND, 1), "broker", rule="no")
 
 
 def test_nothing_new_begins_with_an_instrument_that_is_not_active(world: World) -> None:
-    world.do(Describe(CSDC, BOND, HoldingNature.NATIVE, "DBFTFB", "", "B", "CNY", 0, 0, 0, "CN"), "csdc", "issuer")
+    world.do(Describe(CSDC, BOND, Nature.NATIVE, "DBFTFB", "", "B", "CNY", 0, 0, 0, "CN"), "csdc", "issuer")
     rule = "status of DE0005140008@CSDC"
     world.refuse("inactive", Allocate(POOL, BOB, CAROL, BOND, 1), "broker", rule=rule)
 
@@ -182,30 +182,30 @@ def test_losses_are_in_proportion_and_add_up(given_shares: dict[bytes, int], dat
         assert exact // total <= lost <= min(given_shares[party], -(-exact // total))
 
 
-def ordered(power: RegulatoryPower, salt: int, **fields: object) -> Order:
+def ordered(power: Power, salt: int, **fields: object) -> Order:
     """An order of the regulator, approved by the court."""
     return Order(account("regulator"), account("court"), salt.to_bytes(16, "big"), power, **fields)  # type: ignore[arg-type]
 
 
 def test_the_share_of_a_party_under_an_order_stays_where_it_is(world: World) -> None:
-    freeze = ordered(RegulatoryPower.FREEZE, 1, party=BOB, catches_later=True)
+    freeze = ordered(Power.FREEZE, 1, party=BOB, catches_later=True)
     world.do(freeze, "regulator", "court")
     name = world.refuse("order_stops", Allocate(POOL, BOB, CAROL, BOND, 1), "broker")
     assert name.startswith("order ")
     world.do(Allocate(POOL, CAROL, BOB, BOND, 1), "broker")
-    world.do(ordered(RegulatoryPower.RELEASE, 2, lifts=freeze.id), "regulator", "court")
+    world.do(ordered(Power.RELEASE, 2, lifts=freeze.id), "regulator", "court")
     world.do(Allocate(POOL, BOB, CAROL, BOND, 1), "broker")
 
 
 def test_in_an_account_that_an_order_holds_nothing_is_allocated_beyond_the_rest(world: World) -> None:
-    world.do(ordered(RegulatoryPower.PARTIAL_FREEZE, 1, account=POOL, asset=BOND, quantity=450), "regulator", "court")
+    world.do(ordered(Power.PARTIAL_FREEZE, 1, account=POOL, asset=BOND, quantity=450), "regulator", "court")
     world.refuse("order_stops", Allocate(POOL, BOB, CAROL, BOND, 51), "broker")
     world.do(Allocate(POOL, BOB, CAROL, BOND, 50), "broker")
 
 
 def test_a_clawback_from_a_pool_is_shared_out_by_the_whole_ledger(world: World) -> None:
     world.do(SetHolderRules(CSDC, BOND, most_holders=9), "csdc")
-    order = ordered(RegulatoryPower.CLAWBACK, 1, account=POOL, asset=BOND, quantity=350, target=DAVE)
+    order = ordered(Power.CLAWBACK, 1, account=POOL, asset=BOND, quantity=350, target=DAVE)
     world.do(order, "regulator", "court")
     assert sum(shares(world).values()) == 150
     assert world.free("dave", BOND) == 350

@@ -17,26 +17,26 @@ from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetHolderRules,
     SetStatus,
     SetVenue,
 )
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import (
     PARTY_OPERATIONS,
     AccountKind,
     Allocate,
-    CustodyTier,
     DropPermission,
+    Effect,
     IssueClaim,
-    PermissionEffect,
     RegisterAccount,
     RegisterParty,
     RevokeClaim,
     RoleNumber,
     SetPermission,
+    Tier,
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
@@ -64,37 +64,35 @@ def settled() -> World:
     for name in ("fund", "pool", "owned", "loose"):
         world.open("alice", name)
     world.do(RegisterParty(CSDC, FUND, "The fund", LEI, "DE", (RoleNumber.BROKER,)), "csdc", "fund")
-    pool = RegisterAccount(POOL, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)
+    pool = RegisterAccount(POOL, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)
     world.do(pool, "broker", "pool", "csdc")
-    owned = RegisterAccount(OWNED, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    owned = RegisterAccount(OWNED, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(owned, "alice", "owned", "csdc")
     for asset, holder in ((BOND, "alice"), (SHARE, "alice")):
         world.do(Transfer(account(holder), POOL, asset, 500), holder)
         world.do([Allocate(POOL, b"", BOB, asset, 100), Allocate(POOL, b"", CAROL, asset, 50)], "broker")
     world.do(
-        SetPermission(
-            CSDC, "ours", PermissionEffect.DENY, RoleNumber.ANYBODY, STRANGER[:0], (SetVenue.code,), "XX", b"CSDC"
-        ),
+        SetPermission(CSDC, "ours", Effect.DENY, RoleNumber.ANYBODY, STRANGER[:0], (SetVenue.code,), "XX", b"CSDC"),
         "csdc",
     )
     world.do(Accredit(CSDC, ISSUER, 1), "csdc")
-    world.do(Describe(CSDC, SHARE, HoldingNature.NATIVE, "ESVUFR", "", "SHR", "CNY", 0, 0, 0, "CN"), "csdc", "issuer")
+    world.do(Describe(CSDC, SHARE, Nature.NATIVE, "ESVUFR", "", "SHR", "CNY", 0, 0, 0, "CN"), "csdc", "issuer")
     world.do(TrustIssuer(REGULATOR, "qualified", REGULATOR, True), "regulator")
     world.do(IssueClaim(REGULATOR, CAROL, "qualified"), "regulator")
     world.do(SetHolderRules(CSDC, BOND, ("qualified",), most_share_ppm=30_000), "csdc")
-    freeze = Order(REGULATOR, account("court"), bytes(16), RegulatoryPower.FREEZE, party=BOB, catches_later=True)
+    freeze = Order(REGULATOR, account("court"), bytes(16), Power.FREEZE, party=BOB, catches_later=True)
     world.do(freeze, "regulator", "court")
     return world
 
 
 def denial(by: bytes, name: str = "new", **changes: object) -> SetPermission:
     fields = {"party": b"", "operations": (SetVenue.code,), "register": b"", **changes}
-    return SetPermission(by, name, PermissionEffect.DENY, RoleNumber.ANYBODY, **fields)  # type: ignore[arg-type]
+    return SetPermission(by, name, Effect.DENY, RoleNumber.ANYBODY, **fields)  # type: ignore[arg-type]
 
 
 def description(**changes: object) -> Describe:
     fields = {
-        "by": CSDC, "asset": BOND, "nature": HoldingNature.NATIVE, "cfi": "DBFTFB", "mic": "", "ticker": "SHR",
+        "by": CSDC, "asset": BOND, "nature": Nature.NATIVE, "cfi": "DBFTFB", "mic": "", "ticker": "SHR",
         "currency": "CNY", "issue_size": 1, "issue_day": 0, "maturity_day": 0, "governing_law": "CN",
     }  # fmt: skip
     return Describe(**{**fields, **changes})  # type: ignore[arg-type]
@@ -106,7 +104,7 @@ def party(**changes: object) -> RegisterParty:
 
 
 def custody(**changes: object) -> RegisterAccount:
-    fields = {"account": LOOSE, "owner": ALICE, "custodian": CSDC, "tier": CustodyTier.BROKER, "kind": AccountKind.OWN}
+    fields = {"account": LOOSE, "owner": ALICE, "custodian": CSDC, "tier": Tier.BROKER, "kind": AccountKind.OWN}
     return RegisterAccount(**{**fields, **changes})  # type: ignore[arg-type]
 
 

@@ -28,27 +28,27 @@ from p2pledger.primitives.market.instruments import (
     INSTRUMENT_OPERATIONS,
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetHolderRules,
     SetStatus,
     SetVenue,
 )
 from p2pledger.primitives.market.lookalikes import skeleton_key
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import (
     PARTY_OPERATIONS,
     AccountKind,
     Allocate,
-    CustodyTier,
     DropPermission,
+    Effect,
     IssueClaim,
-    PermissionEffect,
     RegisterAccount,
     RegisterParty,
     RevokeClaim,
     RoleNumber,
     SetPermission,
+    Tier,
     TrustIssuer,
 )
 from p2pledger.primitives.names import asset_id
@@ -76,7 +76,7 @@ class Walker:
         for name in OPENED:
             self.signers[self.world.open("alice", name)] = ("alice", name)
         self.pool = opened("alice", OPENED[0])
-        entry = RegisterAccount(self.pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+        entry = RegisterAccount(self.pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
         self.world.do(entry, "broker", "alice", OPENED[0], "csdc")
         for asset in (BOND, SHARE):
             self.world.do(Transfer(account("alice"), self.pool, asset, 500), "alice")
@@ -124,7 +124,7 @@ class Walker:
             return operation, [by, operation.party]
         if kind is RegisterAccount:
             owner, custodian = self.some("alice", "bob", "broker"), self.some(*KEEPERS)
-            tier, account_kind = chance.choice(list(CustodyTier)), chance.choice(list(AccountKind))
+            tier, account_kind = chance.choice(list(Tier)), chance.choice(list(AccountKind))
             upper = chance.choice((b"", b"", self.pool, loose))
             operation = RegisterAccount(chance.choice((loose, loose, one)), owner, custodian, tier, account_kind, upper)
             return operation, [operation.account, owner, custodian]
@@ -136,7 +136,7 @@ class Walker:
             by = self.some("operator", "csdc")
             codes = sorted(chance.sample((1, 2, 3, 4, 5, 9, 34, 34, 37, 40, 44, 44, 44, 35), 2))
             operation = SetPermission(
-                by, self.name(), chance.choice(list(PermissionEffect)), RoleNumber(chance.choice((0, 0, 6, 7, 10))),
+                by, self.name(), chance.choice(list(Effect)), RoleNumber(chance.choice((0, 0, 6, 7, 10))),
                 chance.choice((b"", b"", b"", b"", one, STRANGER)), tuple(dict.fromkeys(codes)),
                 chance.choice(("", "", "DB")),
                 chance.choice((b"", b"", b"", b"CSDC", b"NONE")), chance.choice((0, 50)), 0, self.moment(),
@@ -157,7 +157,7 @@ class Walker:
         if kind is Describe:
             by = self.some("csdc", "csdc", "ccdc")
             operation = Describe(
-                by, asset, chance.choice(list(HoldingNature)), chance.choice(("DBFTFB", "ESVUFR", "XXXXXX")), "",
+                by, asset, chance.choice(list(Nature)), chance.choice(("DBFTFB", "ESVUFR", "XXXXXX")), "",
                 chance.choice(("TICK", "T1CK", "TlCK", "OTHER", "0THER", "MORE")), "CNY",
                 chance.choice((0, 10, 9_999_999)),
                 0, 0, "CN",
@@ -195,9 +195,7 @@ class Walker:
         return operation_name(type(operation)), self.world.signed(operation, *names)
 
     def walk(self) -> None:
-        freeze = Order(
-            account("regulator"), account("court"), bytes(16), RegulatoryPower.FREEZE, party=account("carol")
-        )
+        freeze = Order(account("regulator"), account("court"), bytes(16), Power.FREEZE, party=account("carol"))
         frozen = self.world.signed([freeze], "regulator", "court")
         for number in range(STEPS // 8):
             steps = [self.step() for _ in range(8)]

@@ -15,22 +15,15 @@ from p2pledger.market.conditions.permissions import (
     require,
 )
 from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Pay, Redeem, Release, Transfer
-from p2pledger.primitives.market.instruments import (
-    Accredit,
-    Describe,
-    HoldingNature,
-    InstrumentStatus,
-    SetStatus,
-    SetVenue,
-)
+from p2pledger.primitives.market.instruments import Accredit, Describe, InstrumentStatus, Nature, SetStatus, SetVenue
 from p2pledger.primitives.market.parties import (
     AccountKind,
-    CustodyTier,
     DropPermission,
-    PermissionEffect,
+    Effect,
     RegisterAccount,
     RoleNumber,
     SetPermission,
+    Tier,
 )
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
@@ -49,7 +42,7 @@ def world() -> World:
 
 def denial(**changes: object) -> SetPermission:
     """Nobody transfers anything."""
-    entry = SetPermission(OPERATOR, "no transfers", PermissionEffect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,))
+    entry = SetPermission(OPERATOR, "no transfers", Effect.DENY, RoleNumber.ANYBODY, b"", (Transfer.code,))
     return replace(entry, **changes)  # type: ignore[arg-type]
 
 
@@ -59,7 +52,7 @@ def describe(world: World, asset: bytes = BOND, cfi: str = "DBFTFB") -> None:
     by = account(depository)
     world.do(Accredit(by, ISSUER, 0), depository)
     ticker = f"T{asset[:4].decode()}"
-    world.do(Describe(by, asset, HoldingNature.NATIVE, cfi, "", ticker, "CNY", 0, 0, 0, "CN"), depository, "issuer")
+    world.do(Describe(by, asset, Nature.NATIVE, cfi, "", ticker, "CNY", 0, 0, 0, "CN"), depository, "issuer")
     world.do(SetStatus(by, asset, InstrumentStatus.ACTIVE), depository)
 
 
@@ -120,9 +113,7 @@ def test_a_denial_stops_plain_transfers_as_long_as_it_stands(world: World) -> No
 
 
 def test_allowing_some_excludes_the_others(world: World) -> None:
-    allowance = denial(
-        name="investors transfer", effect=PermissionEffect.ALLOW, role=RoleNumber.INVESTOR, most_amount=10
-    )
+    allowance = denial(name="investors transfer", effect=Effect.ALLOW, role=RoleNumber.INVESTOR, most_amount=10)
     world.do(allowance, "operator")
     world.do(Transfer(ALICE, BROKER, BOND, 10), "alice")
     world.refuse("not_permitted", Transfer(BROKER, ALICE, BOND, 1), "broker", rule="investors transfer")
@@ -132,7 +123,7 @@ def test_allowing_some_excludes_the_others(world: World) -> None:
 
 
 def test_a_denial_goes_before_what_allows(world: World) -> None:
-    world.do(denial(name="all", effect=PermissionEffect.ALLOW), "operator")
+    world.do(denial(name="all", effect=Effect.ALLOW), "operator")
     world.do(denial(party=ALICE), "operator")
     world.refuse("not_permitted", Transfer(ALICE, BOB, BOND, 1), "alice", rule="no transfers")
     world.do(Transfer(BOB, ALICE, BOND, 1), "bob")
@@ -150,7 +141,7 @@ def test_a_permission_holds_from_one_moment_to_another_both_included(world: Worl
 
 def test_what_allowed_and_has_run_out_opens_nothing(world: World) -> None:
     until_ms = world.now_ms + 5_000
-    world.do(denial(name="for a while", effect=PermissionEffect.ALLOW, until_ms=until_ms), "operator")
+    world.do(denial(name="for a while", effect=Effect.ALLOW, until_ms=until_ms), "operator")
     one = Transfer(ALICE, BOB, BOND, 1)
     world.do(one, "alice", at_ms=until_ms)
     world.refuse("not_permitted", one, "alice", at_ms=until_ms + 1, rule="for a while")
@@ -253,9 +244,7 @@ def test_a_permission_is_written_as_it_was_set(world: World) -> None:
     entry = denial(by=CSDC, register=b"CSDC", role=RoleNumber.BROKER, most_amount=5, from_ms=1, until_ms=2)
     world.do(entry, "csdc")
     row = world.row(Permission, permission_key("no transfers"))
-    assert row == Permission(
-        CSDC, PermissionEffect.DENY, RoleNumber.BROKER, b"", (Transfer.code,), "", b"CSDC", 5, 1, 2
-    )
+    assert row == Permission(CSDC, Effect.DENY, RoleNumber.BROKER, b"", (Transfer.code,), "", b"CSDC", 5, 1, 2)
     assert row is not None
     assert Permission.decode(row.encode()) == row
     assert list(permissions.permissions_of(world.books)) == [("no transfers", row)]
@@ -279,11 +268,11 @@ def test_there_are_so_many_permissions_and_no_more(world: World) -> None:
 
 
 def test_accounts_act_with_the_roles_of_their_party(world: World) -> None:
-    world.do(denial(effect=PermissionEffect.ALLOW, role=RoleNumber.INVESTOR), "operator")
+    world.do(denial(effect=Effect.ALLOW, role=RoleNumber.INVESTOR), "operator")
     second = world.open("alice", "second")
     world.do(Transfer(ALICE, second, BOND, 5), "alice")
     one = Transfer(second, BOB, BOND, 1)
     world.refuse("not_permitted", one, "alice", "second", rule="no transfers")
-    entry = RegisterAccount(second, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    entry = RegisterAccount(second, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED)
     world.do(entry, "alice", "second", "csdc")
     world.do(one, "alice", "second")

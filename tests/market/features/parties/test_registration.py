@@ -12,11 +12,11 @@ from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.market.parties import (
     AccountKind,
-    CustodyTier,
     RegisterAccount,
     RegisterParty,
     Role,
     RoleNumber,
+    Tier,
 )
 from p2pledger.primitives.reasons import Reason
 from tests.market.market_world import BOND, World, account, founded
@@ -165,14 +165,14 @@ def test_a_member_of_the_genesis_is_completed_by_the_first_who_sponsors_it(world
 
 def own(opened: bytes, **changes: object) -> RegisterAccount:
     """Alice's second account, kept by the depository."""
-    entry = RegisterAccount(opened, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED)
+    entry = RegisterAccount(opened, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED)
     return replace(entry, **changes)  # type: ignore[arg-type]
 
 
 def test_an_account_gets_an_owner_and_a_custodian(world: World) -> None:
     second = world.open("alice", "second")
     world.do(own(second), "alice", "second", "csdc")
-    assert world.row(Owner, second) == Owner(ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED, NOBODY)
+    assert world.row(Owner, second) == Owner(ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED, NOBODY)
     assert party_of(world.books, second) == ALICE
     assert list(accounts_of(world.books, ALICE)) == [ALICE, second]
     assert require_party(world.books, second).name == "alice"
@@ -210,10 +210,10 @@ def test_a_party_itself_is_nobody_elses_account(world: World) -> None:
 @pytest.mark.parametrize(
     ("changes", "signers", "rule"),
     [
-        ({"tier": CustodyTier.BROKER, "custodian": BROKER}, ("broker",), "custodian of tier broker"),
-        ({"tier": CustodyTier.DEPOSITORY, "custodian": account("icbc")}, ("icbc",), "custodian of tier depository"),
-        ({"tier": CustodyTier.BROKER}, ("csdc",), "owner of tier broker"),
-        ({"tier": CustodyTier.DEPOSITORY, "owner": BROKER}, ("csdc", "broker"), "owner of tier depository"),
+        ({"tier": Tier.BROKER, "custodian": BROKER}, ("broker",), "custodian of tier broker"),
+        ({"tier": Tier.DEPOSITORY, "custodian": account("icbc")}, ("icbc",), "custodian of tier depository"),
+        ({"tier": Tier.BROKER}, ("csdc",), "owner of tier broker"),
+        ({"tier": Tier.DEPOSITORY, "owner": BROKER}, ("csdc", "broker"), "owner of tier depository"),
         ({"kind": AccountKind.OMNIBUS}, ("csdc",), "owner of an omnibus account"),
         ({"custodian": BROKER}, ("broker",), "an upper account is needed"),
         ({"custodian": BROKER, "upper": BOB}, ("broker",), "upper account"),
@@ -239,9 +239,9 @@ def test_nobody_puts_himself_beyond_orders_by_having_more_accounts(
 
 def test_the_upper_account_is_the_custodians_own_in_a_higher_tier(world: World) -> None:
     top, middle, low, wrong = (world.open("alice", name) for name in ("top", "middle", "low", "wrong"))
-    world.do(RegisterAccount(top, CSDC, CSDC, CustodyTier.DEPOSITORY, AccountKind.OWN), "csdc", "top")
-    broker = RegisterAccount(middle, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS, top)
-    world.refuse("bad_custody", replace(broker, tier=CustodyTier.INVESTOR, upper=ALICE), "broker", "middle", "csdc")
+    world.do(RegisterAccount(top, CSDC, CSDC, Tier.DEPOSITORY, AccountKind.OWN), "csdc", "top")
+    broker = RegisterAccount(middle, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS, top)
+    world.refuse("bad_custody", replace(broker, tier=Tier.INVESTOR, upper=ALICE), "broker", "middle", "csdc")
     world.do(broker, "broker", "middle", "csdc")
     row = world.books.account(middle)
     assert row is not None
@@ -249,7 +249,7 @@ def test_the_upper_account_is_the_custodians_own_in_a_higher_tier(world: World) 
     dealer = own(wrong, owner=account("dealer"), custodian=account("dealer"), upper=middle)
     world.refuse("bad_custody", dealer, "dealer", "wrong", rule="upper account")
     world.do(own(low, custodian=BROKER, upper=middle), "alice", "low", "broker")
-    assert world.row(Owner, low) == Owner(ALICE, BROKER, CustodyTier.INVESTOR, AccountKind.SEGREGATED, middle)
+    assert world.row(Owner, low) == Owner(ALICE, BROKER, Tier.INVESTOR, AccountKind.SEGREGATED, middle)
 
 
 def test_what_a_registered_account_holds_moves_as_before(world: World) -> None:

@@ -24,7 +24,7 @@ from p2pledger.primitives.market.money import (
     Quarantine,
     ReleasePayment,
 )
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.reasons import Reason
 from tests.market.features.payments.payments import CMBC, ICBC, PBOC, pay
@@ -112,7 +112,7 @@ def test_what_a_payment_across_is_refused_for(world: World) -> None:
 def test_a_permission_of_either_banks_register_may_limit_payments(world: World, bank: str) -> None:
     register = bank.upper().encode()
     limit = SetPermission(
-        account("operator"), "small payments", PermissionEffect.ALLOW, RoleNumber.ANYBODY, b"", (67,), "", register, 100
+        account("operator"), "small payments", Effect.ALLOW, RoleNumber.ANYBODY, b"", (67,), "", register, 100
     )
     world.do(limit, "operator")
     world.do(pay("alice", "dave", 100), "alice")

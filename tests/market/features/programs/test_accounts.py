@@ -14,8 +14,8 @@ from p2pledger.primitives.market.governance import PortAccount
 from p2pledger.primitives.market.instructions import Leg
 from p2pledger.primitives.market.instruments import SetHolderRules
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind, PayAcross
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.recovery import OrderRecovery, SetRecovery, StartRecovery
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.policies import Policy
@@ -84,9 +84,7 @@ def test_no_other_rule_moves_its_free_units(world):
 def test_a_regulatory_order_takes_its_units(world):
     program = purse(world)
     world.do(
-        by_authority(power=RegulatoryPower.CLAWBACK, account=program, asset=CASH, quantity=300, target=BOB),
-        "regulator",
-        "court",
+        by_authority(power=Power.CLAWBACK, account=program, asset=CASH, quantity=300, target=BOB), "regulator", "court"
     )
     assert held(world, program, CASH) == 700
 
@@ -97,7 +95,7 @@ def test_holder_rules_and_permissions_on_transfers_apply(world):
     world.do(SetHolderRules(account("csdc"), BOND, most_holders=3), "csdc")
     assert "holder" in world.refuse("program_reverted", call(program, "send", BOND, account("carol"), 1), "alice")
     world.do(call(program, "send", BOND, BOB, 1), "alice")
-    denial = SetPermission(account("operator"), "no", PermissionEffect.DENY, RoleNumber.INVESTOR, b"", (Transfer.code,))
+    denial = SetPermission(account("operator"), "no", Effect.DENY, RoleNumber.INVESTOR, b"", (Transfer.code,))
     world.do(denial, "operator")
     deposit = call(program, "deposit", CASH, 1, allowances=allow(1))
     world.refuse("program_reverted", deposit, "alice", rule="not_permitted: no")

@@ -9,7 +9,7 @@ from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.features.programs import host
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.codec import encode
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.programs import GrowProgram, PublishProgramFile, SweepProgram
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.programs import ProgramEvent, ProgramFile, ProgramLine, events_hash
@@ -118,12 +118,12 @@ def test_a_failure_keeps_its_position_and_bounded_data(world):
 
 def test_a_frozen_payee_is_paid_but_no_frozen_units_move(world):
     program = purse(world)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=CASH), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=BOB, asset=CASH), "regulator", "court")
     world.do(call(program, "send", BOB, 1), "alice")
     assert world.free("bob", CASH) == 50_001
     deposit = call(program, "deposit", 2, by="bob", allowances=allow(2))
     assert world.refuse("program_reverted", deposit, "bob").startswith("order_stops: ")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, party=BROKER), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, party=BROKER), "regulator", "court")
     world.refuse("program_reverted", call(program, "send", ALICE, 1), "alice")
 
 

@@ -11,8 +11,8 @@ from p2pledger.market.reading.access import NoView
 from p2pledger.primitives.chain.transactions import Issue, Lock, Pay, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.credit import LimitKind, SetLimit
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import PermissionEffect, RoleNumber, SetPermission
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import Effect, RoleNumber, SetPermission
 from p2pledger.primitives.market.programs import Allowance, SweepProgram
 from p2pledger.primitives.responses.programs import ProgramLine
 from tests.market.authority import by_authority
@@ -40,12 +40,8 @@ def test_nothing_is_locked_for_a_program_or_paid_to_it_in_native_money(world):
 def test_an_heir_collects_around_a_freeze_and_below_a_permitted_amount(world):
     program, before = purse(world), world.free("bob", CASH)
     world.do(call(program, "close", BOB), "alice")
-    world.do(
-        by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=program, asset=CASH, quantity=1),
-        "regulator",
-        "court",
-    )
-    denial = account("operator"), "large", PermissionEffect.DENY, RoleNumber.BROKER, b"", (Transfer.code,)
+    world.do(by_authority(power=Power.PARTIAL_FREEZE, account=program, asset=CASH, quantity=1), "regulator", "court")
+    denial = account("operator"), "large", Effect.DENY, RoleNumber.BROKER, b"", (Transfer.code,)
     world.do(SetPermission(*denial, most_amount=600), "operator")
     world.refuse("not_permitted", SweepProgram(BOB, program, CASH), "bob")
     world.do([SweepProgram(BOB, program, CASH, 600), SweepProgram(BOB, program, CASH)], "bob")
@@ -69,8 +65,8 @@ def test_an_issuer_cannot_pass_on_what_it_owes_to_its_own_program(world):
 @pytest.mark.parametrize(
     ("rules_version", "terms"),
     [
-        (5, {"power": RegulatoryPower.CLAWBACK, "target": BOB}),
-        *((each, {"power": RegulatoryPower.PARTIAL_FREEZE}) for each in (5, 6)),
+        (5, {"power": Power.CLAWBACK, "target": BOB}),
+        *((each, {"power": Power.PARTIAL_FREEZE}) for each in (5, 6)),
     ],
 )
 def test_an_order_over_the_deployer_reaches_its_programs_last(rules_version, terms):
@@ -129,6 +125,6 @@ def test_the_program_of_an_expelled_member_takes_instalments_until_an_order_stop
     world.do([instalment, call(program, "withdraw")], "alice")
     world.pass_days(1)
     assert (held(world, program, CASH), world.free("bob", CASH)) == (0, 50_040)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=program, catches_later=True), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=program, catches_later=True), "regulator", "court")
     world.do([instalment, instalment], "alice")
     world.refuse("program_reverted", call(program, "withdraw"), "alice")

@@ -17,6 +17,7 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
 from p2pledger.primitives.market.repos import (
+    Adjusted,
     AgreeRepoTerms,
     ChangeRepoRate,
     DeliverRepoPart,
@@ -27,7 +28,6 @@ from p2pledger.primitives.market.repos import (
     PairOffRepos,
     RepoKind,
     RepriceRepo,
-    RepricingTarget,
     RollRepo,
     SubstituteRepo,
 )
@@ -97,11 +97,11 @@ def test_purchase_and_repurchase(world: World, rate: str, price: int) -> None:
 @pytest.mark.parametrize(
     ("adjust", "cash", "units", "interest"),
     [
-        (RepricingTarget.CASH, 982_575_000, NOMINAL, 10_931 + 21_536),
-        (RepricingTarget.COLLATERAL, CASH, 10_151_134, 32_792),
+        (Adjusted.CASH, 982_575_000, NOMINAL, 10_931 + 21_536),
+        (Adjusted.COLLATERAL, CASH, 10_151_134, 32_792),
     ],
 )
-def test_reprice_and_adjustment(world: World, adjust: RepricingTarget, cash: int, units: int, interest: int) -> None:
+def test_reprice_and_adjustment(world: World, adjust: Adjusted, cash: int, units: int, interest: int) -> None:
     repo = traded(world)
     publish(world, 24, "0.9925")
     until(world, 24)

@@ -13,13 +13,13 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.calendars import CloseDay
 from p2pledger.primitives.market.money import Quarantine
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import (
     ChangeRepoRate,
     CloseOutRepos,
     DeliverRepoPart,
     EndRepo,
-    IncomeRecipient,
+    IncomeTo,
     MoveRepoMargin,
     NovateRepo,
     Obtained,
@@ -94,13 +94,13 @@ def test_notice_ends_an_open_repo_on_the_next_business_day(world: World) -> None
 @pytest.mark.parametrize(
     ("kind", "income", "to_bob"),
     [
-        (TITLE, IncomeRecipient.SELLER, 0),
-        (PLEDGED_REPO, IncomeRecipient.SELLER, 0),
-        (PLEDGE, IncomeRecipient.BUYER, 1_500),
+        (TITLE, IncomeTo.SELLER, 0),
+        (PLEDGED_REPO, IncomeTo.SELLER, 0),
+        (PLEDGE, IncomeTo.BUYER, 1_500),
     ],
 )
 def test_income_reaches_whom_the_terms_name_when_the_issuer_pays(
-    world: World, kind: RepoKind, income: IncomeRecipient, to_bob: int
+    world: World, kind: RepoKind, income: IncomeTo, to_bob: int
 ) -> None:
     started(world, kind, income=income, largest_piece=33)
     fund(world, announced(world, calendar="TARGET"))
@@ -310,7 +310,7 @@ def test_all_that_is_owed_both_ways_becomes_one_sum_and_others_are_untouched(wor
 
 def test_a_pledge_goes_before_a_freeze_but_cannot_grow_under_it(world: World) -> None:
     identifier = started(world, PLEDGED_REPO)
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE), "regulator", "court")
     dearer, agreed = ChangeRepoRate(identifier, DAILY), replace(CLOSE_OUT, agreed=True)
     for operation in (dearer, agreed, TERMS, repo(), RollRepo(identifier, TODAY + 7)):
         world.refuse("order_stops", operation, *BOTH)
@@ -325,7 +325,7 @@ def test_frozen_collateral_secures_no_borrowed_securities_and_no_novated_debt(wo
     started(world, PLEDGED_REPO, cash=1)
     borrowed = started(world, seller=BOB, buyer=ALICE, units=1)
     world.do(elsewhere := repo(buyer=CAROL), "alice", "carol")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=BOND), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=BOND), "regulator", "court")
     more = repo(seller=BOB, buyer=ALICE, asset=SHARE, cash=1)
     for operation in (more, SubstituteRepo(borrowed, BOND, 500), NovateRepo(elsewhere.id, BOB)):
         world.refuse("order_stops", operation, *BOTH, "carol")
@@ -344,7 +344,7 @@ def test_what_does_not_fit_is_refused_by_name(world: World) -> None:
         (repo(end_day=TODAY + 5), "calendar TARGET: next open day Monday 2026-03-09"),
         (repo(end_day=2**32 - 1), "the day is more than 100 years ahead"),
         (repo(largest_piece=1), "more than 64 pieces"),
-        (repo(income=IncomeRecipient.BUYER), "under a transfer of title the income goes to the seller"),
+        (repo(income=IncomeTo.BUYER), "under a transfer of title the income goes to the seller"),
         (replace(TERMS, eligible=ELIGIBLE[1:]), "DE0005140008@CSDC is in use as collateral"),
         (replace(TERMS, eligible=ELIGIBLE * 2), "an asset is eligible twice"),
         (PairOffRepos(identifier, identifier), "a pair is two repos under one agreement"),

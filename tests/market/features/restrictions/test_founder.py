@@ -11,8 +11,8 @@ from p2pledger.market.features.restrictions.rows import Phase, require_sale
 from p2pledger.primitives.chain.transactions import Issue, Lock, Open, Redeem, Transfer
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import SecureContract
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.restrictions import (
     AcceptSale,
     CancelSale,
@@ -71,7 +71,7 @@ def test_a_drag_pays_every_position_alike_and_needs_no_signature_of_the_dragged(
     crowd = [opened_account_id(CAROL, each.salt, policy.values()) for each in opens]
     pool = world.open("broker", "broker")
     world.do(
-        [*opens, RegisterAccount(pool, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS)],
+        [*opens, RegisterAccount(pool, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS)],
         "carol",
         "broker",
         "csdc",
@@ -80,7 +80,7 @@ def test_a_drag_pays_every_position_alike_and_needs_no_signature_of_the_dragged(
     world.do([Transfer(CAROL, pool, SHARE, 40), Allocate(pool, b"", CAROL, SHARE, 40)], "carol", "broker")
     restricted(world)
     world.do(Lock(CAROL, SHARE, 25, BROKER), "carol")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=SHARE), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=BOB, asset=SHARE), "regulator", "court")
     bid, own_sale = send(world, drag(world, "12.5")), send(world, offer(world, 10, seller=CAROL, buyer=BOB))
     assert tasks(world, "alice") == {"consent_to_drag": bid.expires_ms}
     send(world, ConsentToDrag(ALICE, bid.id))
@@ -218,7 +218,7 @@ def test_the_tag_along_binds_the_founders_other_accounts_and_nominees():
     world = restricted()
     second = world.open("alice", "alice")
     world.refuse("transfer_restricted", Transfer(ALICE, second, SHARE, 300), "alice")
-    world.do(RegisterAccount(second, ALICE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED), "alice", "csdc")
+    world.do(RegisterAccount(second, ALICE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED), "alice", "csdc")
     world.do(Transfer(ALICE, second, SHARE, 300), "alice")
     made = replace(offer(world, 300, 0), by=second)
     world.do([made, AcceptSale(DAVE, made.id)], "alice", "dave")

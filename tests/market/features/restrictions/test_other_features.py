@@ -12,7 +12,7 @@ from p2pledger.market.features.settlement.rows import Processing
 from p2pledger.primitives.chain.transactions import Issue
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction
 from p2pledger.primitives.market.contracts import Eligible, PublishValue
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, OpenRepo, RepoKind
 from p2pledger.primitives.market.restrictions import ConsentToDrag, TagAlong
 from p2pledger.primitives.names import asset_text
@@ -141,7 +141,7 @@ def test_no_announcement_for_a_distant_day_blocks_a_drag(name):
 def test_shares_in_any_account_of_the_company_do_not_raise_the_majority():
     world = restricted()
     second = world.open("issuer", "issuer")
-    world.do(RegisterAccount(second, ISSUER, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED), "issuer", "csdc")
+    world.do(RegisterAccount(second, ISSUER, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED), "issuer", "csdc")
     world.do(Issue(SHARE, second, 1_000), "issuer")
     bid = send(world, drag(world)).id
     send(world, ConsentToDrag(ALICE, bid))

@@ -22,8 +22,8 @@ from p2pledger.primitives.market.links import AgreeLink, Cross
 from p2pledger.primitives.market.netting import PostCover
 from p2pledger.primitives.market.obligations import PayObligation
 from p2pledger.primitives.market.offers import TakeOffer
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.market.repos import AgreeRepoTerms, MoveRepoMargin, OpenRepo, RepoKind
 from p2pledger.primitives.market.trading import EnterTradingOrder, SetBook, Side, TimeInForce
 from p2pledger.primitives.names import AssetKind, asset_text
@@ -66,7 +66,7 @@ def _prepared():
     world.open("broker", "broker")
     world.open("alice", "alice")
     world.do(Define(ELSEWHERE, int(AssetKind.SECURITY), 0, ISSUER, "Share"), "ccdc", "issuer")
-    world.do(RegisterAccount(POOL, BROKER, CSDC, CustodyTier.BROKER, AccountKind.OMNIBUS), "broker", "csdc")
+    world.do(RegisterAccount(POOL, BROKER, CSDC, Tier.BROKER, AccountKind.OMNIBUS), "broker", "csdc")
     operations = [
         *(Transfer(ALICE, each, SHARE, 50) for each in (POOL, LOOSE)),
         Allocate(POOL, b"", ALICE, SHARE, 50),
@@ -137,7 +137,7 @@ PATHS = {
     "omnibus reallocation": [Allocate(POOL, ALICE, DAVE, SHARE, 10)],
     "crossing": [Cross(ALICE, SHARE, b"CCDC", 10, salt())],
     "redemption": [Redeem(SHARE, ALICE, 10)],
-    "registering an account": [RegisterAccount(LOOSE, DAVE, CSDC, CustodyTier.INVESTOR, AccountKind.SEGREGATED)],
+    "registering an account": [RegisterAccount(LOOSE, DAVE, CSDC, Tier.INVESTOR, AccountKind.SEGREGATED)],
     **{name: operations for name, (operations, _) in ENCUMBERING.items()},
     **PENDING,
 }
@@ -207,6 +207,6 @@ def test_the_company_delivers_by_any_path_within_its_limit():
 
 def test_a_regulatory_order_is_exempt():
     world = restricted()
-    order = by_authority(power=RegulatoryPower.FORCED_TRANSFER, account=BOB, asset=SHARE, quantity=5, target=CAROL)
+    order = by_authority(power=Power.FORCED_TRANSFER, account=BOB, asset=SHARE, quantity=5, target=CAROL)
     world.do(order, "regulator", "court")
     assert shares(world) == (600, 295, 105, 0, 0)

@@ -14,7 +14,7 @@ from p2pledger.market.reading.access import NoView
 from p2pledger.market.reading.readers import NotEntitled
 from p2pledger.primitives.chain.transactions import Issue, Open, Transfer
 from p2pledger.primitives.market.instruments import SetHolderRules
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.restrictions import (
     AcceptSale,
     ApproveSale,
@@ -262,18 +262,18 @@ def test_a_crowd_shares_in_pages_and_each_is_within_one_share_of_its_proportion(
 @pytest.mark.parametrize(
     ("power", "who", "asset", "status", "after"),
     [
-        (RegulatoryPower.FREEZE, BOB, SHARE, "completed", (500, 300, 100, 100, 0)),
-        (RegulatoryPower.FREEZE, ALICE, SHARE, "failed", (600, 266, 100, 34, 0)),
-        (RegulatoryPower.FREEZE, DAVE, CASH, "failed", UNCHANGED[0]),
-        (RegulatoryPower.CLAWBACK, BOB, SHARE, "completed", (500, 0, 400, 100, 0)),
-        (RegulatoryPower.FORCED_TRANSFER, ALICE, SHARE, "failed", (0, 300, 700, 0, 0)),
+        (Power.FREEZE, BOB, SHARE, "completed", (500, 300, 100, 100, 0)),
+        (Power.FREEZE, ALICE, SHARE, "failed", (600, 266, 100, 34, 0)),
+        (Power.FREEZE, DAVE, CASH, "failed", UNCHANGED[0]),
+        (Power.CLAWBACK, BOB, SHARE, "completed", (500, 0, 400, 100, 0)),
+        (Power.FORCED_TRANSFER, ALICE, SHARE, "failed", (0, 300, 700, 0, 0)),
     ],
 )
 def test_a_regulatory_order_takes_out_only_its_participant(power, who, asset, status, after):
     world = restricted()
     sale = accepted(world)
     send(world, TagAlong(BOB, sale, SHARE))
-    target = {} if power is RegulatoryPower.FREEZE else {"target": CAROL}
+    target = {} if power is Power.FREEZE else {"target": CAROL}
     world.do(by_authority(power=power, account=who, asset=asset, **target), "regulator", "court")
     assert (run_to(world, sale), shares(world), sum(gains(world))) == (status, after, 0)
     assert not world.version.count(Table.ENCUMBRANCES)

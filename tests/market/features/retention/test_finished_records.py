@@ -36,7 +36,7 @@ from p2pledger.primitives.market.links import AgreeLink, Cross, Reconcile
 from p2pledger.primitives.market.money import PayAcross
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
 from p2pledger.primitives.market.obligations import WriteOffObligation
-from p2pledger.primitives.market.orders import Appeal, RegulatoryPower
+from p2pledger.primitives.market.orders import Appeal, Power
 from p2pledger.primitives.market.repos import DeliverRepoPart, RepoKind, RollRepo
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.netting import CycleLegs, NettingMarket
@@ -131,8 +131,8 @@ def test_registers_add_up_without_their_retired_crossings(world):
 
 
 def test_an_order_stays_while_it_stands_or_can_be_appealed_against(world):
-    freeze = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE)
-    seizure = by_authority(power=RegulatoryPower.CLAWBACK, account=BOB, asset=BOND, quantity=5, target=AUDITOR)
+    freeze = by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE)
+    seizure = by_authority(power=Power.CLAWBACK, account=BOB, asset=BOND, quantity=5, target=AUDITOR)
     seizure = replace(seizure, appeal_until_ms=at(TODAY + 20))
     world.do([freeze, seizure], "regulator", "court")
     pause(world, 15)

@@ -9,7 +9,7 @@ from p2pledger.market.overview import views
 from p2pledger.primitives.market import rscoin
 from p2pledger.primitives.market.changes import ExpelMember
 from p2pledger.primitives.market.money import Quarantine
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.rscoin import (
     EndRscoin,
     ExpelMintette,
@@ -92,9 +92,9 @@ def test_orders_and_quarantines_do_not_reach_the_reserve():
     world = issued()
     world.do(period(2, entries=1, total=1_000), "pboc")
     world.refuse("wrong_money", Quarantine(BANK, BASE_CASH, True, bytes(32)), "pboc")
-    for salt, power in enumerate((RegulatoryPower.FORCED_TRANSFER, RegulatoryPower.CLAWBACK)):
+    for salt, power in enumerate((Power.FORCED_TRANSFER, Power.CLAWBACK)):
         world.judged(order(power, salt, BANK, quantity=1_000, target=ICBC), "regulator", "court")
-    world.do([order(RegulatoryPower.FREEZE, 7, BANK), order(RegulatoryPower.FREEZE, 8, ICBC)], "regulator", "court")
+    world.do([order(Power.FREEZE, 7, BANK), order(Power.FREEZE, 8, ICBC)], "regulator", "court")
     world.refuse("order_stops", IssueRscoin(ICBC, BASE_CASH, 1, OWNER), "icbc")
     assert reserve(world) == 1_000
     world.do(redemption(), "cmbc")

@@ -10,7 +10,7 @@ from p2pledger.market.execution.transition import simulate
 from p2pledger.market.features.settlement.rows import IsoReason, Matched, Processing, Settlement
 from p2pledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.market.holdings.due import next_due_ms
-from p2pledger.primitives.market.calendars import CloseDay, LateInstructionPolicy, ReopenDay
+from p2pledger.primitives.market.calendars import CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.views import Forecast, InstructionReasons, ReasonList, Tasks
 from tests.market.market_world import BOND, DAY_MS, World, account
@@ -204,7 +204,7 @@ def test_a_calendar_that_is_replaced_keeps_the_days_that_were_closed() -> None:
     world = founded()
     identifier = trade(world)
     world.do(close(), "operator")
-    world.do(calendar(late=LateInstructionPolicy.MOVE), "operator")
+    world.do(calendar(late=Lateness.MOVE), "operator")
     row = world.row(CalendarRow, calendar_key("TARGET"))
     assert row is not None
     assert (row.closed_days, row.version) == ((ClosedDay(FRIDAY, MOURNING),), 3)

@@ -27,8 +27,8 @@ from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
 from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Instruct, Origin
 from p2pledger.primitives.market.money import PayAcross
-from p2pledger.primitives.market.orders import RegulatoryPower, StopMarket
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power, StopMarket
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.names import AssetKind, asset_id
 from p2pledger.primitives.responses.credit import Limits
 from p2pledger.primitives.responses.views import Tasks, unpack
@@ -304,14 +304,14 @@ def test_only_what_is_not_set_aside_needs_credit(world: World) -> None:
 def test_orders_of_authority_go_before_a_promise(world: World) -> None:
     world.do(CommitUnits(ALICE, SSE, BOND, 1_000), "alice")
     world.do([first := sale(600), second := sale(400)], "sse")
-    taking = by_authority(power=RegulatoryPower.CLAWBACK, account=ALICE, asset=BOND, quantity=300, target=CAROL)
+    taking = by_authority(power=Power.CLAWBACK, account=ALICE, asset=BOND, quantity=300, target=CAROL)
     world.do(taking, "regulator", "court")
     world.do(settle(first.id, "sse"), "sse")
     world.refuse("insufficient_free", settle(second.id, "sse"), "sse")
     assert figures(world, "committed") == (0, 400, 1_000, 600)
 
     world.do(CommitUnits(CAROL, SZSE, BOND, 10), "carol")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=CAROL), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=CAROL), "regulator", "court")
     assert checked(world, CAROL, BOND, 1, SZSE) == ("restricted", 0)
     world.refuse("order_stops", ReserveUnits(SZSE, CAROL, BOND, 1), "szse")
 
@@ -323,12 +323,7 @@ def test_a_check_knows_what_cannot_be_traded(world: World) -> None:
     assert checked(world, bytes(32), BOND, 1) == checked(world, BOB, OTHER_CASH, 0) == ("unknown", 0)
     assert checked(world, BOB, SHARE, 1) == ("venue_off", 0)
     pool = world.open("broker", "pool")
-    world.do(
-        RegisterAccount(pool, BROKER, account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS),
-        "broker",
-        "pool",
-        "csdc",
-    )
+    world.do(RegisterAccount(pool, BROKER, account("csdc"), Tier.BROKER, AccountKind.OMNIBUS), "broker", "pool", "csdc")
     world.do([Transfer(ALICE, pool, BOND, 100), AuthoriseVenue(pool, SSE, True)], "alice", "pool")
     world.do(Allocate(pool, b"", ALICE, BOND, 70), "broker")
     assert checked(world, pool, BOND, 31) == ("holding", 30)

@@ -29,15 +29,15 @@ from p2pledger.primitives.market.instructions import AuthoriseVenue, Cancel, Ori
 from p2pledger.primitives.market.instruments import (
     Accredit,
     Describe,
-    HoldingNature,
     InstrumentStatus,
+    Nature,
     SetHolderRules,
     SetStatus,
     SetVenue,
 )
-from p2pledger.primitives.market.money import LockedTradePolicy, Quarantine
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.money import LockedTrades, Quarantine
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.responses.views import InstructionReasons, Settled
 from p2pledger.primitives.text.rates import read_rate
@@ -96,7 +96,7 @@ def test_10000_liquid_shares_at_50_two_business_days_late_cost_100(due: int, lat
 )  # fmt: skip
 def test_the_rates_of_the_annex(category: str, cfi: str, amount: int) -> None:
     world = market(securities=(Categorised(SHARE, category),))
-    described = Describe(CSDC, SHARE, HoldingNature.NATIVE, cfi, "", "ACME", "CNY", 0, 0, 0, "CN")
+    described = Describe(CSDC, SHARE, Nature.NATIVE, cfi, "", "ACME", "CNY", 0, 0, 0, "CN")
     active = SetStatus(CSDC, SHARE, InstrumentStatus.ACTIVE)
     world.do([Accredit(CSDC, account("issuer"), 0), described, active], "csdc", "issuer")
     sold(world)
@@ -174,7 +174,7 @@ def test_nobody_pays_for_a_freeze_or_for_a_trade_that_he_never_affirmed() -> Non
     world = market()
     frozen, foisted = sold(world, 10), instruct("sse", dvp(quantity=10**6), origin=Origin.VENUE, calendar="TARGET")
     world.do([SetVenue(CSDC, BOND, SSE, True), foisted, SetHold(foisted.id, ALICE, True)], "csdc", "sse", "alice")
-    world.do(by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
+    world.do(by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court")
     run(world, at(TODAY, 17))
     assert {state(world, each).settlement for each in (frozen, foisted.id)} == {Settlement.FAILING}
     assert charges(world) == []
@@ -223,7 +223,7 @@ def test_many_debts_wait_while_the_money_is_frozen_and_are_paid_after() -> None:
     world = market()
     trades = [instruct("alice", [leg("alice", "bob", SHARE, 1_200)], "bob", calendar="TARGET") for _ in range(70)]
     world.do([*trades, *(affirm(each, "bob") for each in trades)], "alice", "bob")
-    freeze = by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=CASH, expires_ms=at(TODAY + 1))
+    freeze = by_authority(power=Power.FREEZE, account=ALICE, asset=CASH, expires_ms=at(TODAY + 1))
     world.do(freeze, "regulator", "court")
     run(world, at(TODAY, 17))
     assert charges(world) == [(0, ALICE, 6_00, "owed")] * 70
@@ -371,7 +371,7 @@ def test_of_a_block_allocated_to_three_sub_accounts_one_fails_alone_and_the_fund
     names = ("growth", "income", "pension")
     subs = [world.open("dave", name) for name in names]
     for name, sub, cash in zip(names, subs, (10**6, 10**6, 10), strict=True):
-        entry = RegisterAccount(sub, DAVE, CSDC, CustodyTier.INVESTOR, AccountKind.OWN)
+        entry = RegisterAccount(sub, DAVE, CSDC, Tier.INVESTOR, AccountKind.OWN)
         world.do([entry, Issue(CASH, sub, cash)], "dave", "csdc", "icbc", name)
     world.do(SetHolderRules(CSDC, BOND, most_holders=3), "csdc", "issuer")
     block = instruct("alice", dvp("alice", "dave", 600, 100_000), "dave", calendar="TARGET")
@@ -410,14 +410,14 @@ def test_nobody_gets_a_trade_or_a_counterparty_that_he_did_not_agree_to() -> Non
 # Quarantine
 
 
-@pytest.mark.parametrize("fate", list(LockedTradePolicy))
-def test_a_quarantine_says_whether_locked_trades_settle_or_hold_both_legs(fate: LockedTradePolicy) -> None:
+@pytest.mark.parametrize("fate", list(LockedTrades))
+def test_a_quarantine_says_whether_locked_trades_settle_or_hold_both_legs(fate: LockedTrades) -> None:
     world = with_money(market())
     trade, _ = sold(world, 10, 100), sold(world)
     quarantine = Quarantine(account("pboc"), CASH, True, bytes(32), fate)
     world.do([lock(trade, "bob"), quarantine], "bob", "pboc")
     run(world, at(TODAY + 35, 9))
-    if fate is LockedTradePolicy.HOLD:
+    if fate is LockedTrades.HOLD:
         assert (world.holding("alice", SHARE).locked, world.holding("bob", CASH).locked) == (10, 100)
         assert told(world, InstructionReasons, "instruction_reasons", trade).why == "quarantine of CNY@ICBC stops it"
         world.refuse("quarantined", settle(trade, "bob"), "bob")

@@ -24,7 +24,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Lock as LockOperation
 from p2pledger.primitives.codec import U64_MAX
-from p2pledger.primitives.market.calendars import LateInstructionPolicy
+from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
     AddLegs,
     Affirm,
@@ -175,14 +175,14 @@ def test_refusals_of_add_legs() -> None:
 
 
 def test_an_upload_that_ends_after_the_cut_off_is_late_or_moved() -> None:
-    for late, ends in ((LateInstructionPolicy.REFUSE, "late"), (LateInstructionPolicy.MOVE, "ok")):
+    for late, ends in ((Lateness.REFUSE, "late"), (Lateness.MOVE, "ok")):
         world = founded()
         world.do(calendar(late=late), "operator")
         entered = instruct("alice", dvp()[:1], "bob", leg_count=2, calendar="TARGET")
         world.do(entered, "alice", at_ms=at(TODAY, 15))
         rest = AddLegs(entered.id, account("alice"), 1, (dvp()[1],))
         assert world.judged(rest, "alice", at_ms=at(TODAY, 16, 0, 1))[0] == ends
-        assert state(world, entered.id).effective_day == (TODAY if late is LateInstructionPolicy.REFUSE else TODAY + 1)
+        assert state(world, entered.id).effective_day == (TODAY if late is Lateness.REFUSE else TODAY + 1)
 
 
 def test_an_upload_that_is_not_finished_is_rejected_when_it_expires() -> None:

@@ -17,8 +17,8 @@ from p2pledger.market.holdings.movement import MovedInBulk
 from p2pledger.primitives.chain.transactions import Issue, Transfer
 from p2pledger.primitives.market.actions import ActionKind, Rounding, WithdrawAction
 from p2pledger.primitives.market.instructions import Affirm, Leg
-from p2pledger.primitives.market.orders import RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, Allocate, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Power
+from p2pledger.primitives.market.parties import AccountKind, Allocate, RegisterAccount, Tier
 from p2pledger.primitives.responses.views import Income, Tasks
 from tests.market.authority import by_authority
 from tests.market.features.corporate_actions.servicing import (
@@ -172,7 +172,7 @@ def test_an_order_of_authority_comes_before_a_claim() -> None:
     fund(world, announced(world))
     sold(world, "alice", "carol", 100, price=1)
     before = money_of(world)
-    freeze = by_authority(power=RegulatoryPower.FREEZE, account=account("alice"), asset=CASH, catches_later=True)
+    freeze = by_authority(power=Power.FREEZE, account=account("alice"), asset=CASH, catches_later=True)
     world.do(freeze, "regulator", "court")
     run_to(world, at(TODAY + 1))
     assert (world.free("carol", BOND), claims(world)) == (100, 1)
@@ -182,7 +182,7 @@ def test_an_order_of_authority_comes_before_a_claim() -> None:
 def test_what_an_omnibus_account_has_allocated_to_a_customer_stays_his() -> None:
     world = market(rules_version=4)
     pool = world.open("alice", "pool")
-    entry = RegisterAccount(pool, account("broker"), account("csdc"), CustodyTier.BROKER, AccountKind.OMNIBUS)
+    entry = RegisterAccount(pool, account("broker"), account("csdc"), Tier.BROKER, AccountKind.OMNIBUS)
     world.do(entry, "broker", "pool", "csdc")
     world.do(Transfer(account("alice"), pool, BOND, 500), "alice")
     fund(world, announced(world))

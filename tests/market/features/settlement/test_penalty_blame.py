@@ -18,7 +18,7 @@ from p2pledger.primitives.market.fails import AllowPartial
 from p2pledger.primitives.market.instructions import SetHold
 from p2pledger.primitives.market.money import Quarantine
 from p2pledger.primitives.market.netting import NettingMode, SetNetting
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from tests.market.authority import by_authority
 from tests.market.closing import close
 from tests.market.features.obligations.obligations import owed
@@ -176,9 +176,9 @@ def test_a_funded_seller_is_not_fined_for_the_buyers_later_hold():
     ("obstacle", "fined"),
     [
         (Quarantine(account("regulator"), CASH, True, bytes(32)), set()),
-        (by_authority(power=RegulatoryPower.FREEZE, account=ALICE, asset=SHARE, catches_later=True), set()),
-        (by_authority(power=RegulatoryPower.FREEZE, account=BOB, asset=CASH, catches_later=True), set()),
-        (by_authority(power=RegulatoryPower.PARTIAL_FREEZE, account=ALICE, asset=SHARE, quantity=1), {ALICE}),
+        (by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE, catches_later=True), set()),
+        (by_authority(power=Power.FREEZE, account=BOB, asset=CASH, catches_later=True), set()),
+        (by_authority(power=Power.PARTIAL_FREEZE, account=ALICE, asset=SHARE, quantity=1), {ALICE}),
     ],
     ids=["quarantine", "own freeze", "other side's freeze", "small freeze"],
 )

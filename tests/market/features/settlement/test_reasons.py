@@ -16,7 +16,7 @@ from p2pledger.primitives.market.instructions import Cancel, Instruct, Origin, S
 from p2pledger.primitives.market.instruments import SetVenue
 from p2pledger.primitives.market.links import Reconcile
 from p2pledger.primitives.market.money import PayAcross
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import asset_id
 from p2pledger.primitives.responses.views import (
     Breaks,
@@ -206,7 +206,7 @@ def test_who_has_enough_by_now_is_not_said_to_lack_anything(world: World) -> Non
 
 def test_an_order_and_a_rule_are_named(world: World) -> None:
     stopped = matched(world)
-    freeze = by_authority(power=RegulatoryPower.FREEZE, party=ALICE)
+    freeze = by_authority(power=Power.FREEZE, party=ALICE)
     world.do(freeze, "regulator", "court")
     world.wait_until(reasons(world, stopped).told.line.due_ms)
     told = reasons(world, stopped)
@@ -364,7 +364,7 @@ def test_two_instructions_that_matched_settle_once(world: World) -> None:
 
 
 def test_a_release_names_the_order_that_it_lifted(world: World) -> None:
-    freeze = by_authority(power=RegulatoryPower.FREEZE, party=ALICE, asset=BOND)
+    freeze = by_authority(power=Power.FREEZE, party=ALICE, asset=BOND)
     lifting = release(freeze)
     world.do(freeze, "regulator", "court")
     made_ms = world.now_ms

@@ -23,7 +23,7 @@ from p2pledger.market.features.settlement.settling import simulate_settlement
 from p2pledger.market.holdings.buckets import Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Transfer
-from p2pledger.primitives.market.calendars import LateInstructionPolicy
+from p2pledger.primitives.market.calendars import Lateness
 from p2pledger.primitives.market.instructions import (
     Affirm,
     AuthoriseVenue,
@@ -33,10 +33,10 @@ from p2pledger.primitives.market.instructions import (
     Origin,
     SetHold,
 )
-from p2pledger.primitives.market.instruments import Describe, HoldingNature, SetHolderRules, SetVenue
+from p2pledger.primitives.market.instruments import Describe, Nature, SetHolderRules, SetVenue
 from p2pledger.primitives.market.money import AuthoriseMoney, MoneyKind, Quarantine, SetPaymentPolicy
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
-from p2pledger.primitives.market.parties import IssueClaim, PermissionEffect, RoleNumber, SetPermission, TrustIssuer
+from p2pledger.primitives.market.orders import Order, Power
+from p2pledger.primitives.market.parties import Effect, IssueClaim, RoleNumber, SetPermission, TrustIssuer
 from p2pledger.primitives.reasons import Reason
 from tests.market.market_world import (
     BASE_CASH,
@@ -182,16 +182,14 @@ def test_before_its_day_it_can_be_locked_but_not_settled() -> None:
     world.do(settle(identifier, "alice"), "alice", at_ms=opening_ms)
 
 
-@pytest.mark.parametrize(
-    ("late", "ends"), [(LateInstructionPolicy.REFUSE, "late"), (LateInstructionPolicy.MOVE, "too_early")]
-)
-def test_after_the_cut_off_nothing_new_is_locked_for_the_day(late: LateInstructionPolicy, ends: str) -> None:
+@pytest.mark.parametrize(("late", "ends"), [(Lateness.REFUSE, "late"), (Lateness.MOVE, "too_early")])
+def test_after_the_cut_off_nothing_new_is_locked_for_the_day(late: Lateness, ends: str) -> None:
     world = founded()
     world.do(calendar(late=late), "operator")
     identifier = matched(world, calendar="TARGET", at_ms=at(TODAY, 15))
     assert simulate_settlement(world.version, identifier, world.spec, time_ms=at(TODAY, 16, 0, 0, 999)).reason == 0
     world.refuse(ends, settle(identifier, "alice"), "alice", at_ms=at(TODAY, 16, 0, 1))
-    if late is LateInstructionPolicy.MOVE:
+    if late is Lateness.MOVE:
         world.do(lock(identifier, "alice"), "alice")
         assert state(world, identifier).effective_day == TODAY + 1
 
@@ -222,7 +220,7 @@ def switch_venue_off(world: World) -> None:
 
 def forbid_instructing(world: World) -> None:
     denied = SetPermission(
-        account("operator"), "nobody instructs", PermissionEffect.DENY, RoleNumber(0), b"", (Instruct.code,), "", b""
+        account("operator"), "nobody instructs", Effect.DENY, RoleNumber(0), b"", (Instruct.code,), "", b""
     )
     world.do(denied, "operator")
 
@@ -238,7 +236,7 @@ def let_claims_expire(world: World) -> None:
 
 def suspend_the_instrument(world: World) -> None:
     described = Describe(
-        account("csdc"), BOND, HoldingNature.NATIVE, "DBFTFB", "", "BOND 1", "CNY", 0, TODAY, 0, "German law", ()
+        account("csdc"), BOND, Nature.NATIVE, "DBFTFB", "", "BOND 1", "CNY", 0, TODAY, 0, "German law", ()
     )
     world.do(described, "csdc", "issuer")
     world.refuse("inactive", Transfer(account("alice"), account("bob"), BOND, 1), "alice")
@@ -328,15 +326,7 @@ def test_the_same_changes_stop_what_is_not_locked(change: object, reason: str, r
 def allow(name: str, operation: int, party: str, most_amount: int) -> SetPermission:
     """Nobody else may then, in bonds."""
     return SetPermission(
-        account("operator"),
-        name,
-        PermissionEffect.ALLOW,
-        RoleNumber(0),
-        account(party),
-        (operation,),
-        "",
-        b"CSDC",
-        most_amount,
+        account("operator"), name, Effect.ALLOW, RoleNumber(0), account(party), (operation,), "", b"CSDC", most_amount
     )
 
 
@@ -415,7 +405,7 @@ def test_a_place_that_is_not_needed_any_more_is_free_again() -> None:
 # Orders of authority
 
 
-def ordered(power: RegulatoryPower, **scope: object) -> Order:
+def ordered(power: Power, **scope: object) -> Order:
     return Order(account("regulator"), account("court"), salt(), power, document=bytes(range(32)), **scope)  # type: ignore[arg-type]
 
 
@@ -424,7 +414,7 @@ def test_an_order_stops_what_is_locked_and_its_release_lets_it_go_on() -> None:
     world.do(calendar(), "operator")
     identifier = matched(world, settle_day=TODAY + 1, calendar="TARGET")
     world.do(lock(identifier, "alice"), "alice")
-    freeze = ordered(RegulatoryPower.FREEZE, account=account("alice"), asset=BOND)
+    freeze = ordered(Power.FREEZE, account=account("alice"), asset=BOND)
     world.do(freeze, "regulator", "court")
     rule = world.refuse("order_stops", settle(identifier, "bob"), "bob", at_ms=at(TODAY + 1, 9))
     assert rule.startswith("leg 0: ")
@@ -440,14 +430,14 @@ def test_an_order_stops_what_is_locked_and_its_release_lets_it_go_on() -> None:
         world.wait_until(at(TODAY + number, 14))
     assert state(world, identifier).is_open
     world.refuse("irrevocable", Cancel(identifier, account("bob")), "bob")
-    world.do(ordered(RegulatoryPower.RELEASE, lifts=freeze.id), "regulator", "court")
+    world.do(ordered(Power.RELEASE, lifts=freeze.id), "regulator", "court")
     world.do(settle(identifier, "bob"), "bob")
 
 
 def test_an_order_stops_what_is_not_locked_too() -> None:
     world = founded()
     identifier = matched(world)
-    world.do(ordered(RegulatoryPower.FREEZE, account=account("alice"), asset=BOND), "regulator", "court")
+    world.do(ordered(Power.FREEZE, account=account("alice"), asset=BOND), "regulator", "court")
     world.refuse("order_stops", lock(identifier, "alice"), "alice")
     world.wait_until(at(TODAY + 1))
     row = state(world, identifier)
@@ -507,7 +497,7 @@ FAILURES = {
     "SBLO": (
         dvp(),
         lambda world, identifier: world.do(
-            ordered(RegulatoryPower.FREEZE, account=account("bob"), asset=CASH), "regulator", "court"
+            ordered(Power.FREEZE, account=account("bob"), asset=CASH), "regulator", "court"
         ),
     ),
 }

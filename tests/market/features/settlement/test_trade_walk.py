@@ -33,7 +33,7 @@ from p2pledger.market.features.settlement.rows import (
 from p2pledger.market.holdings.buckets import Bucket, Encumbrance
 from p2pledger.market.holdings.due import DueItem, DueKind
 from p2pledger.primitives.chain.transactions import Operation
-from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS, CloseDay, LateInstructionPolicy, ReopenDay
+from p2pledger.primitives.market.calendars import CALENDAR_OPERATIONS, CloseDay, Lateness, ReopenDay
 from p2pledger.primitives.market.instructions import (
     INSTRUCTION_OPERATIONS,
     AddLegs,
@@ -70,7 +70,7 @@ class Walker:
         for asset in (BOND, SHARE):
             self.world.do(SetVenue(account("csdc"), asset, account("sse"), True), "csdc")
         self.world.do(calendar("A"), "operator")
-        self.world.do(calendar("B", utc_offset_minutes=600, late=LateInstructionPolicy.MOVE), "operator")
+        self.world.do(calendar("B", utc_offset_minutes=600, late=Lateness.MOVE), "operator")
 
     @property
     def today(self) -> int:
@@ -212,7 +212,7 @@ class Walker:
                     chance.choice("AB"),
                     holidays=(self.today + 1,),
                     cut_off=chance.choice((840, 960, 1_440)),
-                    late=chance.choice(list(LateInstructionPolicy)),
+                    late=chance.choice(list(Lateness)),
                 ),
                 self.on_day,
             ),

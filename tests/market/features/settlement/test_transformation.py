@@ -19,7 +19,7 @@ from p2pledger.primitives.market.credit import CommitUnits, LimitKind, SetLimit
 from p2pledger.primitives.market.drafts import PostDraft, encode_operations
 from p2pledger.primitives.market.fails import AllocateBlock, Allocation, AllowPartial, SettlePart
 from p2pledger.primitives.market.instructions import Cancel, Origin, SetHold
-from p2pledger.primitives.market.instruments import Describe, HoldingNature
+from p2pledger.primitives.market.instruments import Describe, Nature
 from p2pledger.primitives.market.links import AgreeLink, Cross, Reconcile
 from p2pledger.primitives.market.netting import DeclareDefault, LeaveMarket, PostCover
 from p2pledger.primitives.market.reorganisations import ReorganisationKind as Kind
@@ -367,7 +367,7 @@ def test_units_cross_only_between_registers_with_the_same_splits_and_the_limit_f
 
 def test_a_mirror_is_reconciled_in_the_units_of_the_reported_day():
     world = market()
-    mirror = Describe(CSDC, SHARE, HoldingNature.MIRROR, "ESVUFR", "", "SHARE", "CNY", 0, 1, 0, "CN")
+    mirror = Describe(CSDC, SHARE, Nature.MIRROR, "ESVUFR", "", "SHARE", "CNY", 0, 1, 0, "CN")
     world.do(mirror, "csdc", "issuer")
     reorganise(world, SPLIT)
     world.do([Reconcile(SHARE, TODAY, 2_000, bytes(32)), Reconcile(SHARE, TODAY + 1, 4_000, bytes(32))], "csdc")

@@ -4,7 +4,7 @@ from dataclasses import replace
 
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.chain.genesis import Member
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.policies import Policy
 from tests.engine.ledger.engines import PRODUCERS, Chain, network
@@ -22,7 +22,7 @@ def frozen(engine="pos", rules_version=5, **terms):
     regulators = [Member(name, Policy.of(key(name).public_key), ("regulator",)) for name in ("regulator", "court")]
     members = [replace(each, roles=("broker",)) if each.name == "alice" else each for each in genesis.members]
     chain = Chain(replace(genesis, members=(*members, *regulators)), rules_version=rules_version)
-    order = by_authority(**{"power": RegulatoryPower.FREEZE, "party": ALICE, **terms})
+    order = by_authority(**{"power": Power.FREEZE, "party": ALICE, **terms})
     for operation, signers in (
         (tx.Define(BOND, int(AssetKind.SECURITY), 0, BOB, "Bond"), "bob csdc"),
         (tx.Issue(BOND, ALICE, 10), "bob"),

@@ -7,8 +7,8 @@ from p2pledger.engine.ledger.elections import pos
 from p2pledger.market.conditions.orders import NativeFreeze
 from p2pledger.primitives.chain import transactions as tx
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Appeal, RegulatoryPower
-from p2pledger.primitives.market.parties import AccountKind, CustodyTier, RegisterAccount
+from p2pledger.primitives.market.orders import Appeal, Power
+from p2pledger.primitives.market.parties import AccountKind, RegisterAccount, Tier
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 from tests.engine.ledger.engines import network
@@ -36,7 +36,7 @@ def test_a_frozen_party_stakes_neither_itself_nor_through_another_until_it_is_re
     [
         {"rules_version": 4},
         {"asset": BOND},
-        {"power": RegulatoryPower.PARTIAL_FREEZE, "asset": BOND, "quantity": 1},
+        {"power": Power.PARTIAL_FREEZE, "asset": BOND, "quantity": 1},
         {"consumes": (Bucket.SETTLING,), "catches_later": True},
     ],
 )
@@ -79,9 +79,9 @@ def test_a_freeze_of_a_party_reaches_its_money_when_its_securities_lie_in_anothe
     for operation, signers in (
         (release(order), "bob regulator court"),
         (opening, "alice"),
-        (RegisterAccount(depot, ALICE, account("csdc"), CustodyTier.BROKER, AccountKind.OWN), "alice csdc"),
+        (RegisterAccount(depot, ALICE, account("csdc"), Tier.BROKER, AccountKind.OWN), "alice csdc"),
         ([tx.Transfer(ALICE, depot, BOND, 10), tx.Pay(ALICE, depot, 9)], "alice"),
-        (by_authority(power=RegulatoryPower.FREEZE, party=ALICE), "bob regulator court"),
+        (by_authority(power=Power.FREEZE, party=ALICE), "bob regulator court"),
     ):
         assert chain.titles(chain.signed(operation, *signers.split())) == ["ok"]
     assert attempts(chain) == ["order_stops", "order_stops"]

@@ -11,7 +11,7 @@ from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.chain.transactions import Pay, Stake, Unstake
 from p2pledger.primitives.market.buckets import Bucket
-from p2pledger.primitives.market.orders import Order, RegulatoryPower
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.names import AssetKind
 from tests.market.walk.books.records import Block
 
@@ -45,9 +45,9 @@ class FrozenStakes:
 
     def block(self, block: Block) -> Iterator[str]:
         for each in block.operations if block.rules_version >= 5 else ():
-            if isinstance(each, Order) and each.power is RegulatoryPower.RELEASE:
+            if isinstance(each, Order) and each.power is Power.RELEASE:
                 self._freezes.pop(each.lifts, None)
-            elif isinstance(each, Order) and each.power is RegulatoryPower.FREEZE and not each.asset:
+            elif isinstance(each, Order) and each.power is Power.FREEZE and not each.asset:
                 if not each.consumes or Bucket.FREE in each.consumes:
                     self._freezes[each.id] = each
             elif isinstance(each, Pay | Stake):

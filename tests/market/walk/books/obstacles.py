@@ -83,18 +83,14 @@ def _of_order(books: Books, time_ms: int, terms: SetBook, order: Order, receipt:
         if EnterTradingOrder.code not in row.operations or row.register not in (b"", terms.security[12:]):
             continue
         is_in_force = row.from_ms <= time_ms and not 0 < row.until_ms < time_ms
-        if row.effect is parties.PermissionEffect.ALLOW:
+        if row.effect is parties.Effect.ALLOW:
             yield Reason.NOT_PERMITTED, False
         elif is_in_force and row.party in (b"", party) and order.terms.quantity > row.most_amount:
             yield Reason.NOT_PERMITTED, not (row.role or row.instrument_class)
     for _, row in books.rows(OrderRow):
         is_over = row.account in (b"", account) and row.party in (b"", party) and row.asset in (b"", given)
-        if (
-            is_over
-            and row.stands_at(time_ms)
-            and row.power in (orders.RegulatoryPower.FREEZE, orders.RegulatoryPower.PARTIAL_FREEZE)
-        ):
-            is_total = row.power is orders.RegulatoryPower.FREEZE and row.catches_later and not row.consumes
+        if is_over and row.stands_at(time_ms) and row.power in (orders.Power.FREEZE, orders.Power.PARTIAL_FREEZE):
+            is_total = row.power is orders.Power.FREEZE and row.catches_later and not row.consumes
             yield Reason.ORDER_STOPS, is_total and row.account == account
     if (rules := books.row(HolderRules, taken)) and party != holder_of(books, books.asset(taken).issuer):
         claimed = {

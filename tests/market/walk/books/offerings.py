@@ -16,9 +16,9 @@ from p2pledger.market.holdings.buckets import Bucket
 from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.offerings import (
-    AllotmentMethod,
     BidRate,
     LeaveCampaign,
+    Method,
     OpenCampaign,
     OpenOffering,
     ReportMilestone,
@@ -38,14 +38,14 @@ from tests.market.walk.books.records import scale
 def awards(terms, bids, seed=b"", whole=1):
     """Return the awards by number, and the price of one unit. ``bids``: number -> {price, rate or 0: quantity}."""
     lot = terms.lot or 1
-    step = gcd(lot, whole) if terms.method in (AllotmentMethod.LOT_THEN_PRO_RATA, AllotmentMethod.LOTTERY) else lot
+    step = gcd(lot, whole) if terms.method in (Method.LOT_THEN_PRO_RATA, Method.LOTTERY) else lot
     left, won, limit = terms.quantity // step * step, Counter(), 0
-    if terms.method in (AllotmentMethod.LOT_THEN_PRO_RATA, AllotmentMethod.LOTTERY):
+    if terms.method in (Method.LOT_THEN_PRO_RATA, Method.LOTTERY):
         order = sorted(bids, key=lambda number: sha256(seed + number.to_bytes(8, "big")).digest())
         won.update(dict.fromkeys(order[: left // lot], lot))
         left = (left - won.total()) * (len(won) == len(bids))
         bids = {number: {0: each[0] - lot} for number, each in bids.items()}
-    sign = -1 if terms.method is AllotmentMethod.PRICE_AUCTION else 1
+    sign = -1 if terms.method is Method.PRICE_AUCTION else 1
     for level in sorted({key for each in bids.values() for key in each}, key=lambda key: (key > 0, sign * key)):
         asked = {number: each[level] for number, each in bids.items() if each.get(level)}
         if left and asked:
@@ -58,7 +58,7 @@ def awards(terms, bids, seed=b"", whole=1):
 def _shares(terms, asked, pool, step):
     part = Fraction(pool, sum(asked.values()))
     exact = {number: quantity * part / step for number, quantity in asked.items()}
-    if terms.method in (AllotmentMethod.LOT_THEN_PRO_RATA, AllotmentMethod.LOTTERY):
+    if terms.method in (Method.LOT_THEN_PRO_RATA, Method.LOTTERY):
         steps = {number: floor(share + Fraction(1, 2)) for number, share in exact.items()}
     else:
         steps = {number: ceil(Fraction(each * ceil(part * 10_000), 10_000 * step)) for number, each in asked.items()}
@@ -70,11 +70,11 @@ def _shares(terms, asked, pool, step):
 
 
 def _price(terms, limit):
-    if terms.method not in (AllotmentMethod.YIELD_AUCTION, AllotmentMethod.DISCOUNT_AUCTION):
+    if terms.method not in (Method.YIELD_AUCTION, Method.DISCOUNT_AUCTION):
         return Fraction(limit or terms.price, 10**8)
     rate = Fraction((limit or terms.max_rate) - NO_RATE, 10**9)
     value = 1 - rate * terms.term / 360
-    if terms.method is AllotmentMethod.YIELD_AUCTION:
+    if terms.method is Method.YIELD_AUCTION:
         value = Fraction(1)
         for _ in range(2 * terms.term):
             value = (value + Fraction(max(1, floor(rate * 800)), 1_600)) / (1 + rate / 2)

@@ -10,7 +10,7 @@ from p2pledger.market.features.repo.rows import RepoStatus
 from p2pledger.primitives.chain.genesis import ENGINES
 from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.market.business_causes import BusinessCause
-from p2pledger.primitives.market.orders import RegulatoryPower
+from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import RepoKind
 from p2pledger.primitives.responses.governance import ProposalStatus
 from p2pledger.services.web.app import STATIC
@@ -47,9 +47,7 @@ def test_every_word_that_a_page_wants_is_there_and_no_other() -> None:
 
 
 def test_what_the_ledger_names_has_words() -> None:
-    names = {f"bucket.{bucket.name.lower()}" for bucket in Bucket} | {
-        f"power.{power.name.lower()}" for power in RegulatoryPower
-    }
+    names = {f"bucket.{bucket.name.lower()}" for bucket in Bucket} | {f"power.{power.name.lower()}" for power in Power}
     names |= {f"attention.{kind}" for kind in KINDS} | {f"proposal.{status}" for status in ProposalStatus}
     names |= {f"repo.{each.name.lower()}" for each in (*RepoKind, *RepoStatus)} | {f"engine.{each}" for each in ENGINES}
     for each in (each.encumbrancers for each in FEATURES if isinstance(each.encumbrancers, tuple)):
