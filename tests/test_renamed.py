@@ -10,8 +10,10 @@ from inspect import getattr_static
 
 import pytest
 
+from p2pledger import Client, aio, sync
 from p2pledger._compat.aliases import alias_members
 from p2pledger._compat.renamed import RENAMED
+from p2pledger.engine.network.peer_scores import PeerScores
 from tests.source.modules import PACKAGE, modules, parsed
 
 ENTRIES = [(module, *key.rpartition(".")[::2], new) for module in RENAMED for key, new in RENAMED[module].items()]
@@ -78,6 +80,18 @@ def test_no_definition_takes_an_old_name():
         tree = parsed(PACKAGE / import_module(module).__file__)
         definitions = {getattr(node, "name", None): node for node in tree.body}
         assert old not in (member_names(definitions[owner]) if owner else definitions), module
+
+
+def test_an_old_path_gives_an_old_name():
+    assert import_module("p2pledger.network.conduct").Conduct is PeerScores
+
+
+@pytest.mark.parametrize("library", [sync, aio], ids=["sync", "aio"])
+def test_a_wrapper_forwards_an_old_attribute(library):
+    client = object.__new__(library.Client)
+    client.inner = object.__new__(Client)
+    client.submitted_at_once = 8
+    assert client.inner.submit_batch_size == client.inner.submitted_at_once == client.submitted_at_once == 8
 
 
 class Counter:

@@ -28,7 +28,8 @@ def test_no_feature_hides_the_method_of_another(folder, base, path):
 @pytest.mark.parametrize("name", ["Client", "Cluster", "Ledger", "LinkedLedgers"])
 def test_a_wrapper_has_each_method_with_its_signature_and_docstring(library, name):
     wrapper, inner = getattr(library, name), getattr(p2pledger, name)
-    methods = {key for key, _ in inspect.getmembers(inner, inspect.isfunction) if key[0] != "_"} - NOT_WRAPPED[name]
+    functions = inspect.getmembers(inner, inspect.isfunction)
+    methods = {key for key, each in functions if key[0] != "_" and NOT_WRAPPED[name].isdisjoint({key, each.__name__})}
     assert len(methods) > 10
     for key in methods | ({"__init__"} if name == "Cluster" else set()):
         own, wrapped = getattr(wrapper, key), getattr(inner, key)
