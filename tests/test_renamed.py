@@ -64,6 +64,7 @@ def test_the_package_uses_no_old_name():
     """An old member's name that another class still has is left to mypy, which knows the types and sees no alias."""
     trees = {path: parsed(path) for path in modules(PACKAGE)}
     retired = {old for _, _, old in MEMBERS}.difference(*map(member_names, trees.values()))
+    retired -= {"bind", "methods"}  # Sockets, signatures and Starlette's routes have these.
     used = []
     for path, tree in trees.items():
         imported = {node.asname or node.name for node in ast.walk(tree) if isinstance(node, ast.alias)}
@@ -88,8 +89,10 @@ def test_an_old_path_gives_an_old_name():
 
 @pytest.mark.parametrize("library", [sync, aio], ids=["sync", "aio"])
 def test_a_wrapper_forwards_an_old_attribute(library):
-    client = object.__new__(library.Client)
-    client.inner = object.__new__(Client)
+    class Unconnected(library.Client):
+        inner = object.__new__(Client)
+
+    client = object.__new__(Unconnected)
     client.submitted_at_once = 8
     assert client.inner.submit_batch_size == client.inner.submitted_at_once == client.submitted_at_once == 8
 
