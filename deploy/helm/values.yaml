@@ -112,6 +112,7 @@ clusterDomain: cluster.local
 testNetwork:
   enabled: false
   validators: 4
+  rules: 6 # Of the genesis. Every start computes the genesis again, so this default never changes.
   parameters: {} # Of the genesis, such as block_interval_ms.
   seed: "" # All keys follow from it. By default it is random; tools that only render the chart must set it.
   load:

@@ -32,6 +32,8 @@ PLAN = json.loads((MOUNTS / "chart/plan.json").read_bytes())
 NODE_PORT, METRICS_PORT, INDEX_PORT = 7400, 7401, 7410
 FOUNDED_MS = 1_700_000_000_000
 """All pods of a test network must compute the same genesis."""
+DEFAULT_RULES = 6
+"""The values of 0.4.0, which 'helm upgrade --reuse-values' keeps, name no rules version."""
 
 
 def p2pledger(*arguments: object) -> None:
@@ -87,7 +89,8 @@ def prepare_test_member(number: int, *, has_node: bool) -> InstitutionCard:
             InstitutionCard(f"member-{index}", "validator", ("depository",), *public, address, registers=(f"R{index}",))
         )
         keys.append((member, node))
-    founding = FoundingFile.make({"name": network["name"], "time_ms": FOUNDED_MS}, network["parameters"], cards)
+    head = {"name": network["name"], "time_ms": FOUNDED_MS, "rules": network.get("rules") or DEFAULT_RULES}
+    founding = FoundingFile.make(head, network["parameters"], cards)
     signatures = {key.public_key: key.sign(founding.message) for pair in keys for key in pair}
     card, (member, node) = cards[number], keys[number]
     if not has_node:
@@ -104,7 +107,7 @@ def prepare_test_member(number: int, *, has_node: bool) -> InstitutionCard:
         institution.save_card()
         institution.join(NetworkFile.from_founding(founding, signatures), {})
     elif institution.network().genesis.hash != founding.genesis.hash:
-        sys.exit("a test network cannot change its validators, parameters or seed: uninstall it first")
+        sys.exit("a test network cannot change its validators, parameters, rules or seed: uninstall it first")
     return card
 
 

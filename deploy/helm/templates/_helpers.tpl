@@ -89,7 +89,7 @@ securityContext:
 {{- range until (int $values.testNetwork.validators) }}
 {{- $hosts = append $hosts (printf "%s-%d.%s.%s" $name . $name (include "p2pledger.domain" $)) }}
 {{- end }}
-{{- $_ := set $plan "test_network" (dict "name" $name "hosts" $hosts "parameters" $values.testNetwork.parameters) }}
+{{- $_ := set $plan "test_network" (dict "name" $name "hosts" $hosts "rules" $values.testNetwork.rules "parameters" $values.testNetwork.parameters) }}
 {{- else }}
 {{- $_ := required "institution.name is required" $values.institution.name }}
 {{- if eq $values.institution.kind "validator" }}
