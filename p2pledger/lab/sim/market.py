@@ -17,6 +17,7 @@ from typing import Final
 from p2pledger.engine.ledger.elections.pos import SLOTS_PER_BLOCK
 from p2pledger.lab.sim.business import MEMBERS, REGISTER
 from p2pledger.lab.sim.random_streams import secret_of
+from p2pledger.lab.sim.scenario import MIN_BUSINESS_RULES
 from p2pledger.primitives.chain.genesis import Genesis, Member, Money, Register, Stake
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.chain.transactions import (
@@ -96,7 +97,8 @@ class Market:
         """Build the genesis. ``interval_ms`` is a chain engine's target block time, and ``depth`` its
         ``finality_depth``.
 
-        ``business``: the genesis has the newest rules, and the members and the register of ``lab.sim.business``.
+        ``business``: the genesis has the members and the register of ``lab.sim.business``, and the newest rules if
+        ``rules`` are too old for that business.
         In every third seed it also keeps finished records for one day only.
         """
         self._chance = chance
@@ -138,7 +140,7 @@ class Market:
                     due_per_block=chance.choice(_DUE_PER_BLOCK),
                     retention_days=int(seed % 3 == 2),
                 ),
-                rules=NEWEST_RULES,
+                rules=rules if rules >= MIN_BUSINESS_RULES else NEWEST_RULES,
             ).check()
         self._accounts = {name: genesis_account_id(name) for name in names}
         self._made: list[Order] = []

@@ -28,6 +28,8 @@ from p2pledger.primitives.faults import NO_FAULTS, Faults
 
 __all__ = ["FAULTS", "Fault", "Scenario", "twin_of"]
 
+MIN_BUSINESS_RULES: Final = 6
+"""The oldest rules version under which market business runs."""
 FAULTS: Final = (
     "crash",
     "partition",
@@ -195,7 +197,8 @@ class Scenario:
         business is requested but not possible, or if the checkers do not know the ``rules`` version.
         """
         _check_rules(rules, engine)
-        is_possible = engine in _BUSINESS_SECONDS and not beyond and not plant and rules in (None, NEWEST_RULES)
+        has_rules = rules is None or rules >= MIN_BUSINESS_RULES
+        is_possible = engine in _BUSINESS_SECONDS and not beyond and not plant and has_rules
         if business is None:
             business = is_possible and seed % 7 == 6
         elif business and not is_possible:
