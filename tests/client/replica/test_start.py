@@ -85,7 +85,7 @@ async def test_a_start_leaves_a_node_that_withholds_a_write(tmp_path, monkeypatc
     async with network(tmp_path, 2, repeat_the_first) as connect, connect() as ledger, connect(1) as tied:
         await ledger.client.query("log", ledger.client.genesis.members[0].account + b"store", 0, 0, True)
         if fault == "silence":
-            monkeypatch.setattr(feed, "TIMEOUT_S", 0.5)
+            monkeypatch.setattr(feed, "REQUEST_TIMEOUT_S", 0.5)
             monkeypatch.setattr(FreshReads, "on_query", ignore_logs)
         (await ledger.market.append_entry(**CHANNEL, by="bank", data=b"four".hex())).check()
         assert await lines_at_start(ledger, **CHANNEL) == [*LINES, b"four"]

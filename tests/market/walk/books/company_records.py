@@ -5,7 +5,6 @@ from fractions import Fraction
 
 from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.features.cap_table import records
-from p2pledger.market.holdings.movement import Cause
 from p2pledger.primitives.market.cap_table import AddRecord, EndRecord, RecordLeaver, VestRecord
 from tests.market.market_world import DAY_MS
 from tests.market.walk.books.cap_table import Grant
@@ -47,7 +46,7 @@ class CompanyRecords:
             elif isinstance(act, EndRecord):
                 self._open.pop((act.company, act.label), None)
         if block.operations and all(isinstance(act, _MOVING_NOTHING) for act in block.operations):
-            if any(each.cause is not Cause.FEE for each in block.movements[block.task_movements :]):
+            if block.movements[block.task_movements :]:
                 yield "a record or a leaver has moved an asset"
         yield from self._compare(block, day)
 
