@@ -12,7 +12,7 @@ import pytest
 
 from p2pledger import Client, aio, sync
 from p2pledger._compat.aliases import alias_members
-from p2pledger._compat.renamed import RENAMED
+from p2pledger._compat.renamed import NOT_EXPORTED, RENAMED
 from p2pledger.engine.network.peer_scores import PeerScores
 from tests.source.modules import PACKAGE, modules, parsed
 
@@ -25,7 +25,7 @@ def test_star_imports_and_pickles_find_old_names():
     for (module, old), new in GLOBALS.items():
         present, imported = getattr(import_module(module), new), {}
         exec(f"from {module} import *", imported)
-        assert imported[old] is present
+        assert imported.get(old) is (None if (module, old) in NOT_EXPORTED else present)
         assert pickle.loads(f"c{module}\n{old}\n.".encode()) is present
 
 

@@ -16,7 +16,7 @@ from collections.abc import Callable, Mapping
 from types import FunctionType
 from typing import Any
 
-from p2pledger._compat.renamed import RENAMED
+from p2pledger._compat.renamed import NOT_EXPORTED, RENAMED
 
 
 def add_released_names(module: str) -> None:
@@ -29,7 +29,8 @@ def add_released_names(module: str) -> None:
             members.setdefault(owner, {})[old] = new
         else:
             namespace[old] = namespace[new]
-            namespace.get("__all__", []).append(old)
+            if (module, old) not in NOT_EXPORTED:
+                namespace.get("__all__", []).append(old)
     for owner, names in members.items():
         alias_members(namespace[owner], names)
 
@@ -41,7 +42,7 @@ def alias_members(base: type[Any], names: Mapping[str, str]) -> None:
     def link_all(cls: type[Any]) -> None:
         # A member may have two old names. The one that this class overrides has to be linked first.
         for old, new in sorted(names.items(), key=lambda pair: pair[0] not in vars(cls)):
-            _link(cls, old, new)
+            _link(cls, old, new, _package_name(base))
         for subclass in cls.__subclasses__():
             link_all(subclass)
 
@@ -57,12 +58,18 @@ def alias_members(base: type[Any], names: Mapping[str, str]) -> None:
 def find_poll(peer: object) -> Callable[[int], Any] | None:
     """Return a peer's ``poll`` method. A user's peer that inherits from none of our classes has no alias for it.
 
-    Released names come first, since such a peer may forward unknown names to a ``Peer`` that it wraps.
+    For such a peer released names come first, since it may forward unknown names to a ``Peer`` that it wraps.
     """
+    if any(_package_name(cls) == "p2pledger" and "poll" in vars(cls) for cls in type(peer).__mro__):
+        return getattr(peer, "poll", None)
     return getattr(peer, "look_around", None) or getattr(peer, "settle", None) or getattr(peer, "poll", None)
 
 
-def _link(cls: type[Any], old: str, new: str) -> None:
+def _package_name(cls: type[Any]) -> str:
+    return cls.__module__.partition(".")[0]
+
+
+def _link(cls: type[Any], old: str, new: str, package: str) -> None:
     """Give both names to the definition that comes first in a class's method resolution order."""
     for owner in cls.__mro__:
         if defined := [vars(owner)[name] for name in (old, new) if name in vars(owner)]:
@@ -73,6 +80,8 @@ def _link(cls: type[Any], old: str, new: str) -> None:
     member = defined[0]
     if len(defined) == 2 or isinstance(member, _AttributeAlias):
         return
+    if new in vars(owner) and _package_name(owner) != package:
+        return  # A released subclass may have a member of its own by the new name, which calls the old one.
     # A method is not looked up by its new name: ``super().old()`` would then call the override again.
     is_method = isinstance(member, FunctionType | property | classmethod | staticmethod)
     setattr(cls, new, member)

@@ -6,6 +6,9 @@ of its class, and its entry covers the subclasses too.
 
 from typing import Final
 
+NOT_EXPORTED: Final = {("p2pledger.client.api.deliveries", "Intent")}
+"""Types in released signatures that were missing from their module's ``__all__``, and stay out of it."""
+
 RENAMED: Final[dict[str, dict[str, str]]] = {
     "p2pledger.aio": {
         "Client.ask_node": "query_connected_node",
@@ -102,9 +105,11 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "taken_in": "fetch_taken_offers",
         "transactions_of": "fetch_transactions",
     },
+    "p2pledger.client.api.cap_table": {"Viewer": "ViewSource"},
     "p2pledger.client.api.client": {"News": "ProgressUpdate", "Place": "Endpoint", "Progressions": "ProgressStream"},
     "p2pledger.client.api.deliveries": {
         "Deliveries": "ReliableSubmitter",
+        "Intent": "TransactionIntent",
         "ReliableSubmitter.carry_out": "execute_intents",
         "ReliableSubmitter.require_unused": "require_unused_key",
         "ReliableSubmitter.submit_kept": "submit_outbox_entries",
@@ -170,6 +175,8 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
     "p2pledger.client.programs.interface": {"Interface.called": "function_for_calldata"},
     "p2pledger.client.replica.entries": {"Cursor.after": "decode_next"},
     "p2pledger.client.replica.feed": {"Feed.trouble": "last_fault", "Feed.watch": "monitor_lag"},
+    "p2pledger.client.replica.link": {"Link": "LedgerLink"},
+    "p2pledger.client.replica.replica": {"Bridge": "LoopBridge"},
     "p2pledger.client.replica.state": {
         "ReplicaState.is_sound": "is_consistent",
         "ReplicaState.position_in": "snapshot_position",
@@ -855,6 +862,7 @@ RENAMED: Final[dict[str, dict[str, str]]] = {
         "Failover.ask_node": "query_connected_node",
         "Failover.learn_places": "discover_endpoints",
         "Failover.leave_if_unfit": "fail_over_if_needed",
+        "NodeStanding": "NodeFreshness",
     },
     "p2pledger.engine.rpc.fetch": {
         "ANSWER_S": "RESPONSE_TIMEOUT_S",

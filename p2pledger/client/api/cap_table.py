@@ -5,6 +5,7 @@ from __future__ import annotations
 from dataclasses import replace
 from typing import Final, Protocol, TypeVar
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.queries import Viewed
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.primitives.codec import Value
@@ -134,3 +135,6 @@ async def fetch_certificate_chain(source: ViewSource, company: bytes, label: str
     return Viewed(
         answer.height, answer.state_root, Chain(tuple(line for _, line in ordered), tuple(unread)), answer.time_ms
     )
+
+
+add_released_names(__name__)

@@ -9,6 +9,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import Final
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, ConnectionLost, Outcome, RequestFailed
 from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.ledger import Ledger
@@ -109,3 +110,6 @@ class LedgerLink:
         if intent.outcome.reason is Reason.UNAUTHORISED:  # The next entry gets the account's new keys.
             await self._find_keys()
         return intent.outcome
+
+
+add_released_names(__name__)

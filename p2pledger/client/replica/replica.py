@@ -24,6 +24,7 @@ from weakref import WeakValueDictionary
 
 import anyio
 
+from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import TimedOut
 from p2pledger.client.api.deliveries import idempotency_conflict_error
 from p2pledger.client.api.ledger import Ledger
@@ -438,3 +439,6 @@ async def open_replica(
         replica = Replica(machine, state, link, bridge, saved_position)
         async with replica._run_tasks(path, settings, deadline_s):
             yield replica
+
+
+add_released_names(__name__)
