@@ -72,6 +72,12 @@ CORE_SOURCES := $(wildcard p2pledger/_core.pyx p2pledger/native p2pledger/native
 ifneq ($(shell cat $(HOME_STAMP) 2>/dev/null),$(HOME_OF))
 $(HOME_STAMP): again
 endif
+ifdef PYTHON
+INSTALLATION := -c 'import os, sys; print(os.path.realpath(sys.base_prefix), sys.version)' 2>/dev/null
+ifneq ($(shell $(PYTHON) $(INSTALLATION)),$(shell $(BIN)/python $(INSTALLATION)))
+$(HOME_STAMP): again
+endif
+endif
 # A compiled core that was deleted by hand is missed by no time stamp.
 ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)

@@ -21,6 +21,9 @@ jobs:
       fail-fast: false
       matrix:
         target: [lint, lowest, test, test-slow, sanitize, clang]
+        python: ["3.11"]
+        include:
+          - {target: test, python: "3.13"}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -28,5 +31,5 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: ${{ matrix.python }}
       - run: make ${{ matrix.target }} PYTHON=python

@@ -17,6 +17,9 @@ jobs:
       fail-fast: false
       matrix:
         target: [lint, test, test-slow, docs, test-dist]
+        python: ["3.11"]
+        include:
+          - {target: test, python: "3.13"}
     steps:
       - uses: actions/checkout@v5
         with:
@@ -24,7 +27,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version: ${{ matrix.python }}
       - run: make ${{ matrix.target }} PYTHON=python LOCKED=0
       - if: always()
         run: .venv/bin/python -m pip freeze --all

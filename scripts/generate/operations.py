@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterator
+from inspect import cleandoc
 from pathlib import Path
 from typing import Any
 
@@ -105,12 +106,12 @@ def headings(rule: object) -> dict[str, str]:
     """What the docstring of a rule says under each heading."""
     found: dict[str, str] = {}
     heading = ""
-    for line in (type(rule).__doc__ or "").split("\n"):
-        match = re.match(r"^ {4}(\w+(?: \w+)?) {2,}(\S.*)", line)
+    for line in cleandoc(type(rule).__doc__ or "").split("\n"):
+        match = re.match(r"^(\w+(?: \w+)?) {2,}(\S.*)", line)
         if match and match[1] in HEADINGS:
             heading = match[1]
             found[heading] = match[2]
-        elif heading and line.startswith(" " * 8):
+        elif heading and line.startswith(" " * 4):
             found[heading] += " " + line.strip()
         elif line.strip():
             heading = ""

@@ -16,7 +16,7 @@ import re
 import sys
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
-from enum import Enum
+from enum import Enum, EnumType
 from functools import cache
 from importlib import import_module
 from inspect import Parameter, get_annotations, isclass, iscoroutinefunction, isfunction, signature, unwrap
@@ -127,7 +127,7 @@ def assignments_to_self(code: CodeType) -> Iterator[str]:
 
 def parameters(thing: object) -> list[list[Any]] | None:
     """[name, kind, may be left out, what it is then]; None where Python cannot tell."""
-    if not callable(thing):
+    if not callable(thing) or isinstance(thing, EnumType):  # Enum's constructor depends on the version of Python.
         return None
     try:
         found = signature(thing).parameters.values()
