@@ -1,6 +1,6 @@
 """What a frame costs between nodes: ``python benchmarks/bench_sessions.py``.
 
-Two or four nodes in one process speak over sessions as they are (TCP and TLS on loopback, ``network/transport.py``)
+Two or four nodes in one process speak over sessions as they are (TCP and TLS on loopback, ``network/transport/``)
 and nothing above them: one asks all others at once, each answers, and when the last answer is there it asks again.
 Printed is the processor time of the whole process, both ends together, for one question and its answer: the least of
 five runs, since whatever else the machine does only adds to it.

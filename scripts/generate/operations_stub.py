@@ -1,7 +1,8 @@
 """Derives the signatures of ``ledger.market`` from the schemas of the operations.
 
-A field's type admits what ``Ledger`` takes for it (``plain_value`` and ``parse_scalar``). The parts of a record are not
-checked: a type checker infers ``dict[str, object]`` for a variable that mixes names and numbers, which a ledger takes.
+A field's type admits what ``Ledger`` takes for it (``normalise_value`` and ``parse_scalar``). The parts of a record are
+not checked: a type checker infers ``dict[str, object]`` for a variable that mixes names and numbers, which a ledger
+takes.
 
 The result is no ``.pyi`` file, because pyright overlooks those in a package that has partial stubs beside it.
 """

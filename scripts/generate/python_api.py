@@ -341,6 +341,10 @@ trio.run(main)
 Every name that a release has exported, from any module, stays importable under the same path. If the module has
 moved, its present path is public too. The methods and attributes that exported classes had in 0.4.0 also stay.
 
+A released name that this reference does not list may be an alias of a newer one; `p2pledger/_compat/renamed.py` has
+the pairs. You can import, call and override it, and assign to an attribute by it. Use the new name for type checking,
+and to patch a function, method or constant.
+
 This reference lists the methods that applications should call. A module, name, method or attribute that is added after
 0.4.0 is internal unless this reference documents it, even without a leading underscore. Any release may change or
 remove it.

@@ -115,7 +115,6 @@ def test_the_root_loads_nothing_heavy() -> None:
 
 
 def test_the_command_line_starts_without_anything_heavy() -> None:
-    """`p2pledger --help` has 0.2 s; trio alone would take more."""
     assert loaded_after("import p2pledger.cli") == []
 
 

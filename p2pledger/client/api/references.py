@@ -28,7 +28,7 @@ __all__: list[str] = []
 INSTRUCTION_KIND: Final = "instruction"
 """The name of the field by which operations refer to an instruction."""
 TYPED_ARGUMENTS: Final[ContextVar[object]] = ContextVar("typed", default=())
-"""The arguments of the running command. ``all_names`` resolves any account prefixes that occur in them."""
+"""The arguments of the running command. ``fetch_all_names`` resolves any account prefixes that occur in them."""
 _MAX_PAGES: Final = 10
 """The maximum number of pages of instructions that are searched to suggest a correction for a mistyped reference."""
 _MAX_REFERENCE_MATCHES: Final = 1_000

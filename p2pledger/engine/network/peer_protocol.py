@@ -2,6 +2,10 @@
 
 To add one, subclass ``PeerProtocol``, put it in the list in ``Peer.__init__``, and route its messages to it in
 ``Peer._on_node_message``. It reaches the node and the sessions through ``Host`` (``block_exchange.py``).
+
+A new message also needs an entry in ``_MESSAGE_TYPES`` (``primitives/chain/messages.py``), and a new version in
+``WIRE_VERSIONS`` (``handshake.py``). Send it only if ``session.identity.wire_version`` has it: a node of an earlier
+release ends the session on an unknown message.
 """
 
 from __future__ import annotations

@@ -152,7 +152,7 @@ def operation_fields() -> dict[str, list[tuple[str, bool]]]:
 def _may_be_absent(item: Field) -> bool:
     """Return whether a field may be left out.
 
-    As in ``forms_text``, that holds for salts, optional fields and those that may be empty.
+    As in ``notation/operations.py``, that holds for salts, optional fields and those that may be empty.
     """
     if isinstance(item, Salt) or getattr(item, "optional", False):
         return True
