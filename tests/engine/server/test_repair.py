@@ -599,7 +599,9 @@ def test_a_peers_closing_block_is_never_stored_as_final(tmp_path: Path) -> None:
             raise P2PLedgerError("it does not answer")
         return answers[query]
 
-    peers = SimpleNamespace(names=lambda: ["liar"], ask=ask, lied=lambda name, fault: lies.append(fault.code))
+    peers = SimpleNamespace(
+        names=lambda: ["liar"], query=ask, report_invalid_answer=lambda name, fault: lies.append(fault.code)
+    )
     with store_of(config) as store:
         with pytest.raises(NoGoodCopy):
             Repairer(GENESIS, store, peers).prepare_start()
