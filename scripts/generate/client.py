@@ -30,6 +30,7 @@ WRAPPED = {
     "Client": [
         *QUESTIONS,
         "client/api/shared_reads.py:SharedReads",
+        "engine/rpc/read_barrier.py:ReadBarriers",
         "client/api/submissions.py:Submissions",
         "client/api/deliveries.py:ReliableSubmitter",
         "client/api/client.py:Client",

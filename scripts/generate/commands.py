@@ -60,7 +60,7 @@ MEANINGS = {
     "CONFIGURATION": "bad configuration",
     "UNREACHABLE": "cannot connect",
     "TIMEOUT": "timed out",
-    "STALE": "no node is current ([Stale answers](../integrating/stale-answers.md))",
+    "STALE": "no node is current ([Consistency](../integrating/stale-answers.md))",
     "INTERNAL": "internal error; `P2PLEDGER_DEBUG=1` shows the traceback",
     "INTERRUPTED": "interrupted by Ctrl-C",
 }

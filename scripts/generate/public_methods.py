@@ -8,11 +8,11 @@ PUBLIC_METHODS = {
             genesis hash_lock head holders holdings identifiers income index_port instruction instruction_list
             instruction_reasons instructions investor keep_outbox least_fee limits lookup losses lottery money_supply
             negotiations netting next_block node obligations offering offerings order_records orders outturns
-            parked_tasks party penalties positions posted_draft posted_drafts proofs proposal proposals query readers
-            reconnect record_proof recovery reorganisation repo repos restrictions row rows rulebook sale sales settled
-            settlements shortages signers simulate standing status storage submit submit_and_wait subscriptions supply
-            tasks traders trading_order trading_orders transact transactions turns unfinished venue_report
-            venue_standing view vote votes voting_rights wait_closed wait_settled""",
+            parked_tasks party penalties positions posted_draft posted_drafts proofs proposal proposals query
+            read_barrier readers reconnect record_proof recovery reorganisation repo repos restrictions row rows
+            rulebook sale sales settled settlements shortages signers simulate standing status storage submit
+            submit_and_wait subscriptions supply tasks traders trading_order trading_orders transact transactions turns
+            unfinished venue_report venue_standing view vote votes voting_rights wait_closed wait_settled""",
     },
     "cluster": {
         "Cluster": """add address advance ahead_ms bandwidth client connect consortium cut delay fast_forward faults
@@ -43,9 +43,10 @@ PUBLIC_METHODS = {
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
             draft_of draft_program_call drafts each_of enter_pool events executions holdings leave_pool lodge_tickets
             market names negotiations offering offerings operation outturns post posted program program_events
-            program_runs programs publish_price read_program record_proof recovery reorganisation replace_trading_order
-            restrictions sale sales sell sign sign_posted signing submit subscriptions trace_program trace_program_run
-            trade trading_order trading_orders transfer verify_program vesting vote votes withdraw_notes""",
+            program_runs programs publish_price read_barrier read_program record_proof recovery reorganisation
+            replace_trading_order restrictions sale sales sell sign sign_posted signing submit subscriptions
+            trace_program trace_program_run trade trading_order trading_orders transfer verify_program vesting vote
+            votes withdraw_notes""",
         "Outcome": "check made ok reason",
     },
     "linked-ledgers": {

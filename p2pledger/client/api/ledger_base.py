@@ -399,6 +399,14 @@ class LedgerBase:
     async def _read_with_retry(self, fetch: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
         return await read_with_retry([self.client], fetch, timeout_s)
 
+    async def read_barrier(self, *, min_height: int | None = None, timeout_s: float = 15.0) -> int:
+        """Make later reads include every block that is final now, and return a height that they will reach.
+
+        A barrier followed by a read is a linearizable read. With ``min_height``, such as the height of another client's
+        outcome, it only waits for that block. The errors are those of ``Client.read_barrier``.
+        """
+        return await self.client.read_barrier(min_height=min_height, timeout_s=timeout_s)
+
     async def names(self, *, fresh: bool = False) -> Names:
         """Return the resolver for parties, nodes, keys and decimals. It is cached unless ``fresh``."""
         self._resolver.drop_outdated()
@@ -408,8 +416,9 @@ class LedgerBase:
     async def _read_names(self) -> Names:
         resolver = self._resolver
         resolver.drop_outdated()
-        keys = resolver.read_key_files()
+        keys, height = resolver.read_key_files(), self.client.seen_height
         resolver.all_names = replace(await fetch_all_names(self.client), keys=keys)
+        resolver.all_names_height = height
         return resolver.all_names
 
 

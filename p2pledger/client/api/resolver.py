@@ -106,6 +106,8 @@ class Resolver:
         self.keypairs = {keypair.public_key: keypair for keypair in keypairs}
         self.all_names: Names | None = None
         """The whole directory, if it was read and no lookup has contradicted it since."""
+        self.all_names_height = 0
+        """A lower bound for the height at which ``all_names`` was read."""
         self._founders = {member.name: member.account for member in client.genesis.members}
         self._base_names: _PartialNames | None = None
         self._load_lock = trio.Lock()
@@ -122,7 +124,9 @@ class Resolver:
         return {name: keypair.public_key for name, keypair in files.items()}
 
     def drop_outdated(self) -> None:
-        """Forget everything if a session has ended or a snapshot was restored."""
+        """Forget everything if a session has ended or a snapshot was restored, and a directory below a read barrier."""
+        if self.all_names_height < min(self._client.barrier_height, self._client.seen_height):  # A restore lowers it.
+            self.all_names = None
         if self._cache_generation != (since := (self._client.times_restored, self._client.times_lost)):
             self._cache_generation, self._base_names, self.all_names, self._existing_accounts = since, None, None, set()
 

@@ -21,6 +21,7 @@ from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.batching import Batcher
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import decode_reply, request_error
+from p2pledger.engine.rpc.read_barrier import ReadBarriers
 from p2pledger.engine.rpc.staleness import accept_stale, allow_stale, is_stale_allowed
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.codec import Fields, Value, decode, encode
@@ -81,7 +82,7 @@ class ReadAhead:
 _active_read_ahead: ContextVar[ReadAhead | None] = ContextVar("ahead", default=None)
 
 
-class SharedReads(Queries):
+class SharedReads(Queries, ReadBarriers):
     """The part of the client whose reads share requests."""
 
     def __init__(self, session: Session, genesis: Genesis) -> None:

@@ -5,7 +5,7 @@ time. Each peer returns that time in a ``Confirmation``, with the greatest heigh
 under Simplex its newest notarised block, in the chain family its final block. Once the node's final height has reached
 that claim, the peer *confirms* it as of the probe's time. The node counts itself in the same way. It is *current* while
 a quorum has confirmed it as of at most ``MAX_AGE_MS`` ago. This is the read index of Raft (Ongaro 2014, section 6.4),
-with a result that serves many reads.
+with a result that serves many reads. ``read_index.py`` has the strict form, for linearizable reads.
 
 Under Simplex a quorum voted for each final block, and any two quorums share an honest validator. So a current node has
 every block that was final anywhere ``MAX_AGE_MS`` ago. A peer that claims too much is merely not counted. Only the

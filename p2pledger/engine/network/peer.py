@@ -10,7 +10,7 @@ Around the node it keeps
   by itself (``discovery.py``);
 * **batches** that a block names and that are missing, which it fetches (``batch_exchange.py``);
 * **clients**: submissions, notifications, and questions (``queries.py``), whose answers are marked if the node is not
-  current (``freshness.py``, ``reads.py``).
+  current (``freshness.py``, ``reads.py``, ``read_index.py``).
 
 Block exchange and sync depend on the consensus family: ``voting.py`` and ``heaviest.py`` implement one interface
 (``block_exchange.py``).
@@ -87,6 +87,7 @@ from p2pledger.engine.network.queries import (
     runs_programs,
     session_access,
 )
+from p2pledger.engine.network.read_index import CLAIM_QUERY, ReadIndex
 from p2pledger.engine.network.reads import AnswerMarker, FreshReads
 from p2pledger.engine.network.relay_protocol import RelayProtocol
 from p2pledger.engine.network.routes import Routes, Routing
@@ -152,6 +153,7 @@ from p2pledger.primitives.chain.messages import (
 from p2pledger.primitives.errors import PeerFault
 from p2pledger.primitives.faults import NO_FAULTS, Faults
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.responses.freshness import READ_INDEX_QUERY
 from p2pledger.primitives.responses.releases import RELEASE_QUERY
 
 __all__ = ["Peer"]
@@ -243,6 +245,7 @@ class Peer:
         self.reports = PeerReports(self)
         self._last_votes = None if self._routes is None else LastVotes(self, recovery or Recovery(), voted_view)
         self._reads = FreshReads(self, self.freshness, self._respond, self._send_answer)
+        self._read_index = ReadIndex(self, self._send_if_connected)
         self._stream_waits = StreamWaits(self, self.freshness, self._reads)
         self._batch_exchange = BatchExchange(self, self._batch_fetcher)
         protocols: tuple[PeerProtocol | None, ...] = (
@@ -253,6 +256,7 @@ class Peer:
             self.freshness,
             self._stream_waits,
             self._reads,
+            self._read_index,
             AccessReview(self, self._sessions, self._disconnect),
             self._batch_exchange,
             self._block_exchange,
@@ -556,6 +560,10 @@ class Peer:
                 self._send_answer(session, self.reports.answer(message))
             case Query() if message.kind == RECENT_QUERY:
                 self._stream_waits.on_query(session, message, size_bytes)
+            case Query() if message.kind == READ_INDEX_QUERY and session.identity.wire_version > 1:
+                self._read_index.on_query(session, message)
+            case Query() if message.kind == CLAIM_QUERY and not session.is_client:
+                self._send_answer(session, self._read_index.answer_probe(message))
             case Query():
                 self._reads.on_query(session, message, size_bytes)
 
@@ -583,6 +591,10 @@ class Peer:
             payload = Answer(reply.request, "too_large", (sentence,)).encode()
         self._out.append(Send(session.number, payload, overtakes=overtakes))
 
+    def _send_if_connected(self, session: PeerSession, reply: Answer | MarkedAnswer) -> None:
+        if session.number in self._sessions:
+            self._send_answer(session, reply)
+
     def _schedule_heavy_query(self, session: PeerSession, query: Query, finish: AnswerMarker) -> None:
         """Answer a heavy query in a ``Compute`` effect. Each client may have one running."""
         if session.number in self._heavy_query_sessions:
@@ -606,8 +618,7 @@ class Peer:
 
         def on_computed(result: Answer) -> None:
             self._heavy_query_sessions.discard(session.number)
-            if session.number in self._sessions:
-                self._send_answer(session, finish(result))
+            self._send_if_connected(session, finish(result))
             if is_trial:
                 self._drop_orphaned_queries()
                 del self._program_queries[0]
@@ -647,6 +658,7 @@ class Peer:
             case Answer():
                 if not (
                     self.reports.try_handle_answer(session, message)
+                    or self._read_index.try_handle_answer(session, message)
                     or self.freshness.try_handle_answer(session, message)
                 ):
                     self._gaps.on_answer(session, message)

@@ -29,7 +29,7 @@ from p2pledger.primitives.chain.messages import Answer, MarkedAnswer, Query, Sub
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
-from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES, Staleness
+from p2pledger.primitives.responses.freshness import CURRENT_STATE_QUERIES, READ_INDEX_QUERY, Staleness
 
 FAILOVER_TIMEOUT_S: Final = 6.0
 """How long a read searches for a current node."""
@@ -147,6 +147,7 @@ class Failover(Connection):
             answer: _Answer = Answer(0, "", (height, True))
         else:
             answer = self._validate_answer(await self._wait_with_watchdog(self._send_request(Query, kind, arguments)))
+        is_present = is_present or (kind == READ_INDEX_QUERY and not answer.code)
         if not is_present or answer.code == "unknown_query":  # An earlier release marks only the queries that it has.
             return answer, None
         mark = None

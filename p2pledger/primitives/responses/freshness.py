@@ -7,6 +7,8 @@ from typing import Final
 from p2pledger.primitives.deferred import dataclass
 
 STALE: Final = "stale"
+NOT_LINEARIZABLE: Final = "not_linearizable"
+READ_INDEX_QUERY: Final = "read_index"
 CURRENT_STATE_QUERIES: Final = frozenset(
     {"current", "holdings", "holders", "assets", "party", "rows", "lookup", "supply", "view"}
     | {"simulate", "check", "row", "proofs", "several", "recent", "log"}

@@ -3,6 +3,9 @@
 State is read from the index, in a thread. The first read of a request waits until the index has every block from which
 this process has reported an outcome, so a response shows earlier writes. If the index does not get there in time, the
 response is marked stale. A submission reads no state, so it waits for neither a thread nor the index.
+
+The parameters ``consistency`` and ``min_height`` require a height: without it the request fails. They are not headers,
+because an earlier release would ignore a header and answer without the guarantee.
 """
 
 from __future__ import annotations
@@ -20,7 +23,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from p2pledger.primitives.errors import InvalidInput
-from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.primitives.responses.freshness import STALE, Staleness
 from p2pledger.primitives.text.display import to_json_value
 from p2pledger.services.web.draft_store import Tray
 from p2pledger.services.web.freshness import MIN_HEIGHT_HEADER, STALE_HEADER
@@ -58,7 +61,13 @@ class Answers:
     async def read(self, resource: Resource, request: Request, token: Token | None) -> Response:
         """Return a resource at the requested height."""
         given = parameters_of(request)
-        at = given.pop("at", "")
+        at, consistency, min_height = given.pop("at", ""), given.pop("consistency", None), given.pop("min_height", None)
+        if consistency not in (None, "linearizable"):
+            hint = "Give linearizable, or omit the parameter"
+            raise InvalidInput("the value is unknown", where="parameter consistency", hint=hint, code="bad_field")
+        if at and (consistency or min_height):
+            hint = "Omit at to read the newest state"
+            raise InvalidInput("at cannot be combined with consistency or min_height", hint=hint, code="bad_field")
 
         def answer(look: ReadContext) -> bytes:
             if at and (at == str(look.height) or look.height < look.past.index.height):
@@ -68,6 +77,10 @@ class Answers:
         register = given.get("asset", "").partition("@")[2].encode().ljust(4, b"\0")
         # The status names the network and the node, which one has to know to make a token.
         reader = _Reader(self, request, token, at, register, is_for_all=resource.name == "status")
+        if min_height is not None:
+            reader.require(_parse_height(min_height, "parameter min_height"))
+        if consistency:
+            reader.require(await (await self.desk.client()).read_barrier(), is_confirmed=True)
         body = await reader.look(answer)
         tag = f'"{sha256(body).hexdigest()[:32]}"'
         # Browsers ask each time: the past does not change, but the right to read it may.
@@ -141,8 +154,15 @@ class _Reader:
     ) -> None:
         self._answers, self._request, self._token = answers, request, token
         self._at, self._register, self._is_for_all = at, register, is_for_all
-        self._min_height = _min_height(request)
-        self._is_first = True
+        self._min_height = _parse_height(request.headers.get(MIN_HEIGHT_HEADER, "0"), MIN_HEIGHT_HEADER)
+        self._required_height = self._confirmed_height = 0
+        self._needs_freshness_check = True
+
+    def require(self, height: int, *, is_confirmed: bool = False) -> None:
+        """Make ``look`` fail rather than read below this height. ``is_confirmed``: a read barrier has returned it."""
+        self._required_height = max(self._required_height, height)
+        if is_confirmed:
+            self._confirmed_height, self._needs_freshness_check = height, False
 
     def reach(self, height: int) -> None:
         """Make the next ``look`` wait for this height."""
@@ -153,21 +173,26 @@ class _Reader:
         the response stale.
         """
         answers, request = self._answers, self._request
-        if self._is_first:
-            self._is_first = False
+        if self._needs_freshness_check:
+            self._needs_freshness_check = False
             request.state.stale = _mark_of(request) or await answers.live.mark()
             answered = await answers.desk.answered_height()  # The node's files may not have that block yet.
             self.reach(min(answered, int(self._at)) if re.fullmatch("[0-9]{1,20}", self._at) else answered)
         height, self._min_height = self._min_height, 0
-        if _mark_of(request) is not None:
-            return await self.look_now(do)
+        height = max(self._required_height, height if _mark_of(request) is None else 0)
         try:
             return await self.look_now(do, height)
         except _IndexBehind as behind:
             reached = await answers.live.reach(height, *behind.args)
         if reached < height:
             request.state.stale = Staleness(answers.shelf.config.name, "index_behind", max(0, reached))
-        return await self.look_now(do)
+        try:
+            return await self.look_now(do, self._required_height)
+        except _IndexBehind as behind:
+            what, why = f"block {self._required_height:,} has not arrived", f"the index is at height {behind.args[0]:,}"
+            # A client's height may not exist at all, so its absence is not the server's failure.
+            code = STALE if behind.args[0] < self._confirmed_height else "height_not_reached"
+            raise Problematic(what, why=why, hint="Try again, or ask another node", code=code) from None
 
     async def look_now(self, do: Callable[[ReadContext], Any], min_height: int = 0) -> Any:
         """Call a function with a read context, in a thread and within the time limit."""
@@ -187,11 +212,10 @@ class _Reader:
         raise TooLong("the request exceeds its time limit", hint="Ask for less, or try again later")
 
 
-def _min_height(request: Request) -> int:
-    text = request.headers.get(MIN_HEIGHT_HEADER, "0")
+def _parse_height(text: str, where: str) -> int:
     if not re.fullmatch("[0-9]{1,18}", text):
         hint = "Give the height of an earlier response"
-        raise InvalidInput(f"{text[:80]!r} is not a height", where=MIN_HEIGHT_HEADER, hint=hint, code="bad_height")
+        raise InvalidInput(f"{text[:80]!r} is not a height", where=where, hint=hint, code="bad_height")
     return int(text)
 
 

@@ -105,9 +105,10 @@ def application(shelf: Shelf, desk: Desk, tray: Tray, live: Live, reach: Reach, 
 
     def answering(resource: Resource) -> Callable[[Request], Awaitable[Response]]:
         async def respond(request: Request) -> Response:
-            work = answers.do if resource.is_errand else answers.read
+            if not resource.is_errand:
+                return marked(request, await answers.read(resource, request, token_of(request)))
             with allow_stale(partial(setattr, request.state, "stale")):
-                return marked(request, await work(resource, request, token_of(request)))
+                return marked(request, await answers.do(resource, request, token_of(request)))
 
         return respond
 

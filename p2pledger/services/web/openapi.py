@@ -122,6 +122,20 @@ _MIN_HEIGHT_PARAMETER = {
     "description": "The state must have this block. The request waits a few seconds for it, or else is marked stale.",
     "schema": {"type": "integer", "minimum": 0, "maximum": 10**18 - 1},
 }
+_CONSISTENCY_PARAMETERS = (
+    {
+        "name": "consistency",
+        "in": "query",
+        "description": "The state must have every block that was final before the request, or the request fails.",
+        "schema": {"type": "string", "enum": ["linearizable"]},
+    },
+    {
+        "name": "min_height",
+        "in": "query",
+        "description": "The state must have this block. The request waits a few seconds for it, or else fails.",
+        "schema": _MIN_HEIGHT_PARAMETER["schema"],
+    },
+)
 
 
 def _operation(one: Resource) -> dict[str, Any]:
@@ -139,7 +153,7 @@ def _operation(one: Resource) -> dict[str, Any]:
         bodies = {JSON: _TRANSACTIONS} if one.respond is submit_many else _BODIES
         told["requestBody"] = {"required": True, "content": {kind: {"schema": bodies[kind]} for kind in one.takes}}
     if not one.is_errand:
-        told["parameters"].append(_AT_PARAMETER)
+        told["parameters"] += [_AT_PARAMETER, *_CONSISTENCY_PARAMETERS]
         told["responses"]["304"] = {"description": "Not modified."}
     return told
 

@@ -269,6 +269,20 @@ class Simplex(Engine):
         """Whether a certified block, or one of its ancestors, has yet to arrive."""
         return not self._ended and bool(self._unlinked_certificates or self._tree.missing)
 
+    @property
+    def finality_bound(self) -> int | None:
+        """A height above which no block is final by this validator's votes so far; None if it cannot tell.
+
+        A finalise vote follows a notarisation, and every notarised block of a later view extends a final one. So the
+        newest notarised block is high enough, unless blocks have yet to arrive or the disk may have lost records.
+        """
+        if not self._may_vote or self._withholds_votes or self.has_missing_blocks or self._later_epoch_records.votes:
+            return None
+        newest = max(self._tree.linked.values(), key=lambda block: block.view)
+        if any(vote.view > newest.view for vote in self._rounds.own_votes(VoteKind.FINALISE)):
+            return None
+        return self._last_height if self._is_past_epoch_end(newest.height) else newest.height
+
     def next_epoch_engine(self, validators: Validators, last_height: int | None) -> Simplex:
         """Return the next epoch's engine, not yet started, with the data that this engine has kept for it.
 

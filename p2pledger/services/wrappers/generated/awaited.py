@@ -29,6 +29,7 @@ class WrappedLedger:
     clock_ms = awaited(Ledger.clock_ms)
     holdings = awaited(Ledger.holdings)
     record_proof = awaited(Ledger.record_proof)
+    read_barrier = awaited(Ledger.read_barrier)
     names = awaited(Ledger.names)
     vote = awaited(Ledger.vote)
     votes = awaited(Ledger.votes)
@@ -85,6 +86,7 @@ class WrappedLedger:
 
 class WrappedClient:
     if TYPE_CHECKING:
+        barrier_height = cast("Client", None).barrier_height
         before_submit = cast("Client", None).before_submit
         counters = cast("Client", None).counters
         delay_reason = cast("Client", None).delay_reason
@@ -101,6 +103,7 @@ class WrappedClient:
         unfinished = cast("Client", None).unfinished
         unreachable_reason = cast("Client", None).unreachable_reason
     else:
+        barrier_height = forward("barrier_height")
         before_submit = forward("before_submit")
         counters = forward("counters")
         delay_reason = forward("delay_reason")
@@ -222,6 +225,7 @@ class WrappedClient:
     readers = awaited(Client.readers)
     signers = awaited(Client.signers)
     read_shared = awaited(Client.read_shared)
+    read_barrier = awaited(Client.read_barrier)
     submit = awaited(Client.submit)
     wait_settled = awaited(Client.wait_settled)
     keep_outbox = awaited_plain(Client.keep_outbox)

@@ -29,6 +29,7 @@ class WrappedLedger:
     clock_ms = blocking(Ledger.clock_ms)
     holdings = blocking(Ledger.holdings)
     record_proof = blocking(Ledger.record_proof)
+    read_barrier = blocking(Ledger.read_barrier)
     names = blocking(Ledger.names)
     vote = blocking(Ledger.vote)
     votes = blocking(Ledger.votes)
@@ -85,6 +86,7 @@ class WrappedLedger:
 
 class WrappedClient:
     if TYPE_CHECKING:
+        barrier_height = cast("Client", None).barrier_height
         before_submit = cast("Client", None).before_submit
         counters = cast("Client", None).counters
         delay_reason = cast("Client", None).delay_reason
@@ -101,6 +103,7 @@ class WrappedClient:
         unfinished = cast("Client", None).unfinished
         unreachable_reason = cast("Client", None).unreachable_reason
     else:
+        barrier_height = forward("barrier_height")
         before_submit = forward("before_submit")
         counters = forward("counters")
         delay_reason = forward("delay_reason")
@@ -222,6 +225,7 @@ class WrappedClient:
     readers = blocking(Client.readers)
     signers = blocking(Client.signers)
     read_shared = blocking(Client.read_shared)
+    read_barrier = blocking(Client.read_barrier)
     submit = blocking(Client.submit)
     wait_settled = blocking(Client.wait_settled)
     keep_outbox = blocking_plain(Client.keep_outbox)
