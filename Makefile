@@ -15,6 +15,7 @@
 #   make walk    10,000 transactions of all kinds, and how often each was refused why   WALK_ARGS='--seed 7'
 #   make twins   200 pairs of the same business, with and without a disturbance   TWINS_ARGS='--seeds 1..5000 --jobs 2'
 #   make campaign  100 simulated networks with faults and all features   CAMPAIGN_ARGS='--seeds 1..5000 --jobs 2'
+#   make linearizability  Porcupine checks payments and reads under faults; needs Go   HISTORY_ARGS='--seconds 600'
 #   make model   every state of a small model of Simplex: some three minutes of one core
 #   make tsan    the core's tests of threads under the thread sanitizer, where it runs
 #   make clang   builds the core with clang, where a warning is an error, and runs its tests at each CPU level
@@ -44,6 +45,7 @@ FIGURES_ARGS ?=
 WALK_ARGS ?=
 TWINS_ARGS ?=
 CAMPAIGN_ARGS ?=
+HISTORY_ARGS ?=
 LOCK_ARGS ?= --upgrade
 LOCKED ?= 1
 CONSTRAINTS := $(if $(filter 0,$(LOCKED)),/dev/null,constraints.txt)
@@ -83,7 +85,7 @@ ifeq ($(P2PLEDGER_REQUIRE_CORE)$(wildcard p2pledger/_core.*.so),1)
 $(INSTALL_STAMP): $(if $(wildcard p2pledger/_core.pyx),again)
 endif
 
-.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign model tsan clang aarch64 lowest dist test-dist lock clean environment again
+.PHONY: help demo test test-slow test-all test-full test-docs docs lint bench figures generate forms sanitize sanitize-programs sanitized-core walk twins campaign linearizability model tsan clang aarch64 lowest dist test-dist lock clean environment again
 again:
 
 help:
@@ -178,6 +180,12 @@ twins: $(TOOLS_STAMP)
 
 campaign: $(TOOLS_STAMP)
 	@$(BIN)/python -m tests.lab.sim.campaign $(CAMPAIGN_ARGS)
+
+linearizability: $(TOOLS_STAMP)
+	@command -v go >/dev/null || { echo "make: no go; install it (Debian, Ubuntu: apt-get install golang-go)" >&2; exit 1; }
+	@mkdir -p build && cd tests/cluster/linearizability && go build -buildvcs=false -o "$(CURDIR)/build/check-history" .
+	@$(BIN)/python -m tests.cluster.linearizability.record build/history.json $(HISTORY_ARGS)
+	@build/check-history build/history.json
 
 model: $(INSTALL_STAMP)
 	@$(BIN)/python -m p2pledger sim model
