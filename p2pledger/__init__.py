@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.ledger import Ledger
     from p2pledger.client.api.posted import PostedDraft
     from p2pledger.client.api.program_results import ProgramFailed
+    from p2pledger.client.api.tracking import TrackedTransaction, track_transactions
     from p2pledger.client.api.upgrade_risks import accept_risk
     from p2pledger.client.confidential.audit import audit_pool
     from p2pledger.client.confidential.disclosing import write_opening
@@ -114,6 +115,7 @@ __all__ = [
     "StaleAnswer",
     "Staleness",
     "TimedOut",
+    "TrackedTransaction",
     "Transaction",
     "Transfer",
     "WentBack",
@@ -130,6 +132,7 @@ __all__ = [
     "delivery_versus_payment",
     "linked_clusters",
     "run_node",
+    "track_transactions",
     "write_opening",
 ]
 
@@ -171,6 +174,8 @@ _HOMES = {
     "Transfer": _TRANSACTIONS,
     "StaleAnswer": "p2pledger.engine.rpc.staleness",
     "Staleness": "p2pledger.primitives.responses.freshness",
+    "TrackedTransaction": "p2pledger.client.api.tracking",
+    "track_transactions": "p2pledger.client.api.tracking",
     "accept_risk": "p2pledger.client.api.upgrade_risks",
     "allow_stale": "p2pledger.engine.rpc.staleness",
     "asset_id": "p2pledger.primitives.names",

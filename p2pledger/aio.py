@@ -6,8 +6,8 @@
         outcome = await ledger.trade("broker-1", "broker-2", "CND100000017@CSDC", 50, price="5012.50 CNY@ICBC")
 
 ``async with aio.Cluster(seed=7) as cluster`` starts a local network, and ``await cluster.ledger("broker-1")`` connects
-to it. Both run Trio in a separate thread. A cancelled call may already have sent its transaction. With an idempotency
-key (``once="T-17"``) it can be repeated safely.
+to it. Both run Trio in a separate thread. A cancelled call sends nothing more, and ``track_transactions`` tells what it
+had sent. With an idempotency key (``once="T-17"``) it can be repeated safely.
 """
 
 from __future__ import annotations
@@ -34,6 +34,7 @@ from p2pledger.client.api.market import Market
 from p2pledger.primitives.chain.genesis import Genesis
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.services.wrappers.bridge import bridge_of, require_real_threads
 from p2pledger.services.wrappers.generated.awaited import (
     WrappedClient,
     WrappedCluster,
@@ -90,7 +91,7 @@ class _Awaited(Generic[_Inner]):
     @property
     def inner(self) -> _Inner:
         """The wrapped Trio object."""
-        return self.blocking.inner
+        return self.blocking._inner  # Unlike ``inner``, it never blocks to reconnect.
 
     async def __aenter__(self) -> Self:
         return self
@@ -106,7 +107,7 @@ class _Awaited(Generic[_Inner]):
 
     async def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
         """Run a Trio function in this object's thread. If the function takes a ledger or a client, pass ``inner``."""
-        return await _result(self.blocking.portal, partial(function, *arguments, **named))
+        return await _result(self.blocking._portal, partial(function, *arguments, **named))
 
 
 async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> _T:
@@ -118,7 +119,7 @@ async def _result(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> 
         raise InvalidInput(
             "p2pledger.aio must be used inside a running asyncio event loop", hint=hint, code="wrong_loop"
         ) from None
-    return await asyncio.wrap_future(sync.started(portal, call), loop=loop)
+    return await bridge_of(portal).call_from(loop, call)
 
 
 def _in_thread(work: Callable[[], _T]) -> Future[_T]:
@@ -202,11 +203,11 @@ class Client(WrappedClient, _Awaited[low.Client]):
 
     async def settlements(self) -> Stream[tuple[Outcome, ...]]:
         """Return a stream of the final outcomes of this client's transactions, from now on."""
-        return Stream(self.blocking.portal, await self.run_trio(as_task(self.inner.settlements)))
+        return Stream(self.blocking._portal, await self.run_trio(as_task(self.inner.settlements)))
 
     async def follow(self) -> Stream[tuple[ProgressUpdate, ...]]:
         """Return a stream of the progress of this client's transactions from now on, also before they are final."""
-        return Stream(self.blocking.portal, await self.run_trio(self.inner.follow))
+        return Stream(self.blocking._portal, await self.run_trio(self.inner.follow))
 
 
 class Ledger(WrappedLedger, _Awaited[api.Ledger]):
@@ -228,13 +229,13 @@ class Ledger(WrappedLedger, _Awaited[api.Ledger]):
         self, account: str, *, asset: str = "", after: str | int = "", until: str | int | None = None
     ) -> Stream[p2pledger.client.api.events.Event]:
         """Return the stream of ``p2pledger.Ledger.events``, to be read with ``async for`` in asyncio."""
-        return Stream(self.blocking.portal, self.inner.events(account, asset=asset, after=after, until=until))
+        return Stream(self.blocking._portal, self.inner.events(account, asset=asset, after=after, until=until))
 
     def executions(
         self, account: str, *, after: str | int = "", until: str | int | None = None
     ) -> Stream[p2pledger.client.api.executions.Execution]:
         """Return the stream of ``p2pledger.Ledger.executions``, to be read with ``async for`` in asyncio."""
-        return Stream(self.blocking.portal, self.inner.executions(account, after=after, until=until))
+        return Stream(self.blocking._portal, self.inner.executions(account, after=after, until=until))
 
 
 connect = _to_async_context(sync.connect, Ledger)
@@ -372,6 +373,7 @@ def run_node(
     """``p2pledger.run_node`` for ``async with`` in asyncio, with the same arguments."""
     from p2pledger.cluster import embedded, hosted_node
 
+    require_real_threads()
     host = partial(hosted_node.HostedNode, directory, member, outbox, ready_within_s)
     return embedded.run_in_asyncio(host, sync.Ledger.opened, Ledger)
 

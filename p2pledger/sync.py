@@ -15,18 +15,19 @@ stay open until ``close()`` or the end of the process. For asyncio use ``p2pledg
 from __future__ import annotations
 
 import atexit
+import os
+import threading
 from collections import deque
-from collections.abc import Awaitable, Callable, Iterable, Mapping
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, ExitStack
 from functools import partial, update_wrapper
-from math import inf
 from pathlib import Path
 from types import TracebackType
 from typing import TYPE_CHECKING, Any, Generic, ParamSpec, Protocol, Self, TypeVar, Unpack
 
 import trio
-from anyio.from_thread import BlockingPortal, start_blocking_portal
+from anyio.from_thread import BlockingPortal
 
 import p2pledger.client.api
 from p2pledger._compat.aliases import add_released_names
@@ -40,6 +41,13 @@ from p2pledger.primitives.deferred import defer
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.responses.freshness import Staleness
+from p2pledger.services.wrappers.bridge import (
+    bridge_of,
+    forked_error,
+    is_inherited,
+    require_blocking_allowed,
+    start_portal,
+)
 from p2pledger.services.wrappers.generated.blocking import (
     WrappedClient,
     WrappedCluster,
@@ -85,6 +93,8 @@ _T = TypeVar("_T")
 _P = ParamSpec("_P")
 _Inner = TypeVar("_Inner")
 _Wrapper = TypeVar("_Wrapper", bound="Blocking[Any]")
+_reconnect_locks: dict[int, threading.RLock] = {}
+"""A lock for each process id, since a child may inherit its parent's in the locked state."""
 
 
 class Blocking(Generic[_Inner]):
@@ -93,20 +103,71 @@ class Blocking(Generic[_Inner]):
     One that is part of another, such as ``ledger.client``, shares its thread and is closed with it.
     """
 
-    portal: BlockingPortal
-    """Runs any other function in this object's Trio thread: ``portal.call(function, ...)``."""
-    inner: _Inner
-    """The wrapped Trio object."""
+    _portal: BlockingPortal
+    _inner: _Inner
     _opened: ExitStack | None = None
+    _reconnect: Callable[[Any], object] | None = None
+    """Gives the object a thread and a connection of its own in a forked child. None if that is not possible."""
+
+    @property
+    def portal(self) -> BlockingPortal:
+        """Runs any other function in this object's Trio thread: ``portal.call(function, ...)``."""
+        self._reconnect_if_forked()
+        if is_inherited(self._portal):
+            raise forked_error()
+        return self._portal
+
+    @portal.setter
+    def portal(self, portal: BlockingPortal) -> None:
+        self._portal = portal
+
+    @property
+    def inner(self) -> _Inner:
+        """The wrapped Trio object."""
+        self._reconnect_if_forked()
+        return self._inner
+
+    @inner.setter
+    def inner(self, inner: _Inner) -> None:
+        self._inner = inner
+
+    def _reconnect_if_forked(self) -> None:
+        if self._reconnect is not None and is_inherited(self._portal):
+            with _reconnect_locks.setdefault(os.getpid(), threading.RLock()):
+                if is_inherited(self._portal):
+                    self._reconnect(self)
 
     def _open(self, opening: AbstractAsyncContextManager[_Inner]) -> Self:
         with ExitStack() as opened:
-            self.portal = opened.enter_context(start_blocking_portal("trio"))
-            opened.callback(_close_in, self.portal, partial(self.portal.stop, cancel_remaining=True))
-            self.inner = opened.enter_context(self.portal.wrap_async_context_manager(opening))
-            self._opened = opened.pop_all()
+            portal = start_portal(opened)
+            self._inner = opened.enter_context(portal.wrap_async_context_manager(opening))
+            self._opened, self._portal = opened.pop_all(), portal
         atexit.register(self.close)
         return self
+
+    def _connect(self, opening: Callable[[], AbstractAsyncContextManager[_Inner]]) -> Self:
+        """Open a connection, which a forked child opens again at its first use."""
+
+        def reconnect(wrapper: Self) -> None:
+            if any(client.has_outbox_file for client in wrapper._clients()):
+                raise forked_error("processes cannot share an outbox")
+            wrapper._open(opening())
+
+        self._open(opening())._reconnect = reconnect
+        return self
+
+    def _clients(self) -> list[low.Client]:
+        return []
+
+    def _view(self, kind: type[_Wrapper], select: Callable[[_Inner], object]) -> _Wrapper:
+        """Wrap an attribute of the Trio object. In a forked child it follows this object to its new connection."""
+
+        def reconnect(view: _Wrapper) -> None:
+            view.inner, view.portal = select(self.inner), self.portal
+
+        view = kind._part(self._portal, select(self._inner))
+        view._reconnect = reconnect if self._reconnect else None
+        return view
 
     @classmethod
     def _part(cls, portal: BlockingPortal, inner: _Inner, close: Callable[[], object] | None = None) -> Self:
@@ -127,7 +188,9 @@ class Blocking(Generic[_Inner]):
         opened, self._opened = self._opened, None
         atexit.unregister(self.close)
         if opened is not None:
-            opened.__exit__(kind, error, trace)
+            self._reconnect = None
+            if not is_inherited(self._portal):
+                opened.__exit__(kind, error, trace)
 
     def close(self) -> None:
         """Close this object without a ``with`` block, as in a notebook. Closing twice is harmless."""
@@ -135,29 +198,12 @@ class Blocking(Generic[_Inner]):
 
     def run_trio(self, function: Callable[_P, Awaitable[_T]], /, *arguments: _P.args, **named: _P.kwargs) -> _T:
         """Run a Trio function in this object's thread. If the function takes a ledger or a client, pass ``inner``."""
-        return started(self.portal, partial(function, *arguments, **named)).result()
+        return bridge_of(self.portal).call(partial(function, *arguments, **named))
 
 
 def started(portal: BlockingPortal, call: Callable[[], Awaitable[_T]]) -> Future[_T]:
     """Start a call in the portal's thread. Raises InvalidInput ``closed`` if the portal has ended, or ends."""
-
-    async def until_closed() -> _T:
-        try:
-            return await call()
-        except BaseException:
-            if trio.current_effective_deadline() == -inf:  # A caller who has cancelled does not look at the error.
-                hint = "A transaction that was already sent may still become final: check before sending it again"
-                what = "this ledger or cluster was closed during the call"
-                raise InvalidInput(what, hint=hint, code="closed") from None
-            raise
-
-    try:
-        return portal.start_task_soon(until_closed)
-    except RuntimeError as error:
-        what, hint = "the blocking API (p2pledger.sync) cannot be used here", "Under Trio, use p2pledger.connect"
-        if "not running" in str(error):
-            what, hint = "this ledger or cluster is closed", "Use it inside of its with block, or before close"
-        raise InvalidInput(what, why=str(error), hint=hint, code="closed") from None
+    return bridge_of(portal).start(call)
 
 
 def _close_in(portal: BlockingPortal, close: Callable[[], object]) -> None:
@@ -212,13 +258,13 @@ class Stream(Buffered[_T]):
         return self
 
     def __next__(self) -> _T:
-        if self._unread or started(self.portal, self._fill).result():
+        if len(self._unread) or bridge_of(self.portal).call(self._fill):
             return self._unread.popleft()
         raise StopIteration
 
     def page(self) -> list[_T]:
         """Wait for an item, and return all that have arrived. The list is empty at the end."""
-        started(self.portal, self._fill).result()
+        bridge_of(self.portal).call(self._fill)
         return self._rest()
 
     def close(self) -> None:
@@ -232,7 +278,8 @@ def _opens(
     """Return a blocking version of ``opening``, which returns an open instance of ``kind()`` with its own thread."""
 
     def connect(*arguments: _P.args, **named: _P.kwargs) -> _Wrapper:
-        return object.__new__(kind())._open(opening(*arguments, **named))
+        reusable: Any = {name: list(value) if isinstance(value, Iterator) else value for name, value in named.items()}
+        return object.__new__(kind())._connect(partial(opening, *arguments, **reusable))
 
     return update_wrapper(connect, opening)
 
@@ -245,6 +292,9 @@ class Client(WrappedClient, Blocking[low.Client]):
     """A blocking version of ``p2pledger.Client``, which any thread may use."""
 
     connect = staticmethod(_opens(low.Client.connect, lambda: Client))
+
+    def _clients(self) -> list[low.Client]:
+        return [self._inner]
 
     def at(self, at: str | int) -> Earlier:
         """Query an earlier state: ``with client.at("2026-03-02") as past``."""
@@ -273,6 +323,9 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
         """Open a ledger with its own thread."""
         return cls.__new__(cls)._open(opening)
 
+    def _clients(self) -> list[low.Client]:
+        return [self._inner.client]
+
     @property
     def ledger(self) -> api.Ledger:
         """The former name of ``inner``."""
@@ -281,7 +334,7 @@ class Ledger(WrappedLedger, Blocking[api.Ledger]):
     @property
     def client(self) -> Client:
         """The low-level client."""
-        return Client._part(self.portal, self.inner.client)
+        return self._view(Client, lambda ledger: ledger.client)
 
     @property
     def market(self) -> Market[Outcome]:
@@ -372,7 +425,7 @@ class Cluster(WrappedCluster, Blocking["local.Cluster"]):
     if not TYPE_CHECKING:  # They would take it as a promise that every name exists.
 
         def __getattr__(self, name: str) -> Any:
-            if name in ("portal", "inner"):
+            if name in ("_portal", "_inner"):
                 hint = "Use it in a with block, or start it"
                 raise InvalidInput("the cluster is not running", hint=hint, code="not_running")
             raise AttributeError(f"a cluster has no {name!r}")
@@ -404,7 +457,10 @@ class LinkedLedgers(WrappedLinkedLedgers, Blocking["linked.LinkedLedgers"]):
         inner: linked.LinkedLedgers
 
     def __getitem__(self, name: str) -> Ledger:
-        return Ledger(self.portal, self.inner[name])
+        return self._view(Ledger, lambda ledgers: ledgers[name])
+
+    def _clients(self) -> list[low.Client]:
+        return [ledger.client for ledger in self._inner.ledgers.values()]
 
     @property
     def ledgers(self) -> dict[str, Ledger]:
@@ -422,7 +478,8 @@ def connect_linked(
     """The blocking ``p2pledger.connect_linked``, with the same arguments. Use it in ``with``, or call ``close``."""
     from p2pledger.services.relay import linked
 
-    return LinkedLedgers()._open(linked.connect_linked(*directories, member=member, on_unreachable=on_unreachable))
+    opening = partial(linked.connect_linked, *directories, member=member, on_unreachable=on_unreachable)
+    return LinkedLedgers()._connect(opening)
 
 
 class LinkedClusters(Blocking["clusters.LinkedClusters"]):
@@ -465,6 +522,7 @@ def run_node(directory: str | Path, *, member: str = "", outbox: str | Path = ""
     """The blocking ``p2pledger.run_node``, with the same arguments. Use it in ``with``, or call ``close``."""
     from p2pledger.cluster import embedded, hosted_node
 
+    require_blocking_allowed()
     return embedded.BlockingNode(hosted_node.HostedNode(directory, member, outbox, ready_within_s), Ledger.opened)
 
 

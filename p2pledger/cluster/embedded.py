@@ -91,7 +91,8 @@ class BlockingNode(_Handle[_LedgerT]):
     def close(self) -> None:
         """Stop the node, and raise its error if it has failed. Closing twice is harmless."""
         atexit.unregister(self.close)
-        self._opened.close()
+        if not self._node.is_inherited:
+            self._opened.close()
 
     def status(self) -> Health:
         """Return the node's ``state``, ``height`` and ``state_root``. Raises the node's error if it has failed."""
@@ -99,6 +100,7 @@ class BlockingNode(_Handle[_LedgerT]):
 
     def wait(self, timeout_s: float | None = None) -> None:
         """Block until the node is closed or the time has passed. Raises the node's error as soon as it fails."""
+        self._node.require_own_process()
         if futures.wait([self._node.ended], timeout_s).done:
             self._node.ended.result()
 

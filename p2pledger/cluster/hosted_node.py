@@ -66,11 +66,22 @@ class HostedNode:
         self.ended: Future[None] = Future()
         self._stopping: Future[None] = Future()
         self._member, self._outbox, self._ready_within_s = member, outbox, ready_within_s
+        self._pid = os.getpid()
         self._server: RunningServer | None = None
         self._token: trio.lowlevel.TrioToken
         # A daemon: a host that exits without stopping it must not hang. To the node that is a crash, which it survives.
         self._thread = threading.Thread(target=self._work, name=f"node {self.config.name}", daemon=True)
         self._thread.start()
+
+    @property
+    def is_inherited(self) -> bool:
+        """Whether this is a forked child, in which the node's thread does not exist."""
+        return self._pid != os.getpid()
+
+    def require_own_process(self) -> None:
+        if self.is_inherited:
+            hint = "In a forked child, connect to its directory"
+            raise InvalidInput("the node runs in the parent process", hint=hint, code="forked")
 
     def stop(self) -> None:
         """Ask the node to store its records, disconnect and end. This returns at once."""
@@ -84,6 +95,7 @@ class HostedNode:
 
     def require_running(self) -> None:
         """Raise the node's error if it has failed, or InvalidInput ``closed`` if it was stopped."""
+        self.require_own_process()
         if self.ended.done():
             self.ended.result()
         if self._stopping.done():

@@ -33,6 +33,10 @@ class P2PLedgerError(Exception):
         if code is not None:
             self.code = code
 
+    def __reduce__(self) -> tuple[object, ...]:
+        """Pickle and copy without calling the constructor, whose arguments differ among subclasses."""
+        return _restore_error, (type(self), self.args), vars(self)
+
     def __str__(self) -> str:
         text = self.what
         if self.where:
@@ -42,6 +46,12 @@ class P2PLedgerError(Exception):
         if self.hint:
             text += f". {self.hint}"
         return text
+
+
+def _restore_error(kind: type[P2PLedgerError], args: tuple[object, ...]) -> P2PLedgerError:
+    error = kind.__new__(kind)
+    error.args = args
+    return error
 
 
 class InvalidInput(P2PLedgerError):

@@ -48,6 +48,7 @@ PUBLIC_METHODS = {
             trace_program trace_program_run trade trading_order trading_orders transfer verify_program vesting vote
             votes withdraw_notes""",
         "Outcome": "check made ok reason",
+        "TrackedTransaction": "id is_sent item once outcome",
     },
     "linked-ledgers": {
         "LinkedLedgers": """describe draft_earmark earmark finish links propose_link refuse relayer status terms text

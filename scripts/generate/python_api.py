@@ -38,7 +38,10 @@ PUBLIC_MODULES: tuple[str, ...] = (
 """The public modules added after 0.2.0. To publish one, give it ``__all__`` and list it here; that is permanent."""
 
 PYTHON_GROUPS = {
-    "ledger": ("Ledger", "connect Ledger Outcome allow_stale Staleness accept_risk"),
+    "ledger": (
+        "Ledger",
+        "connect Ledger Outcome allow_stale Staleness accept_risk track_transactions TrackedTransaction",
+    ),
     "cluster": ("Clusters and nodes", "Cluster run_node Node Genesis"),
     "events": ("Events", "Event Moved Changed Execution"),
     "signing": ("Keys and drafts", "Keypair KeyFile ExternalSigner Pkcs11Token Draft PostedDraft"),
@@ -180,6 +183,57 @@ ledger, client or cluster, and `inner` is the object that such a function takes.
 Closing a ledger frees its sockets, its outbox, its thread and the external signers that it started from key files.
 Calls that still run raise an error. The ledgers and clients of a cluster last until you close them or the cluster ends.
 A stream of events frees its connections when it ends, is closed or is dropped.
+
+### Interrupts and cancellation
+
+Ctrl-C in a blocking call, or the cancellation of a task, stops the call: it signs and sends nothing more. Transactions
+that were already sent may still settle. `track_transactions` lists them, in all three styles:
+
+<!-- runnable -->
+```python
+from p2pledger import sync, track_transactions
+
+payment = {"source": "broker-1", "target": "broker-2", "asset": "CNY@ICBC", "amount": "1.00"}
+with sync.Cluster(1, seed=7) as cluster, cluster.ledger("broker-1") as ledger, track_transactions() as tracked:
+    try:
+        ledger.each_of([("transfer", payment)] * 500)
+    except KeyboardInterrupt:
+        print("sent items:", [each.item for each in tracked if each.is_sent])
+```
+
+| an item that | means |
+|---|---|
+| is not in the list | this call has neither signed nor sent it |
+| has an `outcome` | it is final |
+| has `is_sent`, but no `outcome` | it may settle; `client.wait_settled` waits for its `id`, and sends nothing |
+| has neither | it was signed, but never sent |
+
+The last two kinds stay in `client.unfinished`, and `client.finish()` sends both. To resume safely, give each item a
+`once` and repeat the call.
+
+The `KeyboardInterrupt` of a ledger's or client's method has the same list, so after Ctrl-C in a notebook you can read
+`sys.last_value.transactions`. The caller waits until the call has stopped. A second interrupt or cancellation ends
+that wait, and the list may then be incomplete.
+
+### Forks and worker processes
+
+A module can connect when it is imported, and then be forked by `gunicorn --preload` or `multiprocessing`. Closing an
+inherited object, or exiting, does not affect the parent.
+
+| opened before the fork | in the child |
+|---|---|
+| `sync.connect`, `sync.Client.connect`, `sync.connect_linked` | connects again at its first use |
+| the same with an outbox | raises `InvalidInput` `forked`: connect in each worker, with its own file |
+| streams, clusters, nodes, their ledgers, and all of `aio` | raises `InvalidInput` `forked`: open it in the child |
+
+The new connection has the original arguments, and starts its own external signers. It inherits no settings,
+unfinished transactions or remembered `once` keys. Fork while no call is running, and not while nodes run inside the
+process: the child would keep their ports and locks.
+
+Errors and results can be pickled, so a worker can return them. Connections and streams cannot.
+
+gevent is not supported. Once it has patched `threading` or `select`, connecting and blocking calls raise
+`InvalidInput` `gevent_unsupported`. Use gunicorn's `sync` or `gthread` workers.
 
 ### Losing a node
 

@@ -20,7 +20,7 @@ ARCHITECTURE = REPOSITORY / "docs/internals/architecture.md"
 LAYERS = {
     "": "_compat _reference < _core < core < primitives < engine < market < client < cluster < oversight"
     " < services < lab < sync validation < aio gossip pytest_plugin < replication < cli < __main__",
-    "engine": "system < ledger consensus storage signers < application < node < network < directory rpc"
+    "engine": "forking system < ledger consensus storage signers < application < node < network < directory rpc"
     " < gossip server",
     "market": "holdings contracts < conditions containment < move reading < feature < features < catalogue"
     " < sweep overview < agenda < execution history < serving proofs < index < application",

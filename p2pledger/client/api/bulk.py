@@ -39,7 +39,8 @@ class BulkCalls(LedgerBase):
         An item is the name and the fields that ``do`` takes, which may include ``once``. A refusal does not affect the
         other items, and they may execute in any order. ``timeout_s`` applies to each item from the time it is signed.
 
-        Raises InvalidInput, naming the item, before anything is sent. Any later error is a ``PartlyDone``.
+        Raises InvalidInput, naming the item, before anything is sent. Any later error is a ``PartlyDone``. An
+        interrupt or a cancellation stops the items that are not sent yet: see ``track_transactions``.
         """
         self.client.check_loop()
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
@@ -51,6 +52,7 @@ class BulkCalls(LedgerBase):
             try:
                 name, fields, once = _unpack_item(given[at])
                 intent = prepared[at] = await self._prepare_intent([(name, fields)], once, timeout_s, keys)
+                intent.item = at
                 self.client.require_unused_key(once, intent.digest, intent.request)
                 first = firsts.setdefault(once, intent) if once and not self.client.has_signed(once) else intent
                 if first.digest != intent.digest and first.request != intent.request:

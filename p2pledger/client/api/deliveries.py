@@ -17,7 +17,7 @@ When the node is busy, or blocks are full, they wait in line behind a window (``
 from __future__ import annotations
 
 import os
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from math import inf
@@ -31,6 +31,7 @@ from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.outbox import Outbox, OutboxEntry, digest_of
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.submissions import Submission, Submissions, split_into_messages
+from p2pledger.client.api.tracking import track
 from p2pledger.client.api.transaction_lookup import classify_refusal, outcome_from_blocks
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checks_arguments, require_keypairs, require_valid_operations
@@ -111,6 +112,17 @@ class TransactionIntent:
     outcome: Outcome | None = None
     fee_age_s: float = 0.0
     """The maximum age of a cached fee for this transaction. Using the cache saves a round trip."""
+    item: int | None = None
+    """The index among the items of a bulk call."""
+
+
+@dataclass(slots=True)
+class _QueuedTransaction:
+    """A call's transaction that waits for a shared submission."""
+
+    signed: bytes
+    times_restored: int
+    is_abandoned: bool = False
 
 
 class ReliableSubmitter(Submissions):
@@ -151,6 +163,10 @@ class ReliableSubmitter(Submissions):
             )
         self._outbox.close()
         self._outbox = Outbox(Path(path))
+
+    @property
+    def has_outbox_file(self) -> bool:
+        return self._outbox.has_file
 
     def _close(self) -> None:
         self._outbox.close()
@@ -344,6 +360,9 @@ class ReliableSubmitter(Submissions):
         await trio.lowlevel.checkpoint_if_cancelled()
         await self._outbox.store(new)
         signed.update(found)
+        for kept in new:
+            kept.is_sent, self._unsent[kept.signed] = False, kept
+        track((kept, intents[at].item) for at, kept in found.items())
         self._sent_once.update(kept.id for kept in new)
 
     def require_unused_key(self, once: str, digest: bytes, request: bytes = b"") -> None:
@@ -385,6 +404,7 @@ class ReliableSubmitter(Submissions):
         split_into_messages([kept.signed for kept in given])  # What fits no message is refused before it is kept.
         self._sent_once.difference_update(kept.id for kept in given)
         await self._outbox.store(given)
+        track((kept, None) for kept in given)
         found: dict[bytes, Outcome] = {}
         with trio.move_on_after(timeout_s):
             return await self._deliver(given, found)
@@ -433,8 +453,10 @@ class ReliableSubmitter(Submissions):
         if self.times_restored != times_restored:
             raise WentBack("a snapshot was restored while the transaction was pending")
 
-    async def _submit_throttled(self, transactions: list[bytes], times_restored: int) -> Submission:
-        """Submit transactions when the send window has room.
+    async def _submit_throttled(
+        self, transactions: list[bytes], times_restored: int, still_wanted: Callable[[], list[bytes]] | None = None
+    ) -> Submission:
+        """Submit transactions when the send window has room, or only those that ``still_wanted`` returns then.
 
         If a snapshot was restored meanwhile, send nothing and report *busy*, so that the callers notice the restore.
         """
@@ -444,19 +466,36 @@ class ReliableSubmitter(Submissions):
             return Submission((Reason.BUSY,) * count, 0)
         window.acquire(count)
         try:
-            submission = await self.submit(transactions)
+            await self._wait_until_writable()
+            submission = await self.submit(still_wanted() if still_wanted else transactions)
         except BaseException:
             window.release(count)
             raise
         busy, pause_ms = submission.codes.count(Reason.BUSY), max(submission.retry_after_ms, _RETRY_MS)
-        window.release(count, accepted=count - busy, refused=busy, pause_ms=pause_ms)
+        window.release(count, accepted=len(submission.codes) - busy, refused=busy, pause_ms=pause_ms)
         return submission
 
-    async def _submit_batch(self, items: list[tuple[bytes, int]]) -> list[Submission]:
-        """Submit several calls' transactions at once. Each item is a transaction and its call's ``times_restored``."""
-        submission = await self._submit_throttled([data for data, _ in items], min([times for _, times in items]))
-        answers = {code: Submission((code,), submission.retry_after_ms) for code in set(submission.codes)}
-        return [answers[code] for code in submission.codes]
+    async def _submit_shared(self, signed: bytes, times_restored: int) -> Submission:
+        """Submit a transaction together with those of other calls, unless this call is cancelled first."""
+        queued = _QueuedTransaction(signed, times_restored)
+        try:
+            return (await self._submission_batcher.run([queued], len(signed)))[0]
+        finally:
+            queued.is_abandoned = True
+
+    async def _submit_batch(self, items: list[_QueuedTransaction]) -> list[Submission]:
+        """Submit several calls' transactions at once. Those that are not sent count as *busy*."""
+        sent: list[int] = []
+
+        def still_wanted() -> list[bytes]:
+            sent.extend(at for at, item in enumerate(items) if not item.is_abandoned)
+            return [items[at].signed for at in sent]
+
+        times_restored = min([item.times_restored for item in items])
+        submission = await self._submit_throttled([item.signed for item in items], times_restored, still_wanted)
+        codes = dict(zip(sent, submission.codes, strict=False))
+        answers = {code: Submission((code,), submission.retry_after_ms) for code in {*submission.codes, Reason.BUSY}}
+        return [answers[codes.get(at, Reason.BUSY)] for at in range(len(items))]
 
     async def _resubmit_deferred(self, transactions: Mapping[bytes, bytes], found: dict[bytes, Outcome]) -> None:
         """Resubmit the transactions that met a full block, as far as the window has room."""
@@ -490,7 +529,7 @@ class ReliableSubmitter(Submissions):
             if is_urgent:
                 submission = await self.submit(data)
             elif len(transactions) == 1:
-                [submission] = await self._submission_batcher.run([(data[0], times_restored)], len(data[0]))
+                submission = await self._submit_shared(data[0], times_restored)
             else:
                 submission = await self._submit_throttled(data, times_restored)
             again = []

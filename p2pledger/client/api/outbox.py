@@ -31,6 +31,7 @@ import trio
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.outcomes import Outcome, created_record_id
 from p2pledger.engine import system
+from p2pledger.engine.forking import after_fork
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
@@ -69,6 +70,8 @@ class OutboxEntry:
 
     It recognises a repeated call even if its names or durations now resolve differently.
     """
+    is_sent: bool = True
+    """False only if this client has signed the transaction and never submitted it."""
 
     @classmethod
     def from_signed(cls, signed: bytes, name: str = "") -> OutboxEntry:
@@ -128,6 +131,11 @@ class Outbox:
         ``_by_id`` yet.
         """
         self._file = -1 if path is None else self._open_file(path)
+        after_fork(self, Outbox.close)
+
+    @property
+    def has_file(self) -> bool:
+        return self._path is not None
 
     def _open_file(self, path: Path) -> int:
         """Open and lock the file, load its entries, and truncate an incomplete last one. Return the descriptor."""

@@ -5,12 +5,14 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections import OrderedDict, deque
 from collections.abc import Iterable, Mapping, Sequence
+from itertools import chain
 from typing import Any, Final, Generic, Self, TypeVar
 
 import trio
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.outbox import OutboxEntry
 from p2pledger.client.api.outcomes import Outcome, ProgressUpdate, outcomes_of
 from p2pledger.client.api.shared_reads import SharedReads
 from p2pledger.client.api.transaction_lookup import outcomes_from_index, outcomes_in_block
@@ -154,6 +156,8 @@ class Submissions(SharedReads):
         """The range of heights whose outcomes have been evicted from memory."""
         self._deferred_ids: OrderedDict[bytes, None] = OrderedDict()
         """The ids that were refused with ``block_full`` and have not been resubmitted."""
+        self._unsent: dict[bytes, OutboxEntry] = {}
+        """The transactions that this client has signed and never submitted, by their signed bytes."""
         self._outcomes_arrived = trio.Event()
         self._settlement_streams: list[Settlements] = []
         self._progress_streams: list[ProgressStream] = []
@@ -165,6 +169,10 @@ class Submissions(SharedReads):
         """
         self.check_loop()
         groups = split_into_messages(transactions)
+        await trio.lowlevel.checkpoint_if_cancelled()
+        if self._unsent:
+            for signed in self._unsent.keys() & chain.from_iterable(groups):
+                self._unsent.pop(signed).is_sent = True
         await self._resume_session()
         if self.before_submit is not None:
             await self.before_submit()
@@ -184,6 +192,11 @@ class Submissions(SharedReads):
             codes += answer.codes
             retry_after_ms = max(retry_after_ms, answer.retry_after_ms)
         return Submission(tuple(codes), retry_after_ms)
+
+    async def _wait_until_writable(self) -> None:
+        """Wait until a submission can leave at once."""
+        await self._resume_session()
+        await self._session.wait_queued_below(_MAX_QUEUED_BYTES)
 
     def _drop_deferred(self, transactions: Sequence[bytes]) -> None:
         """Forget ``block_full`` for resubmitted transactions, since it is not the outcome of this attempt."""

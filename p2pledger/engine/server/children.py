@@ -15,6 +15,8 @@ from contextlib import contextmanager, nullcontext, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
+from p2pledger.engine.forking import release_after_fork
+
 if TYPE_CHECKING:
     import trio
 
@@ -47,7 +49,9 @@ def start_child(command: Sequence[str], log: Path | None = None, **options: Any)
     ``options`` are those of ``Popen``, and replace the defaults.
     """
     with _popen_options(log, options) as chosen:
-        return subprocess.Popen(list(command), **chosen)
+        process = subprocess.Popen(list(command), **chosen)
+    release_after_fork(process.stdin)
+    return process
 
 
 async def open_child(command: Sequence[str], log: Path | None = None, **options: Any) -> trio.Process:
@@ -56,6 +60,8 @@ async def open_child(command: Sequence[str], log: Path | None = None, **options:
 
     with _popen_options(log, options) as chosen:
         process: trio.Process = await trio.lowlevel.open_process(command, **chosen)
+    if isinstance(process.stdin, trio.lowlevel.FdStream):
+        release_after_fork(process.stdin)
     return process
 
 

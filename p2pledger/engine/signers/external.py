@@ -19,6 +19,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
+from p2pledger.engine.forking import after_fork, release_after_fork
 from p2pledger.engine.signers import session_keys
 from p2pledger.engine.signers.passphrases import PASSPHRASE_VARIABLE, PIN_VARIABLE
 from p2pledger.primitives.errors import InvalidInput, SignerFailed
@@ -60,6 +61,7 @@ class ExternalSigner(Keypair):
         self.session_key_file: Path | None = None
         self._lock = threading.RLock()
         self._process: subprocess.Popen[bytes] | None = None
+        after_fork(self, ExternalSigner._disown_process)
         super().__init__(public_key or self._start(), b"")
 
     @property
@@ -103,6 +105,13 @@ class ExternalSigner(Keypair):
                 self._process = None
                 self._finaliser()
 
+    def _disown_process(self) -> None:
+        """In a forked child: leave the signer's process to the parent. The next use starts another."""
+        self._lock = threading.RLock()
+        if self._process is not None:
+            self._process.poll()  # It is not our child, so it counts as ended and is never killed.
+            self._process = None
+
     def _sign(self, message: bytes, **more: str) -> bytes:
         timeout_s = min(self.timeout_s, PROMPT_TIMEOUT_S if message.startswith(HELLO_TAG) else self.sign_timeout_s)
         with self._lock:
@@ -130,6 +139,7 @@ class ExternalSigner(Keypair):
             )
         except (OSError, ValueError) as error:
             raise self._signer_error("signer_not_started", "cannot be started", str(error)) from None
+        release_after_fork(self._process.stdin)
         self._finaliser = weakref.finalize(self, _stop_process, self._process)
         try:
             return self._send_request({"request": "public_key", **greeting}, "public_key", 32, self.timeout_s)

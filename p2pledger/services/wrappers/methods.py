@@ -8,6 +8,8 @@ from inspect import iscoroutine
 from typing import Any, Concatenate, ParamSpec, Protocol, TypeAlias, TypeVar, cast
 
 from p2pledger.client.api.client import Client
+from p2pledger.client.api.ledger_base import LedgerBase
+from p2pledger.client.api.tracking import track_transactions
 
 _P = ParamSpec("_P")
 _T = TypeVar("_T")
@@ -41,7 +43,17 @@ def _make_blocking(method: Any) -> Callable[..., Any]:
     """Return a blocking version of a Trio method. It runs the method in the Trio thread and waits for the result."""
 
     def wait(self: Any, /, *arguments: Any, **named: Any) -> Any:
-        return self.run_trio(as_task(method, self.inner, *arguments, **named))
+        call = as_task(method, inner := self.inner, *arguments, **named)
+        if not isinstance(inner, LedgerBase | Client):  # A relayer's list would grow without end.
+            return self.run_trio(call)
+        with track_transactions() as tracked:
+            try:
+                return self.run_trio(call)
+            except KeyboardInterrupt as interrupt:
+                vars(interrupt)["transactions"] = tracked
+                if sent := sum(each.is_sent for each in tracked):
+                    interrupt.add_note(f"Transactions already sent: {sent:,}. See this exception's 'transactions'.")
+                raise
 
     return update_wrapper(wait, method)
 

@@ -16,6 +16,7 @@ from typing import Final
 
 import trio
 
+from p2pledger.engine.forking import release_after_fork
 from p2pledger.engine.network.certificates import DELEGATION_PROTOCOL, NodeCertificate
 from p2pledger.engine.network.frames import HANDSHAKE_LIMIT_BYTES, MESSAGE_LIMIT_BYTES, FrameReader, encode_frame
 from p2pledger.engine.network.handshake import Admission, Handshake, LocalIdentity, Refused
@@ -169,7 +170,9 @@ async def connect(address: Address) -> trio.SocketStream:
     host, port = address
     try:
         with trio.fail_after(CONNECT_TIMEOUT_S):
-            return await trio.open_tcp_stream(host, port)
+            stream = await trio.open_tcp_stream(host, port)
+            release_after_fork(stream.socket)
+            return stream
     except trio.TooSlowError:
         why = f"no answer within {CONNECT_TIMEOUT_S:g} s"
     except OSError as error:

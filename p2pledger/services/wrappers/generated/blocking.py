@@ -93,6 +93,7 @@ class WrappedClient:
         discover_endpoints = cast("Client", None).discover_endpoints
         endpoints = cast("Client", None).endpoints
         genesis = cast("Client", None).genesis
+        has_outbox_file = cast("Client", None).has_outbox_file
         is_closed = cast("Client", None).is_closed
         max_cached_outcomes = cast("Client", None).max_cached_outcomes
         node = cast("Client", None).node
@@ -110,6 +111,7 @@ class WrappedClient:
         discover_endpoints = forward("discover_endpoints")
         endpoints = forward("endpoints")
         genesis = forward("genesis")
+        has_outbox_file = forward("has_outbox_file")
         is_closed = forward("is_closed")
         max_cached_outcomes = forward("max_cached_outcomes")
         node = forward("node")
