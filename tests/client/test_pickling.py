@@ -7,6 +7,7 @@ import pytest
 
 import p2pledger
 from p2pledger import Outcome, P2PLedgerError, Refused, sync, track_transactions
+from p2pledger.client.programs.values import Amount
 
 PUBLIC = [getattr(p2pledger, name) for name in p2pledger.__all__]
 
@@ -27,6 +28,12 @@ def test_every_public_error_keeps_its_type_and_details(kind):
 def test_a_refusal_keeps_its_outcome():
     outcome = Outcome(bytes(32), 4, 5, p2pledger.Reason.UNAUTHORISED, 0, open_until=9)
     assert copied(Refused(outcome)).outcome == outcome
+
+
+def test_an_amount_from_a_program_keeps_its_asset():
+    amount = Amount("7.50")
+    amount.asset = "USD@ICBC"
+    assert (str(copied(amount)), copied(amount).asset) == ("7.50", "USD@ICBC")
 
 
 @pytest.mark.slow

@@ -78,6 +78,9 @@ class Amount(Decimal):
 
     asset: str = ""
 
+    def __reduce__(self) -> Any:
+        return type(self), (str(self),), vars(self)  # Decimal's own would drop the asset.
+
 
 class Rate(Decimal):
     """A Decimal that is shown in per cent."""
