@@ -17,6 +17,7 @@ ALLOWED = (
     "aio",
     "client",
     "core",
+    "engine.forking",
     "engine.system",
     "primitives",
     "services.wrappers",
