@@ -32,7 +32,7 @@ from p2pledger.client.api.outbox import Outbox, OutboxEntry, digest_of
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.submissions import Submission, Submissions, split_into_messages
 from p2pledger.client.api.tracking import track
-from p2pledger.client.api.transaction_lookup import classify_refusal, outcome_from_blocks
+from p2pledger.client.api.transaction_lookup import OutcomeSearch, classify_refusal
 from p2pledger.engine.network.transport import Session
 from p2pledger.engine.rpc.arguments import checks_arguments, require_keypairs, require_valid_operations
 from p2pledger.engine.rpc.batching import Batcher
@@ -138,6 +138,7 @@ class ReliableSubmitter(Submissions):
 
         No earlier copy of such a transaction can have settled.
         """
+        self._outcome_search = OutcomeSearch(self, lambda: self.unfinished)
         self._submission_batcher = Batcher(self, self._submit_batch, max_items=64, max_in_flight=8)
         self._admission_window = SendWindow()
         """The send window for transactions that the node has not yet accepted or refused."""
@@ -188,6 +189,7 @@ class ReliableSubmitter(Submissions):
 
     async def roll_back(self, height: int) -> None:
         await super().roll_back(height)
+        self._outcome_search.reset()
         await self._outbox.roll_back(height, height + self._validity_blocks)
 
     @property
@@ -547,7 +549,7 @@ class ReliableSubmitter(Submissions):
                 elif code in _ACCEPTED_REASONS:
                     told_later.add(identifier)
                 elif code == Reason.EXPIRED and identifier not in self._sent_once:  # It may have been executed.
-                    found[identifier] = await outcome_from_blocks(self, identifier, transactions[identifier])
+                    found[identifier] = await self._outcome_search.find(identifier, transactions[identifier])
                 else:
                     found[identifier] = Outcome(identifier, 0, 0, code, WHOLE_TRANSACTION)
             if Reason.NOT_READY in submission.codes and await self._fail_over(moves, to_submit=True):
@@ -566,7 +568,7 @@ class ReliableSubmitter(Submissions):
             if outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
                 self._outcomes.pop(identifier, None)
             else:
-                found[identifier] = await classify_refusal(self, outcome, transactions[identifier])
+                found[identifier] = await classify_refusal(self, outcome, transactions[identifier], self._outcome_search)
         return sum(outcome.code == Reason.BLOCK_FULL for outcome in told.values())
 
 

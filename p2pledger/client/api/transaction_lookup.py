@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncGenerator, Collection, Mapping, Sequence
+from collections.abc import AsyncGenerator, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import aclosing
-from dataclasses import astuple, replace
+from dataclasses import astuple, field, replace
+from itertools import filterfalse
 from typing import Final, TypeAlias
 
 import trio
 
+from p2pledger.primitives.deferred import dataclass
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.outcomes import Outcome
@@ -31,39 +33,95 @@ _Receipt: TypeAlias = tuple[bytes, int, int, int]
 """Identifier, code, operation and ``valid_until`` of a transaction."""
 
 
-async def classify_refusal(client: Queries, outcome: Outcome, signed: bytes) -> Outcome:
+@dataclass(slots=True)
+class _Scan:
+    """The results so far of a search for a fixed set of transactions."""
+
+    wanted: frozenset[bytes] = frozenset()
+    final_height: int = 0
+    index_height: int = 0
+    from_index: dict[bytes, Outcome] = field(default_factory=dict)
+    heights_read: set[int] = field(default_factory=set)
+    from_blocks: dict[bytes, list[Outcome]] = field(default_factory=dict)
+
+
+class OutcomeSearch:
+    """Searches the index and the blocks for outcomes, and reads each block once for all ``unfinished`` transactions.
+
+    After a restart, an application may repeat its calls in bulk, concurrently or one by one. Final blocks never change,
+    so the reads of the first call serve the others, even if that call times out.
+    """
+
+    def __init__(self, client: Queries, unfinished: Callable[[], Iterable[bytes]] = tuple) -> None:
+        self._client, self._unfinished = client, unfinished
+        self._scan, self._lock = _Scan(), trio.Lock()
+
+    def reset(self) -> None:
+        """Forget all results."""
+        self._scan = _Scan()
+
+    async def find(self, identifier: bytes, signed: bytes) -> Outcome:
+        """Return a transaction's outcome, or ``expired`` at height 0 if no block has executed it."""
+        valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
+        async with self._lock:
+            if identifier not in self._scan.wanted:
+                self._scan = _Scan(frozenset((identifier, *self._unfinished())))
+            scan = self._scan
+            try:
+                return await self._continue_scan(scan, identifier, valid_until)
+            except (RequestFailed, ConnectionLost):
+                scan.final_height = 0  # The next attempt may reach an index that has what this node has pruned.
+                raise
+
+    async def _continue_scan(self, scan: _Scan, identifier: bytes, valid_until: int) -> Outcome:
+        client = self._client
+        if scan.final_height < valid_until:
+            scan.index_height, scan.from_index = await outcomes_from_index(client, scan.wanted)
+            scan.final_height = await client.final_height()
+        indexed = scan.from_index.get(identifier, Outcome(identifier, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION))
+        if indexed.ok:
+            return indexed
+        floor = max(scan.index_height, valid_until - client.genesis.parameters.replay_window - 1)
+        heights = range(min(valid_until, scan.final_height), floor, -1)
+        found = scan.from_blocks.setdefault(identifier, [])
+        for height in filterfalse(scan.heights_read.__contains__, heights):
+            if any(outcome.ok for outcome in found):
+                break
+            for key, outcome in (await outcomes_in_block(client, height, scan.wanted)).items():
+                scan.from_blocks.setdefault(key, []).append(outcome)
+            scan.heights_read.add(height)
+        candidates = [outcome for outcome in found if outcome.ok or outcome.height in heights]
+        return min(candidates, key=lambda outcome: (not outcome.ok, outcome.height), default=indexed)
+
+
+async def classify_refusal(
+    client: Queries, outcome: Outcome, signed: bytes, search: OutcomeSearch | None = None
+) -> Outcome:
     """Return the outcome, with ``open_until`` set if the transaction was refused but may still settle.
 
     If another submission of the same transaction was executed earlier or later, return that outcome instead.
     """
     if outcome.ok or not outcome.height:
         return outcome
+    search = search or OutcomeSearch(client)
     if outcome.code == Reason.EXPIRED:
-        earlier = await outcome_from_blocks(client, outcome.id, signed)
+        earlier = await search.find(outcome.id, signed)
         return earlier if earlier.height else outcome
     valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
     answer = await client.lookup([(valid_until, outcome.id)])
     if any(line is not None and line.height > outcome.height for line in answer.lines):
-        return await outcome_from_blocks(client, outcome.id, signed)
+        return await search.find(outcome.id, signed)
     if answer.lines != (None,):
         return outcome
     if answer.height < valid_until:
         return replace(outcome, open_until=valid_until)
-    latest = await outcome_from_blocks(client, outcome.id, signed)  # The state may have forgotten a later copy already.
+    latest = await search.find(outcome.id, signed)  # The state may have forgotten a later copy already.
     return latest if latest.height > outcome.height else outcome
 
 
 async def outcome_from_blocks(client: Queries, identifier: bytes, signed: bytes) -> Outcome:
     """Search the blocks in which a transaction was valid for its outcome."""
-    valid_until = SignedTransaction.decode(signed, limit_bytes=len(signed)).transaction.valid_until
-    known, told = await outcomes_from_index(client, (identifier,))
-    found = told.get(identifier, Outcome(identifier, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION))
-    newest = min(valid_until, await client.final_height())
-    for height in range(newest, max(known, valid_until - client.genesis.parameters.replay_window - 1), -1):
-        if found.ok:
-            break
-        found = (await outcomes_in_block(client, height, (identifier,))).get(identifier, found)
-    return found
+    return await OutcomeSearch(client).find(identifier, signed)
 
 
 async def outcomes_from_index(client: Queries, wanted: Collection[bytes]) -> tuple[int, dict[bytes, Outcome]]:
