@@ -31,7 +31,8 @@ from p2pledger.client.access.institution import stored_nodes
 from p2pledger.client.access.keyfiles import load_keys
 from p2pledger.client.access.remote import open_wallet, refuse_submissions_to_observer
 from p2pledger.client.api.client import CannotConnect, Client, ConnectionLost, Endpoint, TimedOut
-from p2pledger.client.api.ledger import Ledger, fetch_all_names
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.signing import policy_keys
 from p2pledger.cluster.adding import Addition
 from p2pledger.cluster.checkpoints import Worlds
@@ -615,7 +616,7 @@ class Cluster:
     async def _session_of_party(self, party: str, place: str, node: str) -> AsyncIterator[Client]:
         """Open a client as a party that was registered after the genesis, with its key from ``keys/``."""
         async with self.connect(node=place, oversees=True) as client:
-            names = await fetch_all_names(client)
+            names = await fetch_names(client, [party])
             known = replace(self.consortium, member_keys=load_keys(self.directory), resolver=lambda text: names)
             keys = await policy_keys(client, known.account(party))
         keypair = replace(known, policy_keys=lambda account: keys).keypairs(party)[0]

@@ -356,8 +356,8 @@ each name that is not in the genesis. These are never cached: a name may have pa
 that was refused for its keys or its fee can still settle later. A name that is new to the ledger object, or an
 operation that refers to a record, may take further reads. Concurrent calls share all these requests.
 
-Only an unknown or invalid value, a node's name, and calls that display
-parties read the whole directory.
+A call looks up only the parties that it names or returns, and a draft's `names` need not have others.
+The whole directory is read by `names()`, for a node's name, and to explain an unknown or invalid value.
 
 ### Overload
 

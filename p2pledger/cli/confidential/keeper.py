@@ -44,7 +44,7 @@ def serve(
 
     if host in ("", "0.0.0.0", "::") and not address:
         raise InvalidInput("wallets cannot reach a wildcard address", hint="Add --address HOST:PORT", code="usage")
-    remote = RemoteNetwork(directory)
+    remote = RemoteNetwork(directory, hides_lookups=True)
     account, keypairs = remote.consortium.account(keeper), list(remote.consortium.member_keys.values())
     own_node, folder = remote.node_of(account), store or directory / "keepers" / account.hex()[:16]
     settings = service.Settings(account, keypairs, folder, host, port, address, quota, bool(own_node), remote.ahead_ms)

@@ -50,7 +50,7 @@ def open_transaction(
     from p2pledger.client.confidential.opening import check_opening
     from p2pledger.engine.storage.files import write_durably
 
-    remote = RemoteNetwork(common.directory)
+    remote = RemoteNetwork(common.directory, hides_lookups=True)
     keypairs = [KeyFile.load(path).keypair for path in old_keys or ()]
     keypairs += remote.consortium.keypairs(party) if party else []
 
@@ -194,7 +194,7 @@ def audit(
     from p2pledger.primitives.text.amounts import amount_text
 
     async def run() -> list[PoolAudit]:
-        async with RemoteNetwork(directory).connect(reader, node) as client:
+        async with RemoteNetwork(directory, hides_lookups=True).connect(reader, node) as client:
             assets = [asset_id(asset)] if asset else await pooled_assets(client)
             if not assets:
                 raise InvalidInput("the node lists no pool, so nothing was checked", code="unknown_pool")

@@ -38,7 +38,7 @@ def pools(common: Common) -> None:
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = RemoteNetwork(common.directory)
+    remote = RemoteNetwork(common.directory, hides_lookups=True)
     found = _pools(remote, common.node).values()
     rows = [
         (asset_text(pool.asset), pool.status, _name(remote, pool.keeper), pool.address, _name(remote, pool.regulator))
@@ -67,7 +67,7 @@ def key(
     """
     from p2pledger.client.access.remote import RemoteNetwork
 
-    made = _next_key(RemoteNetwork(directory), asset, party, node)
+    made = _next_key(RemoteNetwork(directory, hides_lookups=True), asset, party, node)
     print((made.key + made.proof + made.box_key).hex())
 
 
@@ -98,7 +98,7 @@ def enable(
     from p2pledger.primitives.market.confidential import OpenPool, PoolKey
     from p2pledger.primitives.names import asset_id
 
-    remote, named = RemoteNetwork(sending.directory), asset_id(asset)
+    remote, named = RemoteNetwork(sending.directory, hides_lookups=True), asset_id(asset)
 
     async def ask() -> tuple[bytes, bytes | None]:
         async with remote.connect(node=sending.node) as client:
@@ -142,7 +142,7 @@ def replace_key(asset: AssetArgument, party: _Reader, sending: DraftSending) -> 
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.market.confidential import ReplacePoolKey
 
-    remote = RemoteNetwork(sending.directory)
+    remote = RemoteNetwork(sending.directory, hides_lookups=True)
     account, pool = remote.consortium.account(party), _pool(remote, asset, sending.node)
     address = pool.address if account == pool.keeper else ""
     operation = ReplacePoolKey(account, pool.asset, _next_key(remote, asset, party, sending.node), address)
@@ -159,7 +159,7 @@ def register(asset: AssetArgument, party: _Reader, common: Common) -> None:
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = RemoteNetwork(common.directory)
+    remote = RemoteNetwork(common.directory, hides_lookups=True)
     reader, pool = remote.consortium.account(party), _pool(remote, asset, common.node)
     entries = _entries(remote, pool, reader, common.node)
     entries = sorted((each for each in entries if each.amount or each.key is None), key=lambda each: each.account)
@@ -207,7 +207,7 @@ def freeze(
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.primitives.market.confidential import FreezeNotes
 
-    remote = RemoteNetwork(sending.directory)
+    remote = RemoteNetwork(sending.directory, hides_lookups=True)
     second, pool = remote.consortium.account(approver), _pool(remote, asset, sending.node)
     parts = _parts([entry.line.id for entry in _owned(remote, pool, owner, sending.node)])
     orders = [FreezeNotes(pool.regulator, second, os.urandom(16), pool.asset, part, _hash(document)) for part in parts]
@@ -234,7 +234,7 @@ def release(
     from p2pledger.primitives.errors import InvalidInput
     from p2pledger.primitives.market.confidential import ReleaseNotes
 
-    remote = RemoteNetwork(sending.directory)
+    remote = RemoteNetwork(sending.directory, hides_lookups=True)
     second, pool = remote.consortium.account(approver), _pool(remote, asset, sending.node)
     lines = [entry.line for entry in _owned(remote, pool, owner, sending.node)]
     freezes = sorted({each for line in lines for each in line.frozen_by if each.hex().startswith(order.lower())})
@@ -275,7 +275,7 @@ def claw_back(
     from p2pledger.client.confidential.oversight import build_seizure_orders
     from p2pledger.primitives.text.amounts import parse_amount
 
-    remote = RemoteNetwork(sending.directory)
+    remote = RemoteNetwork(sending.directory, hides_lookups=True)
     second, receiver = map(remote.consortium.account, (approver, target))
     pool = _pool(remote, asset, sending.node)
     entries = _owned(remote, pool, owner, sending.node, pool.keeper if as_keeper else b"")

@@ -39,7 +39,7 @@ def enter(
     from p2pledger.client.access.remote import RemoteNetwork
 
     settle(
-        RemoteNetwork(directory),
+        RemoteNetwork(directory, hides_lookups=True),
         [party],
         [asset],
         node,
@@ -68,7 +68,7 @@ def leave(
     from p2pledger.client.access.remote import RemoteNetwork
 
     settle(
-        RemoteNetwork(directory),
+        RemoteNetwork(directory, hides_lookups=True),
         [party],
         [asset],
         node,
@@ -97,7 +97,7 @@ def lodge(
 
     from p2pledger.client.access.remote import RemoteNetwork
 
-    remote = RemoteNetwork(directory)
+    remote = RemoteNetwork(directory, hides_lookups=True)
     remote.consortium.account(party)  # An unknown name is reported first.
 
     async def run() -> None:
@@ -121,7 +121,9 @@ def withdraw(party: _Owner, asset: AssetArgument, sending: PlainSending) -> None
     from p2pledger.client.access.remote import RemoteNetwork
 
     async def run() -> list[Outcome]:
-        async with wallet_ledger(RemoteNetwork(sending.directory), [party], [], sending.node) as ledger:
+        async with wallet_ledger(
+            RemoteNetwork(sending.directory, hides_lookups=True), [party], [], sending.node
+        ) as ledger:
             return await ledger.withdraw_notes(party, asset, timeout_s=sending.timeout)
 
     if not (outcomes := trio.run(run)):

@@ -47,7 +47,7 @@ def holdings(
     from p2pledger.primitives.names import asset_text
     from p2pledger.primitives.text.amounts import amount_text
 
-    remote = RemoteNetwork(query.directory)
+    remote = RemoteNetwork(query.directory, hides_lookups=confidential)
     if confidential:
         from p2pledger.cli.confidential.wallet import show_holdings
 

@@ -345,7 +345,7 @@ def mintette(
     import signal
 
     from p2pledger.client.access.remote import RemoteNetwork, issuer_of
-    from p2pledger.client.api.ledger import Ledger
+    from p2pledger.client.api.party_cache import fetch_names
     from p2pledger.engine.server.runner import Runner
     from p2pledger.primitives.market.rscoin import scheme_id
     from p2pledger.services.rscoin.committee import address_text
@@ -358,7 +358,7 @@ def mintette(
 
     async def run() -> None:
         async with RemoteNetwork(directory).connect("", node) as client:
-            names = await Ledger(client, ()).names()
+            names = await fetch_names(client)
             money = asset_named(names, asset)
             bank = KEY_PREFIX + bank_key if bank_key else (await issuer_of(client, money) or b"").hex()
             scheme, key = scheme_id(client.genesis.network_id, money), await key_named(client, names, bank)

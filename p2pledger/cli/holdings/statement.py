@@ -70,7 +70,7 @@ def statement(
                 require_asset(names.decimals, asset_id(asset))
             account = account_named_by(names, who)
             async with account_statement(client, account, first, last, asset=asset) as found:
-                show(found, _called(names))
+                show(found, _called(names, found))
                 _say(who, found)
                 return not found.unreconciled_balances
 
@@ -78,8 +78,12 @@ def statement(
         raise SystemExit(1)
 
 
-def _called(names: Names) -> dict[bytes, str]:
-    return {account: name for name, account in names.accounts.items()}
+def _called(names: Names, found: AccountStatement) -> dict[bytes, str]:
+    from p2pledger.client.access.on_demand_names import load_parties
+
+    accounts = [each.account for each in found.balances]
+    accounts += [side for each in found.obligations for side in (each.debtor, each.creditor)]
+    return {account: name for name, account in load_parties(names, accounts).items()}
 
 
 def _say(who: str, found: AccountStatement) -> None:

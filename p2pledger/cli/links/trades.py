@@ -181,13 +181,17 @@ async def _ledgers_of(
 
     Without ``who``, return the ledgers on which any of these accounts has a local key, or else all of them.
     """
+    from p2pledger.client.api.ledger_base import fetch_ledger_names
+    from p2pledger.client.api.references import names_with_accounts
     from p2pledger.services.relay.review import own_accounts
     from p2pledger.services.relay.views import hash_of
 
     parts = {part.ledger: part for part in terms.parts}
     connected, found = [name for name, ledger in linked.ledgers.items() if hash_of(ledger.client) in parts], []
     for name in connected:
-        names, accounts = await linked[name].names(), accounts_of(parts[hash_of(linked[name].client)])
+        names = await fetch_ledger_names(linked[name], (), [who], own=not who)
+        names = await names_with_accounts(linked[name].client, names, who)
+        accounts = accounts_of(parts[hash_of(linked[name].client)])
         if names.find_account(who) in accounts if who else own_accounts(names).intersection(accounts):
             found.append(name)
     return found if who else found or connected
@@ -259,15 +263,20 @@ def trades(
     as_json: JsonOption = False,
 ) -> None:
     """List the open earmarks on each ledger, and what they wait for."""
+    from p2pledger.client.api.ledger_base import fetch_ledger_names
     from p2pledger.primitives.market.cross_ledger import CrossLeg
     from p2pledger.services.relay.terms import leg_text
 
     names: dict[str, Names] = {}
 
     async def work(linked: LinkedLedgers) -> list[tuple[str, CrossTrade]]:
-        names.update({on: await ledger.names() for on, ledger in linked.ledgers.items()})
+        names.update({on: await fetch_ledger_names(ledger, (), [who]) for on, ledger in linked.ledgers.items()})
         having = [on for on in names if who in names[on].accounts] or list(names)
-        return [(on, line) for on in having for line in await linked.trades(on, who)]
+        found = {on: await linked.trades(on, who) for on in having}
+        for on, trades in found.items():
+            sides = [side for trade in trades for leg in trade.legs for side in (leg.deliverer, leg.receiver)]
+            names[on] = await fetch_ledger_names(linked[on], (), sides)
+        return [(on, line) for on, trades in found.items() for line in trades]
 
     def legs_text(on: str, trade: CrossTrade) -> str:
         legs = (CrossLeg(leg.deliverer, leg.receiver, leg.asset, leg.amount) for leg in trade.legs)

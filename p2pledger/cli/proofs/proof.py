@@ -122,7 +122,13 @@ def _tell_record(
         signed = {"signers": list(finality.signers), "genesis_hash": finality.genesis_hash.hex()}
         emit(schema, {**about, "rows": [asdict(line) for line in lines], **signed})
         return
-    parties = {account.hex(): name for name, account in names.accounts.items()} if names else {}
+    parties = {}
+    if names:
+        from p2pledger.client.access.on_demand_names import load_parties
+        from p2pledger.client.api.prefixes import is_full_id
+
+        shown = [bytes.fromhex(each.value) for line in lines for each in line.fields if is_full_id(each.value)]
+        parties = {account.hex(): name for name, account in load_parties(names, shown).items()}
     for heading, side in sides_of(found, lines):
         if heading:
             print(heading)

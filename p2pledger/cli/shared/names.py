@@ -30,15 +30,15 @@ async def known_names(
     """Return the resolver for all parties, nodes and assets."""
     from dataclasses import replace
 
-    from p2pledger.client.api.ledger import fetch_all_names
+    from p2pledger.client.access.on_demand_names import with_first_names
     from p2pledger.primitives.notation.operations import referenced_assets
 
-    names = remote.names = remote.with_local_names(await fetch_all_names(client))
-    accounts, decimals = {**members_of(remote), **names.accounts}, names.decimals  # A founder's first name is shown.
+    names = remote.names = await remote.fetch_names(client)
+    decimals = names.decimals
     if operation and texts is not None:
         # An asset that does not exist has no decimals: its amounts are smallest units, and the ledger will refuse it.
         decimals = {**dict.fromkeys(referenced_assets(operation, texts), 0), **decimals}
-    return replace(names, accounts=accounts, decimals=decimals, say=say)
+    return replace(with_first_names(names, members_of(remote)), decimals=decimals, say=say)
 
 
 def account_named_by(names: Names, who: str) -> bytes:

@@ -150,6 +150,7 @@ def read_view(
     """
     import trio
 
+    from p2pledger.client.access.on_demand_names import prefetch
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.queries import Viewed
 
@@ -172,6 +173,7 @@ def read_view(
                     )
                 if lists:
                     await _say_retirement(asked, lists)
+                await prefetch(client, names, answer)
                 return answer, names
 
     return trio.run(run)

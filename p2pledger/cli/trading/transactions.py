@@ -41,7 +41,7 @@ def transfer(
     from p2pledger.primitives.chain.transactions import Transfer
     from p2pledger.primitives.names import asset_id
 
-    remote = RemoteNetwork(sending.directory)
+    remote = RemoteNetwork(sending.directory, hides_lookups=confidential)
     if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
         arguments = source, target, asset, amount
         settle(
@@ -87,7 +87,7 @@ def trade(
     from p2pledger.primitives.chain.transactions import delivery_versus_payment
     from p2pledger.primitives.names import asset_id
 
-    remote = RemoteNetwork(sending.directory)
+    remote = RemoteNetwork(sending.directory, hides_lookups=confidential)
     if is_confidential(confidential, once, sending.simulate, sending.max_fee, sending.draft):
         arguments, total = (seller, buyer, security, quantity), f"{price} {money}"
         settle(

@@ -18,6 +18,7 @@ from p2pledger.client.access.added_nodes import added_nodes
 from p2pledger.client.access.consortium import DEPOSITORIES, Consortium, node_directory, suggest_name
 from p2pledger.client.access.control import running_state
 from p2pledger.client.access.directory import ClusterState, NodeState, describe_node_faults, is_institution
+from p2pledger.client.access.on_demand_names import fetch_on_demand_names, load_parties
 from p2pledger.client.api.client import CannotConnect, Client, Endpoint, NodeRefused
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.references import names_with_accounts
@@ -43,11 +44,14 @@ _PAGE_SIZE: Final = 1_000
 class RemoteNetwork:
     """Access to a cluster that another process runs, or to an institution's network. Only a cluster has a ``state``.
 
+    With ``hides_lookups`` it reads all parties, so that no node learns which ones a confidential command concerns.
     Raises BadConfiguration if the directory is neither, and InvalidInput if the cluster is not running.
     """
 
-    def __init__(self, directory: Path) -> None:
-        self.directory = directory
+    def __init__(self, directory: Path, *, hides_lookups: bool = False) -> None:
+        self.directory, self._hides_lookups = directory, hides_lookups
+        self._chosen_node = ""
+        """The node that the last session asked for. Lookups of names go there too."""
         self.consortium = replace(
             Consortium.load(directory), resolver=self.names_for, policy_keys=self._fetch_policy_keys
         )
@@ -62,11 +66,18 @@ class RemoteNetwork:
     @cached_property
     def names(self) -> Names:
         """The name resolver for all parties, nodes and local keys. It is fetched from a node on first use."""
-        return self.with_local_names(self._query_blocking(fetch_all_names))
+        return self._query_blocking(self.fetch_names)
+
+    async def fetch_names(self, client: Client) -> Names:
+        """Return a new value for ``names``. It reads a party when that is first needed."""
+        if self._hides_lookups:
+            return self.with_local_names(await fetch_all_names(client))
+        names = await fetch_on_demand_names(client, lambda request: self._query_blocking(request, self._chosen_node))
+        return self.with_local_names(names)
 
     def names_for(self, text: str) -> Names:
         """Return ``names``, extended to resolve this text if it is the prefix of an account."""
-        names = self.names
+        load_parties(names := self.names, [text])
         if re.fullmatch("[0-9a-fA-F]{1,63}", text) and text.lower() not in names.prefixes:
             self.names = self._query_blocking(lambda client: names_with_accounts(client, names, text))
         return self.names
@@ -74,11 +85,11 @@ class RemoteNetwork:
     def _fetch_policy_keys(self, account: bytes) -> Sequence[bytes]:
         return self._query_blocking(lambda client: policy_keys(client, account))
 
-    def _query_blocking(self, request: Callable[[Client], Awaitable[_T]]) -> _T:
+    def _query_blocking(self, request: Callable[[Client], Awaitable[_T]], node: str = "") -> _T:
         from concurrent.futures import ThreadPoolExecutor
 
         async def connect_and_query() -> _T:
-            async with self.connect() as client:
+            async with self._open_session("", node) as client:
                 return await request(client)
 
         with ThreadPoolExecutor(1) as thread:  # The caller may be inside a Trio run.
@@ -170,6 +181,7 @@ class RemoteNetwork:
                 if (await client.readers()).statement.is_closed:
                     refusal.hint = f"{member} is not a member, and the network is closed. Ask as its custodian"
                     raise
+            self._chosen_node = node
             yield client
 
     @asynccontextmanager

@@ -15,17 +15,20 @@ from __future__ import annotations
 
 import sqlite3
 from collections import defaultdict
-from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing
 from dataclasses import replace
 from decimal import Decimal
+from functools import partial
 from typing import Final
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.client import Client, RequestFailed
-from p2pledger.client.api.events import Moved, events_of, parse_cursor
+from p2pledger.client.api.events import Moved, accounts_and_assets_of, events_of, parse_cursor
 from p2pledger.client.api.index import Earlier, open_historical
-from p2pledger.client.api.ledger import Ledger, all_decimals
+from p2pledger.client.api.ledger import all_decimals
+from p2pledger.client.api.party_cache import PartyCache
+from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.primitives.codec import Value
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
@@ -200,8 +203,8 @@ async def account_statement(
     if ends is not None and ends < begins:
         what = f"the period's end {day_text(ends)} is before its start {day_text(begins)}"
         raise InvalidInput(what, hint="Give the earlier date first", code="bad_time")
-    names = await Ledger(client, ()).names()
-    wanted = [asset_id(asset)] if asset else list(names.decimals)
+    parties, decimals = PartyCache(client.genesis), await read_with_retry([client], partial(all_decimals, client))
+    wanted = [asset_id(asset)] if asset else list(decimals)
     accounts: tuple[bytes, ...] = (subject,)
     only = b""
     with closing(sqlite3.connect("")) as file:
@@ -219,10 +222,13 @@ async def account_statement(
             if only:  # Such a reader learns the accounts of a party from its holdings.
                 seen = await _fetch_balances(past, accounts, asset, [*openings, *closings])
                 accounts = tuple(dict.fromkeys([subject, *(place[0] for place in seen)]))
-            decimals = await all_decimals(client)  # An asset may be younger than ``names``.
-            lines = _LineWriter(file, spans, {held: name for name, held in names.accounts.items()}, decimals, asset)
+            decimals = await all_decimals(client)  # An asset may have been created meanwhile.
+            await parties.load_if_few(client)
+            lines = _LineWriter(file, spans, parties.first_name_of, decimals, asset)
             for account in accounts if spans else ():
                 async for block in fetch_entries(past, account, only, spans):
+                    if not parties.is_complete:
+                        await parties.look_up(client, accounts_and_assets_of(block, controllers=True)[0])
                     lines.add(account, block)
             await _name_encumbrances(past, file)
             before, after = (
@@ -286,11 +292,11 @@ class _LineWriter:
         self,
         file: sqlite3.Connection,
         spans: Sequence[BlockRange],
-        account_names: Mapping[bytes, str],
+        name_of: Callable[[bytes], str | None],
         decimals: Mapping[bytes, int],
         asset: str,
     ) -> None:
-        self._file, self._account_names = file, account_names
+        self._file, self._name_of = file, name_of
         self._assets = {
             each: (asset_text(each), places) for each, places in decimals.items() if asset in ("", asset_text(each))
         }
@@ -320,7 +326,7 @@ class _LineWriter:
                 self._add_movement(account, event)
 
     def _account_name(self, account: bytes) -> str:
-        return self._account_names.get(account) or account.hex()
+        return self._name_of(account) or account.hex()
 
     def _is_listed(self, asset: bytes, height: int) -> bool:
         span = self._spans.get(asset[12:]) if asset in self._assets else None
@@ -340,7 +346,7 @@ class _LineWriter:
             words = (
                 _movement_cause(event),
                 dealing,
-                _describe_encumbrance(event, self._account_names),
+                _describe_encumbrance(event, self._name_of),
                 other if event.change else "",
             )
             self._file.execute(_INSERT_LINE_SQL, (*place, *when, *words, str(amount), transaction, *why))
@@ -368,13 +374,13 @@ def _movement_cause(event: Moved) -> str:
     return event.operation.replace("_", " ") if is_ordered else _CAUSE_LABELS.get(cause, cause)
 
 
-def _describe_encumbrance(event: Moved, account_names: Mapping[bytes, str]) -> str:
+def _describe_encumbrance(event: Moved, name_of: Callable[[bytes], str | None]) -> str:
     """Describe the record that encumbers the units, for lines that no status event names."""
     if not event.reference:
         return ""
     buckets, reference = {event.source_bucket, event.target_bucket}, bytes.fromhex(event.reference)
     if "locked" in buckets:
-        return f"controller {account_names.get(reference, event.reference[:16])}"
+        return f"controller {name_of(reference) or event.reference[:16]}"
     if event.operation in _TRADING_OPERATIONS:  # The reference of received units is the other side's order.
         return f"trading order {event.cause_id[:8]}".strip()
     if event.operation == "take_offer":

@@ -153,7 +153,6 @@ class BallotCalls(LedgerBase):
     @checks_arguments
     async def ballots(self, vote: str | bytes, who: str = "") -> list[Ballot]:
         """Return the ballots of a vote, or a party's voting rights, used or not, as a holder, a customer or a proxy."""
-        names = await self.names(fresh=True)
-        party = await self._resolve_account(who, names) if who else b""
+        party = await self._resolve_party(who) if who else b""
         answer = await self._read_with_retry(lambda: fetch_ballots(self.client, vote, party))
-        return [to_ballot(line, names) for line in answer.statement.lines]
+        return await self._display(lambda names: [to_ballot(line, names) for line in answer.statement.lines])

@@ -84,15 +84,12 @@ class BoardCalls(LedgerBase):
     @checks_arguments
     async def board(self, security: str = "") -> list[Posting]:
         """Return the indications and requests on the over-the-counter board that everybody may answer."""
-
-        async def fetch_postings() -> list[Posting]:
-            return to_postings(await fetch_board(self.client, security), await self.names(fresh=True))
-
-        return await self._read_with_retry(fetch_postings)
+        answer = await self._read_with_retry(lambda: fetch_board(self.client, security))
+        return await self._display(lambda names: to_postings(answer, names))
 
     @checks_arguments
     async def negotiations(self, who: str) -> list[Posting]:
         """Return the open indications, requests and quotes by a party or to it."""
-        names = await self.names(fresh=True)
-        party = await self._resolve_account(who, names)
-        return to_postings(await self._read_with_retry(lambda: fetch_negotiations(self.client, party)), names)
+        party = await self._resolve_party(who)
+        answer = await self._read_with_retry(lambda: fetch_negotiations(self.client, party))
+        return await self._display(lambda names: to_postings(answer, names))

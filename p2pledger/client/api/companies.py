@@ -222,20 +222,20 @@ class CompanyCalls(LedgerBase):
 
         For past dates, use ``p2pledger.services.ocf``.
         """
-        account = await self._resolve_account(company, names := await self.names(fresh=True))
+        account = await self._resolve_party(company)
         answer, records = await self._read_with_retry(lambda: cap_table_with_records(self.client, account))
-        return to_ownership(answer.statement, names, records)
+        return await self._display(lambda names: to_ownership(answer.statement, names, records))
 
     @checks_arguments
     async def certificate_chain(self, company: str, label: str) -> list[Certificate]:
         """Return a share certificate with its predecessors and successors, the oldest first."""
-        account = await self._resolve_account(company, names := await self.names(fresh=True))
+        account = await self._resolve_party(company)
         answer = await self._read_with_retry(lambda: fetch_certificate_chain(self.client, account, label))
-        return [to_certificate(line, names) for line in answer.statement.lines]
+        return await self._display(lambda names: [to_certificate(line, names) for line in answer.statement.lines])
 
     @checks_arguments
     async def vesting(self, company: str, grant: str) -> Grant:
         """Return an option grant with its instalments, and what has vested by today."""
-        account = await self._resolve_account(company, names := await self.names(fresh=True))
+        account = await self._resolve_party(company)
         answer = await self._read_with_retry(lambda: fetch_vesting(self.client, account, grant))
-        return to_grant(answer.statement, names)
+        return await self._display(lambda names: to_grant(answer.statement, names))

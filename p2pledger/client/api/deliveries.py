@@ -568,7 +568,9 @@ class ReliableSubmitter(Submissions):
             if outcome.code == Reason.BLOCK_FULL:  # It was not executed, and is submitted again.
                 self._outcomes.pop(identifier, None)
             else:
-                found[identifier] = await classify_refusal(self, outcome, transactions[identifier], self._outcome_search)
+                found[identifier] = await classify_refusal(
+                    self, outcome, transactions[identifier], self._outcome_search
+                )
         return sum(outcome.code == Reason.BLOCK_FULL for outcome in told.values())
 
 

@@ -19,7 +19,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import field
 from datetime import UTC, datetime
 from decimal import Decimal
-from functools import cache, partial
+from functools import cache
 from math import inf
 from typing import Any, Final, Generic, Self, TypeVar
 
@@ -180,16 +180,19 @@ class Stream(Generic[_EventT]):
         asset: str = "",
         after: str | int = "",
         until: str | int | None = None,
+        *,
+        look_up: Callable[[Sequence[bytes]], Awaitable[dict[bytes, str]]] | None = None,
     ) -> None:
         """Create the stream.
 
         ``names`` returns the names of accounts and assets, and fetches them again if its argument is true.
+        ``look_up`` returns the names of the accounts that it lacks.
         """
         self._client = client
         if isinstance(until, str) and until != "now":
             raise InvalidInput(f"{until!r} is not a height", hint="Give a number, or 'now'", code="bad_height")
         self._until = until
-        self._fetch_names = names
+        self._fetch_names, self._look_up = names, look_up
         self._account, self._asset = account, asset
         self._from_now = after == "now"
         self._position = Position() if after in ("", "now") else parse_cursor(after)
@@ -309,11 +312,14 @@ class Stream(Generic[_EventT]):
         await trio.sleep(_PAUSE_S)
 
     async def _ensure_names(self, accounts: Sequence[bytes], assets: Sequence[bytes]) -> None:
-        """Fetch the names again if any of these accounts or assets is unknown."""
-        if not (all(map(self._assets.__contains__, assets)) and all(map(self._account_names.__contains__, accounts))):
+        """Fetch the names of those accounts and assets that are unknown."""
+        unknown = [account for account in accounts if account not in self._account_names]
+        if (unknown and not self._look_up) or not all(map(self._assets.__contains__, assets)):
             await self._refresh_names(fresh=True)
-            for unnamed in accounts:
-                self._account_names.setdefault(unnamed, unnamed.hex())
+        if unknown and self._look_up:
+            self._account_names.update(await self._look_up(unknown))
+        for account in unknown:
+            self._account_names.setdefault(account, account.hex())
 
     async def _fetch(self, index: IndexClient, account: bytes, asset: bytes, wait_ms: int) -> EventsAnswer:
         raise NotImplementedError
@@ -329,9 +335,7 @@ class Events(Stream[Event]):
         return await index.explained_events(account, self._position, asset=asset, wait_ms=wait_ms)
 
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Event]:
-        for entry in (movement for _, _, kind, *movement in block.entries if ENTRY_KINDS[kind] is MovementEntry):
-            asset, _, source, _, _, target, *_ = entry
-            await self._ensure_names((source, target, *entry[MOVEMENT_FIELD_COUNT:][-1:]), (asset,))
+        await self._ensure_names(*accounts_and_assets_of(block))
         return events_of(account, block, answer.height, self._account_names.__getitem__, self._assets.__getitem__)
 
 
@@ -404,6 +408,18 @@ def _to_movement_event(
     )
 
 
+def accounts_and_assets_of(block: BlockEntries, *, controllers: bool = False) -> tuple[list[bytes], list[bytes]]:
+    """Return the accounts and the assets that a block's movements name; optionally also the controllers of locks."""
+    accounts, assets, locked = list[bytes](), [], _BUCKET_NAMES.index("locked")
+    for entry in (movement for _, _, kind, *movement in block.entries if ENTRY_KINDS[kind] is MovementEntry):
+        asset, _, source, source_bucket, source_reference, target, target_bucket, target_reference, *_ = entry
+        accounts += source, target, *entry[MOVEMENT_FIELD_COUNT:][-1:]
+        if controllers and locked in (source_bucket, target_bucket):
+            accounts += source_reference, target_reference
+        assets.append(asset)
+    return accounts, assets
+
+
 @cache
 def _operation_name_of(code: int) -> str:
     return operation_name(kind) if (kind := operation_with_code(code)) else ""
@@ -423,7 +439,7 @@ class EventCalls(LedgerBase):
         ``after`` is the ``cursor`` of the last processed event, a height, ``now``, or "" for the first block. ``until``
         is the last height, ``now``, or None for no end. ``asset`` (``CNY@ICBC``) selects the movements of one asset.
         """
-        return Events(self.client, partial(self._names_with_account, account), account, asset, after, until)
+        return Events(self.client, self._stream_names(account), account, asset, after, until, look_up=self._first_names)
 
 
 add_released_names(__name__)

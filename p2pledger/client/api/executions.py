@@ -12,7 +12,6 @@ from __future__ import annotations
 from collections.abc import Callable
 from decimal import Decimal
 from fractions import Fraction
-from functools import partial
 
 from p2pledger.client.api.events import Event, Stream, read_entry
 from p2pledger.client.api.index import IndexClient
@@ -92,10 +91,17 @@ class Executions(Stream[Execution]):
     async def _events_of(self, account: bytes, block: BlockEntries, answer: EventsAnswer) -> list[Execution]:
         ids, named, found = dict(block.ids), f"{block.height}-{block.block[:8].hex()}", []
         behind = answer.height - block.height
-        for place, *fields in block.entries:
-            entry = read_entry(ExecutionEntry, fields[:-LABEL_FIELD_COUNT])
-            book = read_entry(BookLabel, fields[-LABEL_FIELD_COUNT:])
-            await self._ensure_names((book.venue, entry.account, entry.counterparty), (book.security, book.money))
+        entries = [
+            (
+                place,
+                read_entry(ExecutionEntry, fields[:-LABEL_FIELD_COUNT]),
+                read_entry(BookLabel, fields[-LABEL_FIELD_COUNT:]),
+            )
+            for place, *fields in block.entries
+        ]
+        accounts = [each for _, entry, book in entries for each in (book.venue, entry.account, entry.counterparty)]
+        await self._ensure_names(accounts, [each for _, _, book in entries for each in (book.security, book.money)])
+        for place, entry, book in entries:
             common = block.height, block.time_ms, ids.get(entry.transaction), f"{named}-{place}", behind
             found.append(to_execution(entry, book, common, self._account_names.__getitem__, self._assets.__getitem__))
         return found
@@ -138,4 +144,6 @@ class ExecutionCalls(LedgerBase):
 
     def executions(self, account: str, *, after: str | int = "", until: str | int | None = None) -> Executions:
         """Like ``events``, for the executions of an account's trading orders, and of all orders in a venue's books."""
-        return Executions(self.client, partial(self._names_with_account, account), account, "", after, until)
+        return Executions(
+            self.client, self._stream_names(account), account, "", after, until, look_up=self._first_names
+        )

@@ -21,11 +21,11 @@ from p2pledger.client.api.ledger_base import (
     LedgerBase,
 )
 from p2pledger.client.api.ledger_base import build_draft as build_draft
-from p2pledger.client.api.ledger_base import fetch_accounts_by_name as fetch_accounts_by_name
 from p2pledger.client.api.ledger_base import fetch_all_names as fetch_all_names
 from p2pledger.client.api.ledger_base import find_payer_and_keys as find_payer_and_keys
 from p2pledger.client.api.ledger_base import no_signers_error as no_signers_error
 from p2pledger.client.api.names import all_decimals
+from p2pledger.client.api.party_cache import fetch_accounts_by_name as fetch_accounts_by_name
 
 __all__ = ["Holdings", "Ledger", "all_decimals"]
 

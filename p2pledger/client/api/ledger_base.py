@@ -19,7 +19,7 @@ from p2pledger.client.api.expiry import with_expiry
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
 from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
@@ -56,11 +56,6 @@ _TRADE_OPERATION: Final = "trade"
 _TRADE_FIELDS: Final = ("seller", "buyer", "security", "quantity", "price")
 _asset_id: Final = lru_cache(1_024)(asset_id)
 _TRANSFER_FIELDS: Final = {"source", "target", "asset", "amount"}
-_UNKNOWN_NAME_CODES: Final = ("unknown_account", "unknown_asset", "bad_field", "no_key")
-"""The error codes after which a call is retried with fresh names and key files.
-
-An unknown name in a list or policy is reported as ``bad_field``.
-"""
 
 FieldInput = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
 """A field's value as a user writes it. None omits the field."""
@@ -330,14 +325,32 @@ class LedgerBase:
         """Return this machine's Unix time, plus the time by which a development cluster's clocks were advanced."""
         return self._now_ms
 
-    async def _run_with_names(self, work: Callable[[Names], Awaitable[_T]]) -> _T:
-        """Run ``work`` with the cached names, and once more with fresh ones if it lacks a name or a key."""
-        try:
-            return await work(await self.names())
-        except InvalidInput as error:
-            if error.code not in _UNKNOWN_NAME_CODES:
-                raise
-        return await work(await self.names(fresh=True))
+    async def _read_with_names(self, work: Callable[[Names], Awaitable[_T]], *who: str, fresh: bool = False) -> _T:
+        """Run ``work``, which must only read, with the names that it parses and displays. ``who`` may be prefixes."""
+
+        async def run(present: Names) -> _T:
+            names = await names_with_accounts(self.client, await self._resolver.with_display(present), who)
+            return await run_with_display(self.client, names, partial(work, names))
+
+        if fresh:
+            self._resolver.forget_displayed()
+            await self._read_with_retry(self._resolver.load)
+        return await self._read_with_retry(lambda: self._resolver.run(run, filter(None, who)))
+
+    async def _display(self, convert: Callable[[Names], _T], *, fresh: bool = True) -> _T:
+        """Convert a response, with the names of the accounts that the result shows."""
+
+        async def work(names: Names) -> _T:
+            return convert(names)
+
+        if fresh:
+            self._resolver.forget_displayed()
+        return await self._read_with_names(work)
+
+    async def _first_names(self, accounts: Sequence[bytes]) -> dict[bytes, str]:
+        cache = PartyCache(self.client.genesis)
+        await self._read_with_retry(lambda: cache.look_up(self.client, accounts))
+        return {account: name for account in accounts if (name := cache.first_name_of(account))}
 
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
         if name == "transfer" and (transfer := _build_simple_transfer(plain, names)):
@@ -386,15 +399,22 @@ class LedgerBase:
 
         ``name`` is the identifier of any record, a unique prefix, or an instruction's reference. It needs an index.
         """
+        identifier = await self._read_with_names(lambda names: resolve_retired_record(self.client, names, name))
+        return await self._read_with_retry(lambda: self.client.record_proof(identifier))
 
-        async def fetch_proof() -> bytes:
-            return await self.client.record_proof(await resolve_retired_record(self.client, await self.names(), name))
+    def _stream_names(self, account: str) -> Callable[[bool], Awaitable[Names]]:
+        """Return the ``names`` of a stream. Once its account is resolved, only the assets are read again."""
+        known: Names | None = None
 
-        return await self._read_with_retry(fetch_proof)
+        async def fetch(fresh: bool) -> Names:
+            nonlocal known
+            if known is None or known.find_account(account) is None:
+                known = await fetch_ledger_names(self, [account])
+            elif fresh:
+                known = replace(known, decimals=await self._read_with_retry(partial(all_decimals, self.client)))
+            return known
 
-    async def _names_with_account(self, account: str, fresh: bool) -> Names:
-        known = await self.names(fresh=fresh)
-        return await self._read_with_retry(lambda: names_with_accounts(self.client, known, account))
+        return fetch
 
     async def _read_with_retry(self, fetch: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
         return await read_with_retry([self.client], fetch, timeout_s)
@@ -416,6 +436,7 @@ class LedgerBase:
     async def _read_names(self) -> Names:
         resolver = self._resolver
         resolver.drop_outdated()
+        resolver.forget_displayed()
         keys, height = resolver.read_key_files(), self.client.seen_height
         resolver.all_names = replace(await fetch_all_names(self.client), keys=keys)
         resolver.all_names_height = height
@@ -525,13 +546,27 @@ async def fetch_all_names(client: Client) -> Names:
     return await names_with_accounts(client, names, TYPED_ARGUMENTS.get())
 
 
-async def fetch_accounts_by_name(client: Client) -> dict[str, bytes]:
-    """Return the accounts of all parties by name. Of two with the same name, the first counts."""
-    accounts: dict[str, bytes] = {}
-    for line in (await fetch_all_pages(client.directory)).statement.lines:
-        if line.name:
-            accounts.setdefault(line.name, line.account)
-    return accounts
+async def fetch_ledger_names(
+    ledger: LedgerBase, required: Sequence[str] = (), optional: Sequence[str | bytes] = (), *, own: bool = False
+) -> Names:
+    """Like ``fetch_names``, with retries and the key files. ``own`` adds the parties that are named like these."""
+    keys = ledger._resolver.read_key_files()
+    fetch = partial(fetch_names, ledger.client, required, [*optional, *(keys if own else ())])
+    return replace(await ledger._read_with_retry(fetch), keys=keys)
+
+
+async def build_ledger_draft(ledger: LedgerBase, operations: Sequence[Operation]) -> Draft:
+    """Like ``build_draft``, but look up the names that the draft displays."""
+    names = await ledger._resolver.display_names(fresh=True)
+
+    async def build() -> Draft:
+        draft = await build_draft(ledger.client, operations, names)
+        for account in draft.asked:
+            names.name_of(account)
+        draft.text()
+        return draft
+
+    return await run_with_display(ledger.client, names, build)
 
 
 async def find_payer_and_keys(

@@ -207,28 +207,27 @@ class OfferingCalls(LedgerBase):
     @checks_arguments
     async def offerings(self, security: str = "") -> list[Offering]:
         """Return the offerings and campaigns, the latest close first. ``market.subscribe`` subscribes to one."""
-        answer, names = await self._read_with_retry(lambda: fetch_offerings(self.client, security)), await self.names()
-        return [to_offering(line, names) for line in answer.statement.lines]
+        answer = await self._read_with_retry(lambda: fetch_offerings(self.client, security))
+        return await self._display(lambda names: [to_offering(line, names) for line in answer.statement.lines])
 
     @checks_arguments
     async def offering(self, offering: str | bytes) -> Offering:
         """Return the terms and results of an offering or a campaign."""
         answer = await self._read_with_retry(lambda: resolve_offering(self.client, offering))
-        return to_offering(answer.statement, await self.names())
+        return await self._display(lambda names: to_offering(answer.statement, names))
 
     @checks_arguments
     async def campaign(self, campaign: str | bytes) -> Campaign:
         """Return a campaign with its money and milestones."""
         answer = await self._read_with_retry(lambda: resolve_campaign(self.client, campaign))
-        return to_campaign(answer.statement, await self.names())
+        return await self._display(lambda names: to_campaign(answer.statement, names))
 
     @checks_arguments
     async def subscriptions(self, offering: str | bytes = "", who: str = "") -> list[Subscription]:
         """Return an offering's subscriptions; or a party's, to that offering or to all that are running."""
-        names = await self.names(fresh=True)
-        party = (await self._resolve_account(who, names)).hex() if who else ""
-        answer = await self._read_with_retry(lambda: fetch_subscriptions(self.client, names, offering, party))
-        return [to_subscription(line, names) for line in answer.statement.lines]
+        party = (await self._resolve_party(who)).hex() if who else ""
+        answer = await self._read_with_names(lambda names: fetch_subscriptions(self.client, names, offering, party))
+        return await self._display(lambda names: [to_subscription(line, names) for line in answer.statement.lines])
 
     @checks_arguments
     async def check_draw(self, offering: str | bytes) -> CheckedDraw:

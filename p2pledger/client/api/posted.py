@@ -18,6 +18,7 @@ from p2pledger.client.api.drafts import Draft, format_columns, operation_rows
 from p2pledger.client.api.expiry import duration_ms
 from p2pledger.client.api.ledger_base import LedgerBase
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.party_cache import DisplayNames, run_with_display
 from p2pledger.client.api.program_files import names_with_descriptions
 from p2pledger.client.api.references import resolve_identifier
 from p2pledger.client.api.signing import keys_for
@@ -58,7 +59,7 @@ class PostedDraft:
 
     line: DraftLine
     operations: tuple[Operation, ...]
-    names: Names = field(repr=False)
+    names: Names = field(repr=False, compare=False)
 
     @property
     def id(self) -> bytes:
@@ -119,14 +120,28 @@ class PostedDrafts:
     async def get(self, identifier: bytes, *, has_sent: bool = False) -> PostedDraft:
         async def fetch_draft() -> PostedDraft:
             draft = self._verify_draft((await self.client.posted_draft(identifier)).statement, identifier)
-            return replace(draft, names=await names_with_descriptions(self.client, draft.names, draft.operations))
+            return (await self._with_names([draft], describe=True))[0]
 
         return await read_with_retry([self.client], fetch_draft, self._timeout_s, has_sent=has_sent)
+
+    async def _with_names(self, drafts: Sequence[PostedDraft], *, describe: bool = False) -> list[PostedDraft]:
+        """Look up the parties that these drafts display; with ``describe``, also their books and program calls."""
+
+        async def display() -> list[PostedDraft]:
+            operations = [each for draft in drafts for each in draft.operations] if describe else []
+            names = await names_with_descriptions(self.client, self.names, operations)
+            found = [replace(draft, names=names) for draft in drafts]
+            for draft in found if isinstance(names, DisplayNames) else ():
+                draft.text()
+            return found
+
+        return await run_with_display(self.client, self.names, display)
 
     async def for_party(self, party: bytes, *, ended: bool = False) -> list[PostedDraft]:
         """Return the drafts that concern a party, earliest deadline first."""
         lines = sorted((await self._fetch_drafts(party))[0], key=lambda line: line.expires_ms)
-        return [self._verify_draft(line, line.id) for line in lines if ended or line.status == "open"]
+        drafts = [self._verify_draft(line, line.id) for line in lines if ended or line.status == "open"]
+        return await self._read_with_retry(partial(self._with_names, drafts))
 
     async def post(self, draft: Draft, by: bytes, deadline: str | timedelta, now_ms: int, *, sign: bool) -> PostedDraft:
         """Post a draft's operations, or return this account's earlier posting if it is open or executed."""
@@ -149,7 +164,7 @@ class PostedDrafts:
                 line.status in ("open", "executed")
                 and line.id == PostDraft(by, body.salt, operations, line.expires_ms).id
             ):
-                return self._verify_draft(line, line.id)
+                return (await self._read_with_retry(partial(self._with_names, [self._verify_draft(line, line.id)])))[0]
         post = PostDraft(by, body.salt, operations, _deadline_ms(deadline, max(now_ms, ledger_ms)))
         asked = (await self._read_with_retry(partial(self.client.signers, operations))).statement.accounts
         signs = sign and by in asked and len(asked) > 1
@@ -277,7 +292,8 @@ class PostedDraftCalls(LedgerBase):
     @checks_arguments
     async def posted(self, draft: str | bytes) -> PostedDraft:
         """Return the posted draft with this ``id`` or unique prefix."""
-        drafts = PostedDrafts(self.client, (), await self.names(fresh=True))
+        names = await self._read_with_retry(partial(self._resolver.display_names, fresh=True))
+        drafts = PostedDrafts(self.client, (), names)
         return await drafts.get(await self._draft_id(draft))
 
     @checks_arguments
@@ -299,8 +315,13 @@ class PostedDraftCalls(LedgerBase):
         return await self._read_with_retry(lambda: resolve_identifier(self.client, "draft", draft))
 
     async def _drafts_and_account(self, who: str, timeout_s: float = 60.0) -> tuple[PostedDrafts, bytes]:
-        names = await self._read_with_retry(self._read_names, timeout_s)
-        return PostedDrafts(self.client, self._keypairs, names, timeout_s), await self._resolve_account(who, names)
+        async def prepare() -> tuple[PostedDrafts, bytes]:
+            account = await self._resolver.run(partial(self._resolve_account, who))
+            names = await self._resolver.display_names(fresh=True)
+            await names.cache.look_up(self.client, [account])
+            return PostedDrafts(self.client, self._keypairs, names, timeout_s), account
+
+        return await self._read_with_retry(prepare, timeout_s)
 
 
 add_released_names(__name__)

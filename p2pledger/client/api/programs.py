@@ -3,20 +3,24 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from decimal import Decimal
 from functools import partial
 from hashlib import sha256
-from typing import Any
+from typing import Any, TypeVar
 
 from p2pledger.client.api import program_calls, program_history
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.ledger_base import LedgerBase, build_draft, find_payer_and_keys, normalise_value
+from p2pledger.client.api.ledger_base import (
+    LedgerBase,
+    build_ledger_draft,
+    normalise_value,
+)
+from p2pledger.client.api.party_cache import run_with_display
 from p2pledger.client.api.program_files import OpenedProgram, fetch_programs, open_program, resolve_program
 from p2pledger.client.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
-from p2pledger.client.api.references import names_with_accounts
-from p2pledger.client.api.resolver import names_for_display
 from p2pledger.client.programs.values import Arguments
 from p2pledger.client.programs.values import Event as ProgramEvent
 from p2pledger.engine.rpc.arguments import checks_arguments
@@ -26,6 +30,8 @@ from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_GAS
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.typed_text import normalise_number
+
+_T = TypeVar("_T")
 
 
 class ProgramCalls(LedgerBase):
@@ -47,12 +53,15 @@ class ProgramCalls(LedgerBase):
         ``allow`` is the most that the constructor may take, such as ``100.00 CNY@ICBC``. ``name`` is by default the
         file's. Raises InvalidInput ``compile_error``, ``missing_extra`` or ``missing_feature``.
         """
-        compiled, names = await program_calls.ensure_compiled(source), await self._names_with_account(who, fresh=True)
+        compiled = await program_calls.ensure_compiled(source)
         # A repeated deployment must name the same program.
         salt = sha256(once.encode()).digest()[:16] if once else os.urandom(16)
         terms: dict[str, Any] = {"name": name, "slots": slots, "salt": salt}
-        prepared = program_calls.prepare_deployment(names, self._now_ms, who, compiled, arguments, allow, **terms)
-        return await self._run(prepared, once, timeout_s)
+
+        async def prepare(names: Names) -> program_calls.PreparedCall:
+            return program_calls.prepare_deployment(names, self._now_ms, who, compiled, arguments, allow, **terms)
+
+        return await self._run(await self._read_with_names(prepare, who, fresh=True), once, timeout_s)
 
     @checks_arguments
     async def call_program(
@@ -87,7 +96,7 @@ class ProgramCalls(LedgerBase):
     ) -> Draft:
         """Like ``call_program``, but return an unsigned draft. Its text has the call, and what that may take."""
         operation = (await self._prepare_call(who, program, function, arguments, allow, gas)).operation
-        return await self._read_with_retry(lambda: self._run_with_names(partial(build_draft, self.client, [operation])))
+        return await self._read_with_retry(lambda: build_ledger_draft(self, [operation]))
 
     @checks_arguments
     async def read_program(
@@ -95,7 +104,7 @@ class ProgramCalls(LedgerBase):
     ) -> Any:
         """Return the result of a view function, called by ``who`` or by nobody. Raises ``ProgramFailed``."""
         prepared = await self._prepare_call(who, program, function, arguments, (), MAX_GAS)
-        return await self._read_with_retry(lambda: program_calls.read(self.client, prepared))
+        return await self._read_displayed(prepared.coder.names, lambda: program_calls.read(self.client, prepared))
 
     @checks_arguments
     async def trace_program(
@@ -110,34 +119,40 @@ class ProgramCalls(LedgerBase):
     ) -> Simulation:
         """Return what a call would do now, with its payments and source lines. Nothing is signed or sent."""
         prepared = await self._prepare_call(who, program, function, arguments, allow, gas)
-        return await self._read_with_retry(
-            lambda: program_calls.simulate_with_details(self.client, prepared, traces=True)
+        return await self._read_displayed(
+            prepared.coder.names, lambda: program_calls.simulate_with_details(self.client, prepared, traces=True)
         )
 
     @checks_arguments
     async def trace_program_run(self, program: str | bytes, run: str) -> Simulation:
         """Trace a past run, by the ``id`` from ``program_runs``. It needs a node with an index."""
         opened = await self._open_program(program, "")
-        return await self._read_with_retry(lambda: program_history.trace_past_run(self.client, opened, run))
+        return await self._read_displayed(
+            opened.coder.names, lambda: program_history.trace_past_run(self.client, opened, run)
+        )
 
     @checks_arguments
     async def program(self, program: str | bytes, *, who: str = "") -> Program:
         """Return a program with its functions, its source, and its state as seen by the caller ``who``."""
         opened, caller = await self._open_program(program, who), await self._resolve_caller(who)
-        return await self._read_with_retry(lambda: program_calls.describe_program(self.client, opened, caller))
+        return await self._read_displayed(
+            opened.coder.names, lambda: program_calls.describe_program(self.client, opened, caller)
+        )
 
     @checks_arguments
     async def programs(self, who: str = "") -> list[Program]:
         """Return a party's programs, or all that may be read, the newest first."""
-        names = await self._names_with_account(who, fresh=True)
-        answer = await self._read_with_retry(lambda: fetch_programs(self.client, names, who))
-        return [program_calls.to_program(line, names) for line in answer.statement.lines]
+        answer = await self._read_with_names(lambda names: fetch_programs(self.client, names, who), who)
+        lines = answer.statement.lines
+        return await self._display(lambda names: [program_calls.to_program(line, names) for line in lines])
 
     @checks_arguments
     async def program_runs(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[Run]:
         """Return a program's runs from a height on, failed ones too; or only those of ``who``. It needs an index."""
         opened, caller = await self._open_program(program, who), await self._resolve_caller(who)
-        return await self._read_with_retry(lambda: program_history.fetch_runs(self.client, opened, caller, since))
+        return await self._read_displayed(
+            opened.coder.names, lambda: program_history.fetch_runs(self.client, opened, caller, since)
+        )
 
     @checks_arguments
     async def program_events(self, program: str | bytes, *, who: str = "", since: int = 0) -> list[ProgramEvent]:
@@ -147,9 +162,11 @@ class ProgramCalls(LedgerBase):
     @checks_arguments
     async def verify_program(self, program: str | bytes, source: str | os.PathLike[str] = "") -> Verification:
         """Compile the published source, or a file, and compare it with the deployed code and the published ABI."""
-        names = await self.names(fresh=True)
-        line = await self._read_with_retry(lambda: resolve_program(self.client, names, program))
-        return await self._read_with_retry(lambda: program_calls.verify_source(self.client, names, line, source), 180.0)
+        line = await self._read_with_names(lambda names: resolve_program(self.client, names, program), fresh=True)
+        names = await self._read_with_retry(self._resolver.display_names)
+        return await self._read_displayed(
+            names, lambda: program_calls.verify_source(self.client, names, line, source), 180.0
+        )
 
     @checks_arguments
     async def publish_price(self, who: str, name: str, price: str | int | Decimal, *, day: str = "") -> Outcome:
@@ -162,16 +179,18 @@ class ProgramCalls(LedgerBase):
             "publish_value", by=who, name=name, value=value, day=day or day_text(self._now_ms // DAY_MS)
         )
 
+    async def _read_displayed(self, names: Names, work: Callable[[], Awaitable[_T]], timeout_s: float = 60.0) -> _T:
+        return await self._read_with_retry(lambda: run_with_display(self.client, names, work), timeout_s)
+
     async def _resolve_caller(self, who: str) -> bytes:
-        return await self._resolve_account(who, await self.names()) if who else b""
+        return await self._resolve_party(who) if who else b""
 
     async def _open_program(self, program: str | bytes, who: str) -> OpenedProgram:
-        async def fetch_program() -> OpenedProgram:
-            names = await self.names(fresh=True)
+        async def fetch_program(names: Names) -> OpenedProgram:
             line = await resolve_program(self.client, names, program)
             return await open_program(self.client, names, line, self._now_ms, await self._resolve_caller(who))
 
-        return await self._read_with_retry(fetch_program)
+        return await self._read_with_names(fetch_program, fresh=True)
 
     async def _prepare_call(
         self,
@@ -183,27 +202,22 @@ class ProgramCalls(LedgerBase):
         gas: int,
         is_repeated: bool = False,
     ) -> program_calls.PreparedCall:
-        async def prepare(present: Names) -> program_calls.PreparedCall:
-            names = names_for_display(present, await self.names())
-            names, terms = (
-                await names_with_accounts(self.client, names, who),
-                (program, function, arguments, allow, gas),
-            )
+        async def prepare(names: Names) -> program_calls.PreparedCall:
+            terms = program, function, arguments, allow, gas
             return await program_calls.prepare_call(self.client, names, self._now_ms, who, *terms, is_repeated)
 
-        return await self._read_with_retry(lambda: self._resolver.run(prepare))
+        return await self._read_with_names(prepare, who)
 
     async def _run(self, prepared: program_calls.PreparedCall, once: str, timeout_s: float) -> ProgramOutcome:
         first, *later = prepared.transactions(self.client.genesis.parameters.max_transaction_bytes)
         with allow_stale_while_preparing():
-            sign = partial(find_payer_and_keys, self.client, first[:1])
-            payer, keys = await self._read_with_retry(
-                lambda: self._run_with_names(lambda names: sign(self._keypairs, names))
-            )
+            payer, keys = await self.signing(first[:1])
             expected = await self._read_with_retry(lambda: program_calls.forecast_run(self.client, prepared))
         outcome = await self.client.transact(first, payer, keys, timeout_s=timeout_s, once=once)
         for number, files in enumerate(later if outcome.ok else ()):
             key = once and f"{once} file {number}"
             (await self.client.transact(files, payer, keys, timeout_s=timeout_s, once=key)).check()
         details = partial(program_calls.outcome_of, self.client, prepared, outcome, expected)
-        return await read_with_retry([self.client], details, has_sent=True)
+        return await read_with_retry(
+            [self.client], partial(run_with_display, self.client, prepared.coder.names, details), has_sent=True
+        )

@@ -102,11 +102,11 @@ class ReorganisationCalls(LedgerBase):
     async def reorganisation(self, action: str) -> Reorganisation:
         """Return a split, merger, tender or the like. ``market.announce_reorganisation`` announces one."""
         answer = await self._read_with_retry(lambda: resolve_reorganisation(self.client, action))
-        return to_reorganisation(answer.statement, await self.names(fresh=True))
+        return await self._display(lambda names: to_reorganisation(answer.statement, names))
 
     @checks_arguments
     async def outturns(self, who: str) -> list[ExpectedOutturn]:
         """Return a party's elections, and its expected proceeds from announced reorganisations."""
-        party = await self._resolve_account(who, names := await self.names(fresh=True))
+        party = await self._resolve_party(who)
         answer = await self._read_with_retry(lambda: fetch_outturns(self.client, party))
-        return [to_outturn(line, names) for line in answer.statement.lines]
+        return await self._display(lambda names: [to_outturn(line, names) for line in answer.statement.lines])

@@ -9,8 +9,7 @@
 
 A call reads its names, keys and fee in one request. For that it guesses its signers by what their names last meant.
 
-A name is found by its skeleton in the table of look-alikes, which nodes of all releases serve. Everything is forgotten
-when a session ends or a snapshot is restored.
+``party_cache.py`` has the lookups. Everything is forgotten when a session ends or a snapshot is restored.
 """
 
 from __future__ import annotations
@@ -23,21 +22,18 @@ import trio
 
 from p2pledger.client.api.client import Client, RequestFailed
 from p2pledger.client.api.names import all_decimals
+from p2pledger.client.api.party_cache import DisplayNames, PartyCache, fetch_accounts_named
 from p2pledger.client.api.prefixes import is_full_id, is_prefix
 from p2pledger.client.api.shared_reads import ReadRequest
 from p2pledger.client.api.signing import local_signing_keys
 from p2pledger.engine.rpc.staleness import accept_stale, allow_stale
-from p2pledger.primitives.codec import Fields, decode
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.responses.queries import PartyAnswer, RowsAnswer
+from p2pledger.primitives.responses.queries import PartyAnswer
 
 _T = TypeVar("_T")
-_LOOKALIKES_TABLE: Final = 22
-_PARTY_NAME_KIND: Final = 2
-"""The code for a party's name in the ledger's table of registered names."""
 _MAX_CACHED: Final = 65_536
 _STALE_PAUSE_S: Final = 0.25
 _CODES_NEEDING_DIRECTORY: Final = ("unknown_account", "unknown_node", "bad_field")
@@ -74,24 +70,6 @@ class _PartialNames(Names):
         return account
 
 
-@dataclass(frozen=True, slots=True)
-class _DisplayNames(Names):
-    present: Names = field(kw_only=True)
-
-    def find_account(self, text: str) -> bytes | None:
-        return replace(self.present, prefixes=self.prefixes).find_account(text)
-
-
-def names_for_display(present: Names, directory: Names) -> Names:
-    """Return a resolver that parses names with ``present``, and displays accounts with ``directory``.
-
-    The directory may be older.
-    """
-    return _DisplayNames(
-        directory.accounts, directory.decimals, nodes=directory.nodes, keys=present.keys, present=present
-    )
-
-
 class Resolver:
     """Resolves and caches the names and keys for one ``Ledger``. ``directory`` fetches the names of all parties."""
 
@@ -110,6 +88,9 @@ class Resolver:
         """A lower bound for the height at which ``all_names`` was read."""
         self._founders = {member.name: member.account for member in client.genesis.members}
         self._base_names: _PartialNames | None = None
+        self._displayed = PartyCache(client.genesis)
+        """The parties that results have shown. It never resolves a name."""
+        self._displayed_height = 0
         self._load_lock = trio.Lock()
         self._existing_accounts: set[bytes] = set()
         self._last_resolved: dict[str, bytes] = {}
@@ -125,10 +106,40 @@ class Resolver:
 
     def drop_outdated(self) -> None:
         """Forget everything if a session has ended or a snapshot was restored, and a directory below a read barrier."""
-        if self.all_names_height < min(self._client.barrier_height, self._client.seen_height):  # A restore lowers it.
+        barrier = min(self._client.barrier_height, self._client.seen_height)  # A restore lowers it.
+        if self._displayed_height < barrier:
+            self.forget_displayed()
+        if self.all_names_height < barrier:
             self.all_names = None
         if self._cache_generation != (since := (self._client.times_restored, self._client.times_lost)):
             self._cache_generation, self._base_names, self.all_names, self._existing_accounts = since, None, None, set()
+            self.forget_displayed()
+
+    def forget_displayed(self) -> None:
+        """Make later results show the parties' current names."""
+        self._displayed, self._displayed_height = PartyCache(self._client.genesis), self._client.seen_height
+        self.all_names = None
+
+    async def with_display(self, present: Names) -> Names:
+        """Return a resolver that parses like ``present``, which ``run`` has given, and can display any account."""
+        return await self.display_names(present) if isinstance(present, _PartialNames) else present
+
+    async def display_names(self, present: Names | None = None, *, fresh: bool = False) -> DisplayNames:
+        """Return a resolver for ``run_with_display``. Unless ``fresh``, it may show a party's earlier name."""
+        self.drop_outdated()
+        if fresh or self._displayed.size > _MAX_CACHED:
+            self.forget_displayed()
+        cache, base = self._displayed, present or await (self.load() if fresh else self._ensure_loaded())
+        await cache.load_nodes(self._client)
+        return DisplayNames(
+            cache.accounts,
+            base.decimals,
+            nodes=cache.nodes,
+            keys=base.keys,
+            imitated=cache.imitated,
+            cache=cache,
+            present=present,
+        )
 
     def predict_key_queries(self, texts: Iterable[str]) -> list[ReadRequest]:
         """Return the reads that ``keys`` will probably make for the accounts that these texts name."""
@@ -206,6 +217,9 @@ class Resolver:
         self._last_resolved |= digits | found
         if self.all_names and any(self.all_names.accounts.get(name) != accounts[name] for name in found):
             self.all_names = None
+        shown = self._displayed
+        if any(shown.name_of(account) != name and not shown.lacks(account) for name, account in found.items()):
+            self.forget_displayed()
         return replace(names, accounts=accounts, imitated={*names.imitated, *existing}, asked={*names.asked, *texts})
 
     async def _fetch_current_accounts(self, texts: Sequence[str]) -> dict[str, bytes]:
@@ -219,21 +233,10 @@ class Resolver:
 
     async def _fetch_accounts(self, texts: Sequence[str]) -> dict[str, bytes]:
         """Return the accounts of the parties whose names look like these texts, by their exact names."""
-        if not texts:
-            return {}
-        from p2pledger.primitives.market.lookalikes import name_keys
-
-        keys = [key for text in texts for key in name_keys(_PARTY_NAME_KIND, text)]
-        queries = [("rows", (_LOOKALIKES_TABLE, (int.from_bytes(key) - 1).to_bytes(32), 1)) for key in keys]
-        found = {}
-        for key, reply in zip(keys, await self._client.read_shared(RowsAnswer, queries), strict=True):
-            if isinstance(reply, RequestFailed):
-                raise _NeedsDirectory
-            if row := dict(reply.lines).get(key):
-                fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
-                _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
-                found[name] = account
-        return found
+        try:
+            return await fetch_accounts_named(self._client, texts)
+        except RequestFailed:
+            raise _NeedsDirectory from None
 
     async def _fetch_parties(self, accounts: Sequence[bytes]) -> dict[bytes, PartyAnswer | RequestFailed]:
         replies = await self._client.read_shared(PartyAnswer, [("party", (account,)) for account in accounts])

@@ -143,18 +143,17 @@ class RestrictionCalls(LedgerBase):
     async def restrictions(self, asset: str) -> ShareRestrictions:
         """Return the transfer restrictions of a share. ``market.restrict_transfers`` sets them."""
         answer = await self._read_with_retry(lambda: self.client.restrictions(asset_id(asset)))
-        return to_restrictions(answer.statement, await self.names(fresh=True))
+        return await self._display(lambda names: to_restrictions(answer.statement, names))
 
     @checks_arguments
     async def sale(self, sale: str | bytes) -> Sale:
         """Return a sale of restricted shares, or a drag-along. ``market.offer_sale`` and ``propose_drag`` make them."""
         answer = await self._read_with_retry(lambda: resolve_sale(self.client, sale))
-        return to_sale(answer.statement, await self.names(fresh=True))
+        return await self._display(lambda names: to_sale(answer.statement, names))
 
     @checks_arguments
     async def sales(self, who: str) -> list[Sale]:
         """Return the open sales and drag-alongs in which a party is the seller or buyer, or may have a right."""
-        names = await self.names(fresh=True)
-        party = await self._resolve_account(who, names)
+        party = await self._resolve_party(who)
         answer = await self._read_with_retry(lambda: fetch_sales(self.client, party))
-        return [to_sale(line, names) for line in answer.statement.lines]
+        return await self._display(lambda names: [to_sale(line, names) for line in answer.statement.lines])

@@ -8,7 +8,7 @@ import trio
 
 from p2pledger.client.api.client import Outcome
 from p2pledger.client.api.drafts import Draft
-from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_draft
+from p2pledger.client.api.ledger_base import FieldInput, LedgerBase, build_ledger_draft
 from p2pledger.client.api.upgrade_risks import confirm_upgrades
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.errors import InvalidInput
@@ -26,9 +26,7 @@ class SignatureCalls(LedgerBase):
         """Like ``all_of``, but return an unsigned draft."""
 
         async def prepare_draft() -> Draft:
-            return await build_draft(
-                self.client, await self._build_operations(self._normalise_operations(operations)), await self.names()
-            )
+            return await build_ledger_draft(self, await self._build_operations(self._normalise_operations(operations)))
 
         return await self._read_with_retry(prepare_draft)
 
@@ -40,7 +38,7 @@ class SignatureCalls(LedgerBase):
         """
         status = await self._read_with_retry(self.client.status)
         draft.check(self.client.genesis.network_id, status.final_height)
-        await self.names(fresh=True)  # It also reads the key files.
+        self._resolver.read_key_files()
         wanted = {key for policy in draft.asked.values() for key, _ in policy.keys}
         signing = [keypair for keypair in self._keypairs if keypair.public_key in wanted]
         if not signing:
@@ -64,5 +62,5 @@ class SignatureCalls(LedgerBase):
     @checks_arguments
     async def recovery(self, who: str) -> Recovery:
         """Return an account's keys, guardians and latest recovery."""
-        account = await self._resolve_account(who, await self.names(fresh=True))
+        account = await self._resolve_party(who)
         return (await self._read_with_retry(lambda: self.client.recovery(account))).statement

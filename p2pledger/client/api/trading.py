@@ -245,9 +245,10 @@ class TradingCalls(LedgerBase):
     @checks_arguments
     async def books(self, *, venue: str = "", security: str = "", symbol: str = "") -> list[Book]:
         """Return the order books that pass the filters. ``market.set_book`` lists a security in a new one."""
-        names = await self._names_with_account(venue, fresh=True)
-        answer = await self._read_with_retry(lambda: fetch_books(self.client, names, venue, security, symbol))
-        return [to_book(line, names) for line in answer.statement.lines]
+        answer = await self._read_with_names(
+            lambda names: fetch_books(self.client, names, venue, security, symbol), venue
+        )
+        return await self._display(lambda names: [to_book(line, names) for line in answer.statement.lines])
 
     @checks_arguments
     async def book(self, book: str) -> Book:
@@ -256,7 +257,7 @@ class TradingCalls(LedgerBase):
         async def fetch_book(names: Names) -> Book:
             return to_book(await resolve_book(self.client, names, book), names)
 
-        return await self._read_with_retry(lambda: self._run_with_names(fetch_book))
+        return await self._read_with_names(fetch_book)
 
     @checks_arguments
     async def depth(self, book: str, *, levels: int = 10) -> Depth:
@@ -268,14 +269,13 @@ class TradingCalls(LedgerBase):
 
         if levels > MAX_LEVELS:
             raise InvalidInput(f"a book's depth can be read for at most {MAX_LEVELS:,} levels", code="usage")
-        return await self._read_with_retry(lambda: self._run_with_names(fetch_depth))
+        return await self._read_with_names(fetch_depth)
 
     @checks_arguments
     async def trading_orders(self, who: str = "", *, book: str = "") -> list[TradingOrder]:
         """Return a party's open trading orders, or those in one book. Without ``who``, a venue gets all in its book."""
-        names = await self._names_with_account(who, fresh=True)
-        answer = await self._read_with_retry(lambda: fetch_trading_orders(self.client, names, who, book))
-        return [to_trading_order(line, names) for line in answer.statement.lines]
+        answer = await self._read_with_names(lambda names: fetch_trading_orders(self.client, names, who, book), who)
+        return await self._display(lambda names: [to_trading_order(line, names) for line in answer.statement.lines])
 
     @checks_arguments
     async def trading_order(self, order: str | bytes, *, by: str = "") -> TradingOrder:
@@ -286,7 +286,7 @@ class TradingCalls(LedgerBase):
             identifier = await resolve_trading_order(self.client, names, order, account)
             return to_trading_order((await self.client.trading_order(identifier)).statement, names)
 
-        return await self._read_with_retry(lambda: self._run_with_names(fetch_order))
+        return await self._read_with_names(fetch_order)
 
     @checks_arguments
     async def buy(
@@ -380,12 +380,11 @@ class TradingCalls(LedgerBase):
         if side.lower() not in ("", "buy", "sell"):
             raise InvalidInput(f"{side!r} is not a side", where="side", hint="Write buy or sell", code="bad_field")
         outcomes: dict[str, Outcome] = {}
-        names = await self._names_with_account(who, fresh=True)
-        signer = await self._resolve_account(by, names) if by else b""
+        signer = await self._resolve_party(by) if by else b""
+        owner = (await self._resolve_party(who)).hex() if who else ""
         for _ in range(_MAX_PASSES):
-            listed = (
-                await self._read_with_retry(lambda: fetch_trading_orders(self.client, names, who, book))
-            ).statement.lines
+            answer = await self._read_with_names(lambda names: fetch_trading_orders(self.client, names, owner, book))
+            listed = answer.statement.lines
             lines = [each for each in listed if side.lower() in ("", each.side) and each.order.hex() not in outcomes]
             fields = [{"order": x.order.hex(), "by": (signer or (x.account if who else x.venue)).hex()} for x in lines]
             items = [("cancel_trading_order", each) for each in fields]

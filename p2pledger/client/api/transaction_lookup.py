@@ -10,7 +10,6 @@ from typing import Final, TypeAlias
 
 import trio
 
-from p2pledger.primitives.deferred import dataclass
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.outcomes import Outcome
@@ -21,6 +20,7 @@ from p2pledger.engine.rpc.staleness import allow_stale
 from p2pledger.primitives.chain.blocks import Block
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import SignedTransaction
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
 __all__: list[str] = []

@@ -113,7 +113,6 @@ class AbiCoder:
     now_ms: int = 0
     accounts_at: Callable[[bytes], Sequence[bytes]] | None = None
     """A callback that returns the accounts with a given address. By default the accounts in ``names`` are searched."""
-    _by_address: dict[bytes, list[bytes]] = field(default_factory=dict, repr=False)
 
     def encode(self, entry: AbiEntry, arguments: Arguments) -> bytes:
         """Return the data of a call, or a constructor's arguments. Raises InvalidInput, naming the wrong argument."""
@@ -324,11 +323,6 @@ class AbiCoder:
 
     # --- for people ---------------------------------------------------------------------------------------------------
 
-    def _named_accounts_at(self, address: bytes) -> Sequence[bytes]:
-        for account in () if self._by_address else set(self.names.accounts.values()):
-            self._by_address.setdefault(address_of(account), []).append(account)
-        return self._by_address.get(address, ())
-
     def _display_record(self, parameters: Sequence[Parameter], values: Sequence[Any]) -> dict[str, Any]:
         coder = self._with_assets_from(parameters, values)
         return {each.name: coder._display_value(each, value) for each, value in zip(parameters, values, strict=True)}
@@ -341,7 +335,7 @@ class AbiCoder:
             return self._display_record(parameter.members, value)
         if parameter.type == "address":
             address = bytes.fromhex(value[2:])
-            found = (self.accounts_at or self._named_accounts_at)(address)
+            found = (self.accounts_at or self.names.parties_at)(address)
             return (self.names.name_of(found[0]) if len(found) == 1 else "") or f"0x{address.hex()}"
         if parameter.type == "bytes16" and value in self.names.decimals:
             return asset_text(value)

@@ -167,6 +167,10 @@ class Names:
     def party_name(self, account: bytes) -> str | None:
         return next((name for name, held in self.accounts.items() if held == account), None)
 
+    def parties_at(self, prefix: bytes) -> list[bytes]:
+        """Return the parties whose accounts begin with these bytes, such as an address in a program."""
+        return sorted({account for account in self.accounts.values() if account.startswith(prefix)})
+
     def find_account(self, text: str) -> bytes | None:
         """Return the account that a text names, or None.
 

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections import defaultdict
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from fractions import Fraction
 from functools import partial
@@ -17,8 +18,10 @@ from pathlib import Path
 from typing import Any, assert_never
 
 from p2pledger.client.api.cap_table import fetch_journal
-from p2pledger.client.api.client import Client
-from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.party_cache import fetch_rows
+from p2pledger.engine.ledger.tables import Party
+from p2pledger.market.conditions.parties import Owner
 from p2pledger.market.features.cap_table import records
 from p2pledger.market.features.cap_table.classes import pools_of
 from p2pledger.market.features.cap_table.grants import open_grant
@@ -58,23 +61,41 @@ async def export_package(client: Client, company: bytes, path: str | Path) -> Ex
     """Write a company's whole history as a new folder or zip. The reader must be entitled to its journal."""
     lines = await fetch_journal(client, company)
     table = (await client.view(CapTable, "cap_table", company, b"")).statement
-    parties = {line.account: line for line in (await fetch_all_pages(client.directory)).statement.lines}
+    parties = await _fetch_parties(client, [table.company, *_replay_journal(table, lines, {}).stakeholders])
     write_files(files := package_of(table, lines, parties), Path(path))
     return Exported(tuple(files), len(lines))
+
+
+async def _fetch_parties(client: Client, accounts: Sequence[bytes]) -> dict[bytes, DirectoryLine]:
+    """Return the directory's lines for these accounts and their owners."""
+    found = {}
+    with suppress(RequestFailed):  # Only readers with full access see owners.
+        for key, row in (await fetch_rows(client, int(Owner.table), accounts)).items():
+            found[key] = DirectoryLine(key, "", (), "", "", Owner.decode(row).owner)
+    wanted = [*{*accounts, *(line.owner for line in found.values())}]
+    for key, row in (await fetch_rows(client, int(Party.table), wanted)).items():
+        party = Party.decode(row)
+        found[key] = DirectoryLine(key, party.name, party.roles, party.lei, party.country, key)
+    return found
 
 
 def package_of(
     table: CapTable, lines: Sequence[JournalLine], parties: Mapping[bytes, DirectoryLine]
 ) -> dict[str, bytes]:
     """Return the files of a package. ``parties`` gives the names of accounts."""
+    export = _replay_journal(table, lines, parties)
+    today = day_text(max(table.day, lines[-1].day))
+    return files_of(export.issuer, export.items(), today, f"{today}T00:00:00Z")
+
+
+def _replay_journal(table: CapTable, lines: Sequence[JournalLine], parties: Mapping[bytes, DirectoryLine]) -> _Export:
     if table.is_live and not table.is_complete and not any(each.unissued != "0" for each in table.classes):
         hint = "Try again in a moment"
         raise InvalidInput("not all holders have their certificates yet", hint=hint, code="incomplete")
     export = _Export(table, parties, lines[0].day)
     for line in lines:
         export.add(line)
-    today = day_text(max(table.day, lines[-1].day))
-    return files_of(export.issuer, export.items(), today, f"{today}T00:00:00Z")
+    return export
 
 
 class _Export:
@@ -90,7 +111,7 @@ class _Export:
             "formation_date": day_text(first_day),
             "country_of_formation": (party and party.country) or "ZZ",
         }
-        self._stakeholders: dict[bytes, Json] = {}
+        self.stakeholders: dict[bytes, Json] = {}
         self._classes: dict[bytes, Json] = {}
         self._plans: dict[str, Json] = {}
         self._terms: dict[object, Json] = {}
@@ -108,7 +129,7 @@ class _Export:
 
     def items(self) -> dict[str, list[Json]]:
         kinds = ("stakeholders", "stock_classes", "stock_plans", "vesting_terms")
-        objects: tuple[Mapping[Any, Json], ...] = self._stakeholders, self._classes, self._plans, self._terms
+        objects: tuple[Mapping[Any, Json], ...] = self.stakeholders, self._classes, self._plans, self._terms
         return {
             **{kind: [*each.values()] for kind, each in zip(kinds, objects, strict=True)},
             "transactions": self._transactions,
@@ -126,14 +147,14 @@ class _Export:
         return self._transactions[-1]
 
     def _stakeholder(self, account: bytes) -> str:
-        if account not in self._stakeholders:
+        if account not in self.stakeholders:
             party = self._parties.get(account)
             party = party and self._parties.get(party.owner)
             name = party.name if party else "account"
             if party is None or party.account != account:
                 name += f" {account.hex()[:16]}"
             is_institution = party is not None and bool(party.lei or set(party.roles) - {"investor"})
-            self._stakeholders[account] = {
+            self.stakeholders[account] = {
                 "id": account.hex(),
                 "object_type": "STAKEHOLDER",
                 "name": {"legal_name": name},

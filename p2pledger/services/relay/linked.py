@@ -30,9 +30,9 @@ from p2pledger.client.access.remote import issuer_of, require_asset
 from p2pledger.client.api.client import CannotConnect, ConnectionLost, Outcome, RequestFailed, TimedOut
 from p2pledger.client.api.drafts import Draft
 from p2pledger.client.api.expiry import with_expiry
-from p2pledger.client.api.ledger import Ledger, build_draft
+from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.ledger_base import build_ledger_draft, fetch_ledger_names
 from p2pledger.client.api.prefixes import is_full_id
-from p2pledger.client.api.references import names_with_accounts
 from p2pledger.client.api.retired import fetch_retention_status
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.rpc.background import background_tasks
@@ -55,7 +55,7 @@ from p2pledger.primitives.text.dates import DAY_MS
 from p2pledger.services.relay.descriptions import Description
 from p2pledger.services.relay.link_checks import LinkChecks, predates_restart
 from p2pledger.services.relay.relayer import Relayer, with_witness
-from p2pledger.services.relay.review import obstacles, require_counterparts, require_links, risks
+from p2pledger.services.relay.review import obstacles, refusers_of, require_counterparts, require_links, risks
 from p2pledger.services.relay.status import PartStatus, TradeStatus, combined
 from p2pledger.services.relay.terms import WrittenLeg, terms_text
 from p2pledger.services.relay.views import hash_of, links_of, next_block_of_any, open_trades, trade_on, votes_on
@@ -120,7 +120,7 @@ class LinkedLedgers:
         the caps unless it gives a new table; ``caps={}`` removes them.
         """
         ledger = self[on]
-        names = await ledger.names(fresh=True)
+        names = await fetch_ledger_names(ledger)
         capped = sorted((asset_id(asset), _units(amount, asset, names)) for asset, amount in (caps or {}).items())
         facts: dict[str, Any] = other.link_fields()
         for present in await self.links(on):
@@ -168,11 +168,12 @@ class LinkedLedgers:
             raise InvalidInput(f"a calendar is given for {min(idle)!r}, but the trade has no leg there", code="bad_leg")
         parts = []
         for label, ledger in ledgers.items():
-            names = await ledger.names(fresh=True)
+            sides = [who for leg in written if leg.ledger == label for who in (leg.deliverer, leg.receiver)]
+            names = await fetch_ledger_names(ledger, sides, [leg.deliverer for leg in written])
             own = [
                 CrossLeg(
-                    await _account(ledger, leg.deliverer),
-                    await _account(ledger, leg.receiver),
+                    parse_scalar(Account("account"), leg.deliverer, names),
+                    parse_scalar(Account("account"), leg.receiver, names),
                     asset_id(leg.asset),
                     _units(leg.amount, leg.asset, names),
                 )
@@ -201,7 +202,8 @@ class LinkedLedgers:
     @_read_only
     async def text(self, terms: CrossTerms) -> str:
         """Return the terms in words. Read them, and their warnings, before you earmark."""
-        names = {key: await self[label].names(fresh=True) for key, label in self._labels.items()}
+        shown = [account for part in terms.parts for account in refusers_of(part)]
+        names = {key: await fetch_ledger_names(self[label], (), shown, own=True) for key, label in self._labels.items()}
         warnings = [*risks(terms, self._labels, names), *await obstacles(terms, self.ledgers)]
         words = terms_text(terms, await self._all_labels(), names)
         return "\n".join([words, *(f"Warning: {each}." for each in warnings)])
@@ -217,7 +219,7 @@ class LinkedLedgers:
     @_read_only
     async def draft_earmark(self, terms: CrossTerms, on: str, *, issue: bool = False) -> Draft:
         """Like ``earmark``, but return a draft, for deliverers whose keys are on different machines."""
-        return await build_draft(self[on].client, await self._earmarking(terms, on, issue), await self[on].names())
+        return await build_ledger_draft(self[on], await self._earmarking(terms, on, issue))
 
     async def refuse(self, terms: CrossTerms, on: str, *, by: str, timeout_s: float = 60.0) -> Outcome:
         """Refuse a trade on a ledger that has not earmarked it, so that the earmarks on the others are returned."""
@@ -312,7 +314,7 @@ class LinkedLedgers:
 
     async def _any_party(self, on: str) -> str:
         with allow_stale():
-            names = await self[on].names()
+            names = await fetch_ledger_names(self[on], own=True)
         for name in names.keys:
             if name in names.accounts:
                 return name
@@ -404,9 +406,7 @@ def _units(amount: str | int | Decimal, asset: str, names: Names) -> int:
 
 
 async def _account(ledger: Ledger, who: str) -> bytes:
-    names = await ledger.names()
-    names = names if who in names.accounts else await ledger.names(fresh=True)
-    names = await read_with_retry([ledger.client], partial(names_with_accounts, ledger.client, names, who))
+    names = await fetch_ledger_names(ledger, [who])
     return bytes(parse_scalar(Account("account"), who, names))
 
 

@@ -9,6 +9,8 @@ from typing import Final
 
 from p2pledger.client.api.client import Client, Outcome, RequestFailed
 from p2pledger.client.api.ledger import Ledger
+from p2pledger.client.api.ledger_base import fetch_ledger_names
+from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.references import names_with_accounts
 from p2pledger.client.api.signing import keys_for, policy_keys
 from p2pledger.primitives.errors import InvalidInput
@@ -26,6 +28,8 @@ KEY_PREFIX: Final = "key:"
 
 
 async def account_named(client: Client, names: Names, who: str) -> bytes:
+    if who not in names.accounts:
+        names = await fetch_names(client, [who])
     return bytes(parse_scalar(fields.Account("party"), who, await names_with_accounts(client, names, who)))
 
 
@@ -63,7 +67,7 @@ class Party:
     @classmethod
     async def of(cls, ledger: Ledger, who: str, asset: str, *keypairs: Keypair) -> Party:
         """Resolve a party. Raises InvalidInput for an unknown name, or ``no_key`` if the keys cannot sign for it."""
-        client, names = ledger.client, await ledger.names(fresh=True)
+        client, names = ledger.client, await fetch_ledger_names(ledger, [who])
         account = await account_named(client, names, who)
         return cls(
             client, names, account, await keys_for(client, [account], keypairs, names), asset_named(names, asset)

@@ -5,6 +5,7 @@ from contextlib import asynccontextmanager
 from dataclasses import replace
 from hashlib import sha256
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
@@ -16,11 +17,13 @@ from p2pledger.client.api.transaction_lookup import classify_refusal
 from p2pledger.engine.server import ServerConfig, serve
 from p2pledger.engine.server.serve import RunningServer
 from p2pledger.primitives.chain.parameters import Parameters
-from p2pledger.primitives.chain.transactions import Issue
+from p2pledger.primitives.chain.transactions import Issue, Open
 from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput
 from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
+from tests.client.api.market_calls import gather, requests_of
 from tests.engine.server.small_node import (
     BANK,
     BANK_KEY,
@@ -138,6 +141,45 @@ async def test_an_outcome_beyond_the_replay_window_is_read_from_the_blocks(tmp_p
         late = Outcome(identifier, height, 5, int(Reason.EXPIRED), WHOLE_TRANSACTION)
         assert (await classify_refusal(client, late, data)).code == first.code
         assert await classify_refusal(client, replace(late, id=other.id), never) == replace(late, id=other.id)
+
+
+@pytest.mark.parametrize("style", ["together", "concurrently", "one by one"])
+async def test_recovery_reads_each_block_once(tmp_path: Path, style: str) -> None:
+    genesis = genesis_of(1, parameters=Parameters(replay_window=20))
+    async with running(make_directory(tmp_path, genesis, 0)) as [server]:
+        async with connect(server, genesis) as client:
+            stored, expected = [], []
+            for number in range(9):
+                body = await client.draft(
+                    [
+                        Issue(CASH, BANK, 1)
+                        if number % 2
+                        else Open(BANK, bytes([number]) * 16, Policy.of(BANK_KEY.public_key))
+                    ],
+                    BANK,
+                    valid_heights=15,
+                )
+                stored.append(body.sign([BANK_KEY]))
+                expired = Outcome(body.id, 0, 0, int(Reason.EXPIRED), WHOLE_TRANSACTION)
+                expected += await client.submit_and_wait(stored[-1:]) if number % 3 else [expired]
+            while await client.final_height() <= body.valid_until:
+                await client.transact([Issue(CASH, BANK, 1)], BANK, [BANK_KEY])
+        outbox = Outbox(tmp_path / "outbox")
+        await outbox.store(map(OutboxEntry.from_signed, stored))
+        outbox.close()
+        async with connect(server, genesis) as client:
+            client.keep_outbox(tmp_path / "outbox")
+            with requests_of(SimpleNamespace(client=client)) as requests:
+                if style == "together":
+                    found = list((await client.finish()).values())
+                elif style == "concurrently":
+                    found = [each for [each] in await gather(*[client.submit_and_wait([data]) for data in stored])]
+                else:
+                    found = [(await client.submit_and_wait([data]))[0] for data in stored]
+            assert not client.unfinished
+    assert {each.reason for each in expected} == {Reason.OK, Reason.UNKNOWN_ASSET, Reason.EXPIRED}
+    assert [(x.id, x.height, x.code) for x in found] == [(x.id, x.height, x.code) for x in expected]
+    assert 0 < requests["block"] <= body.valid_until
 
 
 async def test_an_outcome_reports_whether_the_transaction_can_still_execute(tmp_path: Path) -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from functools import partial
 from math import inf
 from typing import Final, TypeVar
@@ -14,6 +15,7 @@ from p2pledger.client.api.client import Client, ConnectionLost
 from p2pledger.client.api.ledger import all_decimals, fetch_all_names
 from p2pledger.client.api.names import rows_of_kind
 from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.party_cache import fetch_names
 from p2pledger.client.api.signing import keys_for
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.engine.storage.errors import StorageFailed
@@ -32,6 +34,8 @@ from p2pledger.services.fix.gateway.fields import ISIN, Cause, Refusal, isin_of,
 from p2pledger.services.fix.message import Fields, Reject, Value
 from p2pledger.services.fix.tags import Tag
 
+_MAX_LOOKUPS: Final = 8
+"""A round with more unknown names reads all parties once, so that wrong names cannot hold up other sessions."""
 _CACHE_S: Final = 5.0
 _OF_BOOKS: Final = tags("ExDestination SecurityExchange Symbol SecurityID SecurityIDSource Currency SettlCurrency")
 _OF_VENUES: Final = Tag.ExDestination, Tag.SecurityExchange, Tag.MarketID
@@ -59,7 +63,9 @@ class Market:
     def __init__(self, client: Client, config: TenantConfig, names: Names) -> None:
         """Do not call this directly; use ``open``."""
         self.client, self._config, self._names = client, config, names
-        self._names_s = self._round_s = trio.current_time()
+        self._round_s = trio.current_time()
+        self._looked_up: set[str] = set()
+        """The names that this round has looked up."""
         self._cleared_s = -inf
         self._books: dict[tuple[bytes, str, str], list[BookLine]] = {}
         self._described: dict[tuple[object, ...], BookLine] = {}
@@ -109,15 +115,24 @@ class Market:
 
         Other cached answers are dropped if they are some seconds old.
         """
-        self._round_s = trio.current_time()
+        self._round_s, self._looked_up = trio.current_time(), set()
         if self._round_s > self._cleared_s + _CACHE_S:
             self._books, self._calendars, self._cleared_s = {}, None, self._round_s
             self._described, self._found = {}, {}
 
-    async def _fresh_names(self) -> Names:
-        if self._names_s < self._round_s:
-            began_s = trio.current_time()
-            self._names, self._names_s = await fetch_all_names(self.client), began_s
+    async def _fresh_names(self, text: str = "") -> Names:
+        """Read the assets again, and look up one party's name."""
+        if text not in self._looked_up and len(self._looked_up) <= _MAX_LOOKUPS:
+            if len(self._looked_up) == _MAX_LOOKUPS:
+                self._names = await fetch_all_names(self.client)
+            else:
+                new, old = await fetch_names(self.client, (), [text]), self._names
+                found = set(new.accounts.values()) - {each.account for each in self.client.genesis.members}
+                accounts = {name: account for name, account in old.accounts.items() if account not in found}
+                self._names = replace(
+                    new, accounts=accounts | dict(new.accounts), imitated={*old.imitated, *new.imitated}
+                )
+            self._looked_up.add(text)
             self._called = {account: name for name, account in self._names.accounts.items()}
             self._described, self._found = {}, {}
         return self._names
@@ -176,7 +191,7 @@ class Market:
     async def any_account(self, text: str) -> bytes:
         """Return the account of a party's name, or of 64 hexadecimal digits."""
         account = self._found.get(text) or self._names.find_account(text)
-        if account is None and (account := (await self._fresh_names()).find_account(text)) is None:
+        if account is None and (account := (await self._fresh_names(text)).find_account(text)) is None:
             raise Refusal(Cause.ACCOUNT, f"there is no party or account {text[:64]}")
         self._found[text] = account
         return account

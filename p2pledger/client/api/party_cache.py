@@ -1,0 +1,211 @@
+"""Looks up single parties, by name or by account, with the results that the whole directory would give.
+
+Names are found in the table of look-alikes, and accounts in the table of parties. Both tables are public on a closed
+network too, and nodes of all releases serve their rows.
+
+Code that displays accounts is synchronous, and only it knows which accounts it shows. ``DisplayNames`` records
+the accounts that it lacks, and ``run_with_display`` looks them up together and runs that code again.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Iterable, Sequence
+from dataclasses import field, replace
+from typing import Final, TypeVar
+
+from p2pledger.client.api.client import Client, RequestFailed
+from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
+from p2pledger.client.api.paging import fetch_all_pages
+from p2pledger.client.api.references import names_with_accounts
+from p2pledger.engine.rpc.connection import ConnectionLost, TimedOut
+from p2pledger.primitives.chain.genesis import Genesis
+from p2pledger.primitives.codec import Fields, decode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.names import genesis_account_id
+from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.queries import MAX_BATCHED_QUERIES, RowsAnswer
+
+_T = TypeVar("_T")
+_PARTIES_TABLE: Final = 6
+_LOOKALIKES_TABLE: Final = 22
+_PARTY_NAME_KIND: Final = 2
+"""The code for a party's name in the ledger's table of registered names."""
+_FEW_PARTIES: Final = 64
+"""Fewer parties than this fit one small response."""
+_MAX_PASSES: Final = 8
+
+
+class PartyCache:
+    """The parties that have been looked up. A founder's name in the genesis always means that founder."""
+
+    def __init__(self, genesis: Genesis) -> None:
+        self.founders = {member.name: member.account for member in genesis.members}
+        self.accounts = dict(self.founders)
+        self.first_names = {account: name for name, account in self.founders.items()}
+        self.nodes: dict[bytes, str] = {}
+        self.imitated: set[bytes] = set()
+        self.is_complete = False
+        self._current_names: dict[bytes, str] = {}
+        self._asked: set[str | bytes] = set()
+
+    @property
+    def size(self) -> int:
+        return len(self._asked)
+
+    def lacks(self, key: str | bytes) -> bool:
+        """Return whether a name, an account or the first bytes of an account must be looked up."""
+        return bool(key) and not (
+            self.is_complete or key in self._asked or key in self.founders or key in self._current_names
+        )
+
+    def name_of(self, account: bytes) -> str | None:
+        return self._current_names.get(account) or self.first_names.get(account)
+
+    def first_name_of(self, account: bytes) -> str | None:
+        """Like ``name_of``, but a renamed founder has its name in the genesis."""
+        return self.first_names.get(account) or self._current_names.get(account)
+
+    def to_names(self, decimals: dict[bytes, int]) -> Names:
+        accounts = {name: account for account, name in self._current_names.items()} | self.founders
+        return Names(accounts, decimals, nodes=self.nodes, imitated=self.imitated)
+
+    async def look_up(self, client: Client, keys: Iterable[str | bytes]) -> None:
+        """Read the parties with these names, accounts or first bytes of accounts, unless they are known."""
+        if not (wanted := set(filter(self.lacks, keys))):
+            return
+        texts = [key for key in wanted if isinstance(key, str)]
+        # A member that a vote admitted is still found by its first name.
+        wanted.update(genesis_account_id(text.strip()) for text in texts if text.strip().isprintable())
+        try:
+            found = await fetch_accounts_named(client, texts)
+            rows = await fetch_rows(client, _PARTIES_TABLE, [key for key in wanted if isinstance(key, bytes)])
+        except RequestFailed:
+            await self.load_all(client)
+            return
+        await self._add(client, found | {_party_name(row): account for account, row in rows.items()})
+        self._asked |= wanted
+
+    async def load_if_few(self, client: Client) -> None:
+        """Read all parties if one small response holds them, so that no later lookup is needed."""
+        lines = (await client.rows(_PARTIES_TABLE, limit=_FEW_PARTIES)).lines
+        await self._add(client, {_party_name(row): account for account, row in lines})
+        self.is_complete = len(lines) < _FEW_PARTIES
+
+    async def load_all(self, client: Client) -> None:
+        if not self.is_complete:
+            await self._add(client, await fetch_accounts_by_name(client))
+            self.is_complete = True
+
+    async def load_nodes(self, client: Client) -> None:
+        if not self.nodes:
+            self.nodes.update(await fetch_node_names(client))
+
+    async def _add(self, client: Client, found: dict[str, bytes]) -> None:
+        self.imitated |= await accounts_shadowed_by_names(client, [*found, *self.founders])
+        for name, account in found.items():
+            if self.founders.get(name, account) == account:
+                self.accounts[name], self._current_names[account] = account, name
+
+
+@dataclass(frozen=True, slots=True)
+class DisplayNames(Names):
+    """Displays accounts from a cache, and records those that it lacks. It parses names with ``present``, if given."""
+
+    cache: PartyCache = field(kw_only=True, repr=False, compare=False)
+    missed: set[bytes] = field(default_factory=set, kw_only=True, repr=False, compare=False)
+    present: Names | None = field(default=None, kw_only=True, repr=False, compare=False)
+
+    def find_account(self, text: str) -> bytes | None:
+        if self.present is None:
+            return Names.find_account(self, text)
+        return replace(self.present, prefixes=self.prefixes).find_account(text)
+
+    def party_name(self, account: bytes) -> str | None:
+        if self.cache.lacks(account):
+            self.missed.add(account)
+        return self.cache.name_of(account)
+
+    def parties_at(self, prefix: bytes) -> list[bytes]:
+        if self.cache.lacks(prefix):
+            self.missed.add(prefix)
+        return Names.parties_at(self, prefix)
+
+
+async def run_with_display(client: Client, names: Names, work: Callable[[], Awaitable[_T]]) -> _T:
+    """Repeat ``work``, which must only read, until ``names`` has every account that its result or error displays."""
+    if not isinstance(names, DisplayNames):
+        return await work()
+    for _ in range(_MAX_PASSES):
+        names.missed.clear()
+        try:
+            result = await work()
+            if not names.missed:
+                return result
+        except P2PLedgerError as error:
+            if not names.missed or isinstance(error, ConnectionLost | TimedOut):
+                raise
+        await names.cache.look_up(client, names.missed)
+    await names.cache.load_all(client)
+    return await work()
+
+
+async def fetch_names(client: Client, required: Sequence[str] = (), optional: Iterable[str | bytes] = ()) -> Names:
+    """Return a resolver for these names and accounts, and for all founders, nodes and assets.
+
+    If a ``required`` name is unknown, it has all parties, so that the caller's error can suggest one.
+    """
+    cache, decimals = PartyCache(client.genesis), await all_decimals(client)
+    await cache.load_nodes(client)
+    await cache.look_up(client, [*required, *optional])
+    names = await names_with_accounts(client, cache.to_names(decimals), required)
+    if all(names.prefixes.get(text.strip().lower()) or names.find_account(text) for text in required if text):
+        return names
+    await cache.load_all(client)
+    return replace(cache.to_names(decimals), prefixes=names.prefixes)
+
+
+async def fetch_accounts_by_name(client: Client) -> dict[str, bytes]:
+    """Return the accounts of all parties by name. Of two with the same name, the first counts."""
+    accounts: dict[str, bytes] = {}
+    for line in (await fetch_all_pages(client.directory)).statement.lines:
+        if line.name:
+            accounts.setdefault(line.name, line.account)
+    return accounts
+
+
+async def fetch_accounts_named(client: Client, texts: Sequence[str]) -> dict[str, bytes]:
+    """Return the accounts of the parties whose names look like these texts, by their exact names."""
+    if not texts:
+        return {}
+    from p2pledger.primitives.market.lookalikes import name_keys
+
+    keys, found = [key for text in texts for key in name_keys(_PARTY_NAME_KIND, text)], {}
+    for row in (await fetch_rows(client, _LOOKALIKES_TABLE, keys)).values():
+        fields = Fields(decode(row, limit_bytes=len(row), what="name"), what="name", count=5, version=1)
+        _, name, account = fields.integer("kind"), fields.text("text"), fields.binary("owner", 32)
+        found[name] = account
+    return found
+
+
+async def fetch_rows(client: Client, table: int, prefixes: Sequence[bytes]) -> dict[bytes, bytes]:
+    """Return the rows with these 32-byte keys. A shorter prefix gets up to two, which shows whether it is unique."""
+    found: dict[bytes, bytes] = {}
+    for start in range(0, len(prefixes), MAX_BATCHED_QUERIES):
+        part = prefixes[start : start + MAX_BATCHED_QUERIES]
+        queries = [("rows", (table, _key_before(prefix), 1 if len(prefix) == 32 else 2)) for prefix in part]
+        for prefix, reply in zip(part, await client.read_shared(RowsAnswer, queries), strict=True):
+            if isinstance(reply, RequestFailed):
+                raise reply
+            found.update(line for line in reply.lines if line[0].startswith(prefix))
+    return found
+
+
+def _key_before(prefix: bytes) -> bytes:
+    first = int.from_bytes(prefix[:32].ljust(32, b"\0"))
+    return (first - 1).to_bytes(32) if first else b""
+
+
+def _party_name(row: bytes) -> str:
+    values = decode(row, limit_bytes=len(row), what="party")
+    return Fields(values[1:2] if type(values) is tuple else values, what="party", count=1).text("name")

@@ -1,0 +1,130 @@
+"""Calls and commands look up single parties, and get the results that the whole directory gives."""
+
+import os
+import pickle
+from collections import Counter
+
+import pytest
+import trio
+
+from p2pledger import Cluster
+from p2pledger.client.access.remote import RemoteNetwork
+from p2pledger.client.api.party_cache import fetch_names
+from p2pledger.client.api.queries import Queries
+from p2pledger.cluster.readers import decision
+from p2pledger.primitives.chain.transactions import Open
+from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
+from p2pledger.primitives.names import account_of_key, opened_account_id
+from p2pledger.primitives.policies import Policy
+from tests.cli.conftest import p2pledger as p2pledger
+from tests.client.api.market_calls import BOND, CASH, local_cluster, register, send_transfer, transfer_call
+
+pytestmark = pytest.mark.slow
+
+
+@pytest.fixture
+def views(monkeypatch):
+    """Count the views that any client of this process reads."""
+    counted, view = Counter(), Queries.view
+
+    async def counting(self, kind, name, *arguments):
+        counted[name] += 1
+        return await view(self, kind, name, *arguments)
+
+    monkeypatch.setattr(Queries, "view", counting)
+    return counted
+
+
+async def add_investors(cluster):
+    """Register 500 investors. Return the name of the last by account, which no first page holds."""
+    client, csdc, key = await cluster.client(), cluster.consortium.account("CSDC"), cluster.consortium.keypair("CSDC")
+    policy, parties = Policy.of(key.public_key), []
+    for _ in range(2):
+        opens = [Open(csdc, os.urandom(16), policy) for _ in range(250)]
+        accounts = [opened_account_id(csdc, each.salt, policy.values()) for each in opens]
+        parties += [RegisterParty(csdc, x, f"Fund {x.hex()[:12]}", "", "CN", (RoleNumber.INVESTOR,)) for x in accounts]
+        for operations in (opens, parties[-250:]):
+            (await client.transact(operations, csdc, [key])).check()
+    return max(each.name for each in parties)
+
+
+@pytest.mark.parametrize("closed", [False, True])
+async def test_lookups_agree_with_the_whole_directory(tmp_path, views, closed):
+    async with local_cluster(directory=tmp_path / "net") as cluster:
+        ledger, people = await cluster.ledger(), cluster.consortium
+        fund, alice, node = await add_investors(cluster), await register(ledger, "Alice"), f"node {cluster.nodes[0]}"
+        renamed = people.account("broker-3")
+        roles = (await ledger.client.party(renamed)).roles
+        (
+            await ledger.do(
+                "register_party",
+                sponsor="CSDC",
+                party="broker-3",
+                name="Third",
+                roles=roles,
+                lei="5493001KJTIIGC8Y1R12",
+                country="CN",
+            )
+        ).check()
+        odd = [await register(ledger, name) for name in ("Smith, Jones", "Café", alice, node, "ab" * 32, "broker-3")]
+        if closed:
+            operator, keepers = await cluster.client(oversees=True), ("CSDC", "CCDC")
+            closing = await decision(operator, [*map(people.account, keepers)], closed=True)
+            (await operator.transact(closing, people.account("CSDC"), [*map(people.keypair, keepers)])).check()
+        ledger = await cluster.ledger("broker-1")
+        whole = await ledger.names(fresh=True)
+        assert views.pop("directory")
+
+        async def resolvers(key):
+            return await fetch_names(ledger.client, (), [key]), await RemoteNetwork(cluster.directory).fetch_names(
+                ledger.client
+            )
+
+        texts = [fund, " Alice ", "Ａlice", '"Alice"', "alice", "Cafe\u0301", "Smith, Jones", "broker-3", "Third", "?"]
+        for text in (*texts, alice, alice.upper(), f'"{alice}"', node, f'"{node}"', "ab" * 32, "cd" * 32):
+            for names in await resolvers(text):
+                assert await trio.to_thread.run_sync(names.find_account, text) == whole.find_account(text), text
+        for account in (*map(bytes.fromhex, [alice, *odd]), renamed, *map(account_of_key, whole.nodes), bytes(32)):
+            expected, address = whole.name_of(account), account[:20]
+            assert await ledger._display(lambda names, account=account: names.name_of(account)) == expected
+            for names in await resolvers(account):
+                assert await trio.to_thread.run_sync(names.name_of, account) == expected
+            for names in await resolvers(address):
+                assert await trio.to_thread.run_sync(names.parties_at, address) == whole.parties_at(address)
+        assert not views["directory"]
+
+
+async def test_calls_and_commands_read_only_their_own_parties(tmp_path, views, p2pledger):
+    async with Cluster(["VENUE-A"], seed=7, directory=tmp_path / "net", index=True, processes=False) as cluster:
+        ledger, fund = await cluster.ledger(), await add_investors(cluster)
+
+        async def run(*words, code=0):
+            done = await trio.to_thread.run_sync(p2pledger, *words, "-d", cluster.directory)
+            assert done.code == code, done.talk
+            return done.data + done.talk
+
+        (await ledger.do("set_venue", by="CSDC", asset=BOND, venue="VENUE-A", on=True)).check()
+        (await ledger.do("set_book", venue="VENUE-A", symbol="B", security=BOND, money=CASH, tick="1", lot=1)).check()
+        (await send_transfer(ledger, fund, 5)).check()
+        await run("tx", "transfer", fund, "broker-2", BOND, 1)
+        await run("book", "sell", fund, "B", 1, "--price", 100)
+        assert fund in await run("book", "orders", "--book", "B")
+        assert fund in await run("statement", "broker-1", "--from", "2020-01-01")
+        assert [each.account for each in await ledger.trading_orders(book="B")] == [fund]
+        assert len(await ledger.cancel_trading_orders(fund)) == 1
+        assert [each.target async for each in ledger.events("broker-1", asset=BOND, until="now")][-1] == fund
+        draft = await ledger.draft_of([transfer_call(source=fund), transfer_call()])
+        assert fund in pickle.loads(pickle.dumps(draft)).text()
+        assert (await ledger.post(draft, by="broker-1")).missing == (fund,)
+        [posted] = await ledger.drafts("broker-1")
+        assert posted.missing == (fund,)
+        assert (await ledger.sign_posted(posted.id, by=fund)).status == "executed"
+        assert not views["directory"]
+
+        with pytest.raises(InvalidInput, match=f"Did you mean {fund}"):
+            await ledger.trading_orders(fund + "x")
+        assert f"Did you mean {fund}" in await run("book", "orders", fund + "x", code=2)
+        views.clear()
+        await trio.to_thread.run_sync(RemoteNetwork(cluster.directory, hides_lookups=True).consortium.account, fund)
+        assert views["directory"]

@@ -1,0 +1,62 @@
+"""A ledger may have millions of parties, so only the functions listed here download them all.
+
+Others use ``Resolver``, ``fetch_names`` or ``known_names``, which look up single parties.
+"""
+
+import ast
+import re
+
+from tests.source.modules import PACKAGE, modules, parsed
+
+DOWNLOADS = re.compile(
+    r"(.*\.)?(fetch_all_names|fetch_accounts_by_name|load_all|_read_names)|(.*client|past|asked)\.directory"
+)
+ALLOWED = {
+    "client/api/ledger_base.py": {
+        "names": "returns all parties",
+        "_read_names": "implements names()",
+        "fetch_all_names": "implements names()",
+        "__init__": "the resolver's fallback, for hints, nodes' names, and unquoted names with separators",
+    },
+    "client/api/party_cache.py": {
+        "fetch_accounts_by_name": "the download itself",
+        "load_all": "the download itself",
+        "look_up": "a node has refused the lookup",
+        "run_with_display": "a result shows other parties on every read",
+        "fetch_names": "suggests the nearest name for an unknown one",
+    },
+    "client/access/on_demand_names.py": {"_all": "a command suggests a name, or needs many parties"},
+    "client/access/remote.py": {"fetch_names": "a lookup would reveal the parties of a confidential command"},
+    "cli/holdings/directory.py": {"*": "lists all parties"},
+    "services/importing/market.py": {"*": "checks a whole register against all names and LEIs"},
+    "services/venues/plan.py": {"*": "checks new members against all names and LEIs, as an import does"},
+    "services/iso20022/entering.py": {"open": "matches transliterated names, which no table has as keys"},
+    "services/iso20022/identifiers.py": {"parties_by_lei": "a map for all later messages, read once"},
+    "services/fix/gateway/market.py": {
+        "open": "reports name any counterparty without waiting for a node",
+        "_fresh_names": "one round has many unknown names",
+    },
+}
+DEVELOPMENT = ("lab/", "services/relay/clusters.py")
+"""Demos and benchmarks, which set up their own networks."""
+
+
+def downloading_functions(tree, function=""):
+    for node in ast.iter_child_nodes(tree):
+        match node:
+            case ast.Await(ast.Call(ast.Attribute(attr="names" | "directory"))):
+                yield function
+            case ast.Name() | ast.Attribute() if DOWNLOADS.fullmatch(ast.unparse(node)):
+                yield function
+        is_function = isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)
+        yield from downloading_functions(node, function or (node.name if is_function else ""))
+
+
+def test_only_the_listed_functions_download_all_parties():
+    found = set()
+    for path in modules(PACKAGE):
+        name = path.relative_to(PACKAGE).as_posix()
+        if not name.startswith(DEVELOPMENT) and re.search(r"names\b|_by_name|load_all|\.directory", path.read_text()):
+            is_whole_file = "*" in ALLOWED.get(name, ())
+            found |= {(name, "*" if is_whole_file else each) for each in downloading_functions(parsed(path))}
+    assert found == {(name, function) for name, functions in ALLOWED.items() for function in functions}
