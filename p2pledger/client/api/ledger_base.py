@@ -540,7 +540,8 @@ def normalise_value(name: str, value: Any) -> Any:
 async def fetch_all_names(client: Client) -> Names:
     """Return the resolver for all parties, nodes and assets. Founders keep the names that the genesis gives them."""
     founders = {member.name: member.account for member in client.genesis.members}
-    accounts = {**await fetch_accounts_by_name(client), **founders}
+    listed = await fetch_accounts_by_name(client)
+    accounts = {name: account for name, account in listed.items() if founders.get(name, account) == account} | founders
     nodes, imitated = await fetch_node_names(client), await accounts_shadowed_by_names(client, accounts)
     names = Names(accounts, await all_decimals(client), nodes=nodes, imitated=imitated)
     return await names_with_accounts(client, names, TYPED_ARGUMENTS.get())
