@@ -6,6 +6,7 @@ import random
 import sqlite3
 from collections import Counter, defaultdict
 from collections.abc import ItemsView, Iterator, Mapping, Sequence
+from contextlib import closing
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import MappingProxyType, SimpleNamespace
@@ -312,7 +313,7 @@ def test_a_file_of_no_use_is_thrown_away_and_somebody_says_so(chain: Chain, tmp_
     assert foreign.height == -1
     assert "another network" in foreign.notes[0]
     foreign.close()
-    with sqlite3.connect(foreign.path) as file:
+    with closing(sqlite3.connect(foreign.path)) as file:
         file.execute("PRAGMA user_version = 1")
     older = Index(tmp_path, b"another.")
     assert (older.height, "it has format 1" in older.notes[0]) == (-1, True)

@@ -289,8 +289,9 @@ def test_a_store_of_the_first_format_gets_its_sizes(tmp_path) -> None:
         assert stored_bytes(Script(store)) > 0
 
 
-def test_a_transient_message_is_sent_once_and_a_list_fits_the_counterpartys_limit():
+def test_a_transient_message_is_sent_once_and_a_list_fits_the_counterpartys_limit(request):
     script = Script(transient_types=frozenset("W"))
+    request.addfinalizer(script.store.close)
     script.logon(fields="383=3024")
     assert script.session.room_for(100) == 20
     for _ in range(65):
