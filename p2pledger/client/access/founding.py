@@ -46,6 +46,8 @@ _TOP_LEVEL_FIELDS: Final = {
     "money": int,
     "stake": int,
 }
+_DEFAULT_FILE_RULES: Final = 6
+"""The rules version of a file that names none. It is fixed, so that a signed file keeps its genesis."""
 _INITIAL_BALANCE: Final = 10**9
 _INITIAL_STAKE: Final = 10**6
 _MAX_SHOWN_DIFFERENCES: Final = 5
@@ -132,6 +134,7 @@ class FoundingFile:
     @classmethod
     def of(cls, values: Mapping[str, Any], where: str) -> FoundingFile:
         head = {name: value for name, value in values.items() if name not in ("schema", "parameters", "members")}
+        head.setdefault("rules", _DEFAULT_FILE_RULES)
         try:
             if values.get("schema") != _SCHEMA:
                 hint = "Write one with: p2pledger network genesis draft"

@@ -127,6 +127,13 @@ def test_the_signed_text_never_changes() -> None:
     assert founding.message[8:16].hex() == "6f0e44d3421e19b2"
 
 
+def test_a_file_without_a_rules_version_keeps_its_genesis() -> None:
+    card = InstitutionCard("A", roles=("bank",), member_key="01" * 32, node_key="02" * 32, address="a.example:1")
+    founding = FoundingFile.make({"name": "m", "time_ms": 1, "rules": 6}, {}, [card])
+    before, after = founding.text.split("rules = 6\n")
+    assert FoundingFile.parse(before + after, "founding.toml").genesis.hash == founding.genesis.hash
+
+
 @pytest.mark.slow
 def test_thirty_banks_from_one_file_take_turns_and_need_21(market: Market, monkeypatch: pytest.MonkeyPatch) -> None:
     cards = [InstitutionCard(f"bank-{at}", roles=("bank",), address=f"bank-{at}.example:7400") for at in range(30)]
