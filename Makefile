@@ -74,7 +74,7 @@ CORE_SOURCES := $(wildcard p2pledger/_core.pyx p2pledger/native p2pledger/native
 ifneq ($(shell cat $(HOME_STAMP) 2>/dev/null),$(HOME_OF))
 $(HOME_STAMP): again
 endif
-ifdef PYTHON
+ifeq ($(origin PYTHON)$(if $(PYTHON),, empty),command line)
 INSTALLATION := -c 'import os, sys; print(os.path.realpath(sys.base_prefix), sys.version)' 2>/dev/null
 ifneq ($(shell $(PYTHON) $(INSTALLATION)),$(shell $(BIN)/python $(INSTALLATION)))
 $(HOME_STAMP): again
