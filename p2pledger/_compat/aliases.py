@@ -58,11 +58,12 @@ def alias_members(base: type[Any], names: Mapping[str, str]) -> None:
 def find_poll(peer: object) -> Callable[[int], Any] | None:
     """Return a peer's ``poll`` method. A user's peer that inherits from none of our classes has no alias for it.
 
-    For such a peer released names come first, since it may forward unknown names to a ``Peer`` that it wraps.
+    The most derived definition wins, and within one class a released name. The instance is asked last, since it may
+    forward unknown names to a ``Peer`` that it wraps.
     """
-    if any(_package_name(cls) == "p2pledger" and "poll" in vars(cls) for cls in type(peer).__mro__):
-        return getattr(peer, "poll", None)
-    return getattr(peer, "look_around", None) or getattr(peer, "settle", None) or getattr(peer, "poll", None)
+    names = ("look_around", "settle", "poll")
+    defined = [name for cls in type(peer).__mro__ for name in names if name in vars(cls)]
+    return next((getattr(peer, name) for name in (*defined, *names) if hasattr(peer, name)), None)
 
 
 def _package_name(cls: type[Any]) -> str:

@@ -23,10 +23,10 @@ def test_types_in_documented_signatures_stay_importable(module, name):
 
 def test_a_subclass_method_that_has_a_new_name_may_call_the_released_one():
     class Application(Client):
-        def disconnect(self):
+        def end_node_session(self):
             self.hang_up()
 
-    assert Application.hang_up is not Application.disconnect  # Otherwise it calls itself without end.
+    assert Application.hang_up is not Application.end_node_session  # Otherwise it calls itself without end.
 
 
 @pytest.mark.parametrize("name", ["settle", "look_around", "poll"])
@@ -45,3 +45,14 @@ def test_a_peer_that_wraps_ours_is_not_bypassed():
             return [now_ms]
 
     assert find_poll(Wrapper())(7) == [7]
+
+
+def test_a_peers_own_poll_method_does_not_replace_its_released_override():
+    class Own(Peer):
+        def look_around(self, now_ms):
+            return [now_ms]
+
+        def poll(self):
+            return "unrelated"
+
+    assert find_poll(Own.__new__(Own))(7) == [7]

@@ -202,7 +202,7 @@ class Scenario:
         if business is None:
             business = is_possible and seed % 7 == 6
         elif business and not is_possible:
-            hint = f"Use --engine {', '.join(_BUSINESS_SECONDS)}, without --plant, --beyond and --rules"
+            hint = f"Use --engine {', '.join(_BUSINESS_SECONDS)}, without --plant, --beyond and older --rules"
             raise InvalidInput("market business does not run in this kind of simulation", hint=hint, code="usage")
         if seconds is None and real_storage and not business:
             seconds = _STORAGE_SECONDS
