@@ -42,7 +42,15 @@ WRAPPED = {
     "Relayer": ["services/relay/relayer.py:Relayer"],
 }
 """The classes that sync and aio wrap, each after its bases. ``(Base)`` stands for the subclasses of that base."""
-PLUMBING = {"aclose", "check_loop", "connect", "disconnect_soon", "open_secondary", "start_task", "unregister_stream"}
+PLUMBING = {
+    "aclose",
+    "check_loop",
+    "connect",
+    "end_node_session_soon",
+    "open_secondary",
+    "start_task",
+    "unregister_stream",
+}
 NOT_WRAPPED = {
     "Ledger": {"aclose", "client", "events", "executions", "market"},
     "Client": {*PLUMBING, "at", "follow", "settlements"},

@@ -160,7 +160,7 @@ async def test_a_client_that_is_closed_while_it_reconnects_keeps_no_session(clus
 
     for turns in range(0, 40, 4):
         async with leaving_nothing(), trio.open_nursery() as nursery, p2pledger.connect(cluster.directory) as ledger:
-            ledger.client.disconnect()
+            ledger.client.end_node_session()
             while not ledger.client.times_lost:  # noqa: ASYNC110
                 await trio.sleep(0.001)
             nursery.start_soon(reconnect)

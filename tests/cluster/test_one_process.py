@@ -87,7 +87,7 @@ async def test_an_idle_node_runs_the_tasks_that_an_advance_makes_due() -> None:
         terms = {"account": "broker-1", "asset": BOND, "amount": 5, "beneficiary": "broker-2", "after_height": 10**9}
         ledger = await cluster.ledger("broker-1")
         (await ledger.do("open_escrow", **terms, expires_ms=expires)).check()
-        ledger.client.disconnect()
+        ledger.client.end_node_session()
         height = await wait_at_rest(cluster)
         await trio.sleep(2)  # The node's last timers run out.
         cluster.advance(timedelta(days=2))

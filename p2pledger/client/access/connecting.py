@@ -71,7 +71,7 @@ async def connect(
     ) as client:
         if node_key is None:
             first, nodes = Endpoint(host, port, client.node.node_key), KnownNodes(known.network_id)
-            client.endpoints, client.discover_endpoints = lambda: nodes.endpoints([first]), nodes.discover_from
+            client.failover_endpoints, client.discover_endpoints = lambda: nodes.endpoints([first]), nodes.discover_from
             with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
                 await nodes.discover_from(client)
         if outbox:

@@ -274,12 +274,12 @@ class Stream(Generic[_EventT]):
     def close(self) -> None:
         """Close the session with the index, as ending or dropping the stream does. Reading again opens a new one."""
         if self._index is not None:
-            self._index.disconnect()
+            self._index.end_node_session()
             self._index = None
 
     def __del__(self) -> None:
         if self._index is not None:
-            self._index.disconnect_soon()
+            self._index.end_node_session_soon()
 
     async def _refresh_names(self, *, fresh: bool) -> Names:
         names = await self._fetch_names(fresh)
@@ -298,7 +298,7 @@ class Stream(Generic[_EventT]):
         """Return how long to wait for unreachable nodes when the reachable ones have no index."""
         if self._has_names:
             return inf
-        if len(self._client.endpoints()) == 1:  # Most likely the one that the user has named.
+        if len(self._client.failover_endpoints()) == 1:  # Most likely the one that the user has named.
             return 0
         return inf if self._position.block else _NODE_RETURN_TIMEOUT_S
 

@@ -60,10 +60,10 @@ class IndexClient(Queries):
     _source: tuple[Connection, Queries] | None = None
     """The client that opened this session, and its session with the index's node."""
 
-    def disconnect(self) -> None:
-        super().disconnect()
+    def end_node_session(self) -> None:
+        super().end_node_session()
         if self._source is not None:
-            self._source[1].disconnect()
+            self._source[1].end_node_session()
 
     async def needed_height(self) -> tuple[int, Staleness | None]:
         """Return the height that the index must reach to be current, and a ``Staleness`` if its node is not current."""
@@ -249,7 +249,7 @@ async def open_historical(client: Connection, at: str | int, *, register: bytes 
         asking.of = await asking.resolve_moment(at, register=register)
         yield asking
     finally:
-        asking.disconnect()
+        asking.end_node_session()
 
 
 async def connect_index(client: Connection, *, patience_s: float = 0.0) -> IndexClient:
@@ -269,7 +269,7 @@ async def open_index(client: Connection, kind: type[_IndexT], patience_s: float 
         answered, is_starting = 0, False
         of_index: Exception | None = None
         stale: list[tuple[Endpoint, Staleness]] = []
-        for place in client.endpoints():
+        for place in client.failover_endpoints():
             try:
                 index = await _connect_index_at(client, kind, place)
             except StaleAnswer as error:
@@ -320,7 +320,7 @@ async def _connect_index_at(
             error.hint = _CLOSED_PORT_HINT
             raise
     except BaseException:
-        node.disconnect()
+        node.end_node_session()
         raise
     index._source = client, node
     return index

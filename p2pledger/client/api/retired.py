@@ -68,7 +68,7 @@ async def open_history(client: Queries, height: int) -> AsyncIterator[Earlier]:
         yield past
     finally:
         if past is not None:
-            past.disconnect()
+            past.end_node_session()
 
 
 async def fetch_retired_view(

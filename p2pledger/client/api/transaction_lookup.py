@@ -149,7 +149,7 @@ async def outcomes_from_index(client: Queries, wanted: Collection[bytes]) -> tup
         except (RequestFailed, ConnectionLost):  # The blocks still tell.
             return 0, found
         finally:
-            index.disconnect()
+            index.end_node_session()
         return height, found
     return 0, found
 

@@ -158,14 +158,14 @@ async def _fetch_releases(client: Client, keys: set[bytes]) -> dict[bytes, NodeR
             try:
                 known[other.node.node_key] = await _release_of(other)
             finally:
-                other.disconnect()
+                other.end_node_session()
 
     if missing := keys - known.keys():
         with trio.move_on_after(_QUERY_TIMEOUT_S):
             if client.discover_endpoints is not None:
                 await client.discover_endpoints(client)
             async with trio.open_nursery() as nursery:
-                for place in client.endpoints():
+                for place in client.failover_endpoints():
                     if place.node_key in missing:
                         nursery.start_soon(query_endpoint, place)
     return known

@@ -180,10 +180,10 @@ class Feed:
                         answer, _ = await self._request_page(other, (_NO_HEIGHT, 0), REQUEST_TIMEOUT_S)
                         heard, _ = await self._certified_row(other, answer)
                     finally:
-                        other.disconnect()
+                        other.end_node_session()
             await trio.sleep(patience_s)
             if session and session is self._session and self._is_fetching and self._height < heard:
-                session[1].disconnect()
+                session[1].end_node_session()
                 patience_s *= 2  # The backlog may be long, and a faulty node may have spoilt its beginning.
             elif self._height >= heard > 0:
                 patience_s = REQUEST_TIMEOUT_S
@@ -194,12 +194,12 @@ class Feed:
 
     def _disconnect(self) -> None:
         if self._session is not None:
-            self._session[1].disconnect()
+            self._session[1].end_node_session()
             self._session = None
 
     def _endpoints(self) -> list[Endpoint]:
         own = self._client.node.node_key
-        return sorted(dict.fromkeys(self._client.endpoints()), key=lambda place: place.node_key != own)
+        return sorted(dict.fromkeys(self._client.failover_endpoints()), key=lambda place: place.node_key != own)
 
     async def _fetch_from_any(self) -> None:
         for attempt in count():

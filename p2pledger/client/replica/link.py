@@ -59,7 +59,7 @@ class LedgerLink:
 
     def __init__(self, ledger: Ledger, channel: str, light_file: Path | None, trust_node: bool) -> None:
         self._ledger, self._client, self._channel = ledger, ledger.client, channel
-        if trust_node and len(set(self._client.endpoints())) > 1:
+        if trust_node and len(set(self._client.failover_endpoints())) > 1:
             hint = "Name the node that you trust, as in connect(directory, node=...)"
             raise InvalidInput("trust_node needs a ledger that uses one node", hint=hint, code="usage")
         self._trusted_node_key = self._client.node.node_key if trust_node else b""

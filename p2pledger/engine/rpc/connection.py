@@ -136,10 +136,10 @@ class Connection:
         self._local_end: LocalIdentity | None = None
         self._secondary_connections: list[Connection] = []
         """Other sessions that end with this client."""
-        self.endpoints: Callable[[], Sequence[Endpoint]] = lambda: ()
+        self.failover_endpoints: Callable[[], Sequence[Endpoint]] = lambda: ()
         """Returns the current addresses of alternative nodes."""
         self._has_endpoints = False
-        """Whether ``connect`` was given ``endpoints``, and not just one address."""
+        """Whether ``connect`` was given ``places``, and not just one address."""
         self.before_submit: Callable[[], Awaitable[None]] | None = None
         """Called before each submission, so that the client can leave a node that accepts none."""
         self.is_closed = False
@@ -179,7 +179,7 @@ class Connection:
         async def reopen_session() -> Session:
             failure: P2PLedgerError | None = None
             preferred, client._preferred_endpoint = client._preferred_endpoint, None
-            for place in (*([preferred] if preferred else []), *client.endpoints()):
+            for place in (*([preferred] if preferred else []), *client.failover_endpoints()):
                 try:
                     return await _open_session(place, genesis, client._local_end or local)
                 except (CannotConnect, NodeRefused) as error:
@@ -187,7 +187,7 @@ class Connection:
             raise failure or CannotConnect("no node is running")
 
         client._session_factory, client._describe_faults, client._local_end = reopen_session, trouble, local
-        client.endpoints, client._has_endpoints = places or (lambda: (first,)), places is not None
+        client.failover_endpoints, client._has_endpoints = places or (lambda: (first,)), places is not None
         failure: BaseException | None = None
         async with trio.open_nursery() as nursery:
             client._nursery = nursery
@@ -215,7 +215,7 @@ class Connection:
         self._session_factory, self.is_closed = None, True
         self._closed.set()
         for connection in (self, *self._secondary_connections):
-            connection.disconnect()
+            connection.end_node_session()
         for scope in self._task_scopes:
             scope.cancel()
         self._close()
@@ -263,14 +263,14 @@ class Connection:
         """End the session, and connect to one of ``places`` using ``keypair``. It waits like ``reconnect``."""
         assert self._local_end is not None
         keypair.unlock()
-        self.endpoints, self._local_end = places, replace(self._local_end, keypair=keypair)
-        self.disconnect()
+        self.failover_endpoints, self._local_end = places, replace(self._local_end, keypair=keypair)
+        self.end_node_session()
         await self.reconnect()
 
     def suspend_session(self) -> None:
         """End the session because the nodes are about to close briefly. The next call opens a new session."""
         self._is_suspended = True
-        self.disconnect()
+        self.end_node_session()
 
     async def _resume_session(self) -> None:
         if self._is_suspended:
@@ -301,14 +301,14 @@ class Connection:
         self._nursery.start_soon(run)
         return True
 
-    def disconnect(self) -> None:
+    def end_node_session(self) -> None:
         """End the session. ``reconnect`` opens a new one."""
         self._session.end("closed", "the client hangs up")
 
-    def disconnect_soon(self) -> None:
-        """Like ``disconnect``, from any thread or from a finaliser."""
+    def end_node_session_soon(self) -> None:
+        """Like ``end_node_session``, from any thread or from a finaliser."""
         with suppress(trio.RunFinishedError):
-            self._loop.run_sync_soon(self.disconnect)
+            self._loop.run_sync_soon(self.end_node_session)
 
     async def roll_back(self, height: int) -> None:
         """Reset the client after the network was restored to this height, abandoning its pending transactions."""

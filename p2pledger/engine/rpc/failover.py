@@ -72,7 +72,7 @@ class Failover(Connection):
     def __init__(self, session: Session, genesis: Genesis) -> None:
         super().__init__(session, genesis)
         self.discover_endpoints: Callable[[Failover], Awaitable[None]] | None = None
-        """A callback that asks a node for the addresses of the others, and adds them to ``endpoints``."""
+        """A callback that asks a node for the addresses of the others, and adds them to ``failover_endpoints``."""
         self._discovery_due_s = trio.current_time() + _DISCOVERY_INTERVAL_S
         self._search_lock = trio.Lock()
         self._search_due_s = -inf
@@ -223,7 +223,7 @@ class Failover(Connection):
             return True
 
     def _other_endpoints(self) -> list[Endpoint]:
-        places = self.endpoints()
+        places = self.failover_endpoints()
         if len(places) == 1 and places[0].node_key is None:  # The address at which the client began.
             return []
         return [place for place in places if place.node_key != self.node.node_key]
@@ -256,7 +256,7 @@ class Failover(Connection):
                         nursery.cancel_scope.cancel()
                     await discover_and_probe(other)
                 finally:
-                    other.disconnect()
+                    other.end_node_session()
 
         with trio.move_on_after(_SEARCH_TIMEOUT_S):
             async with trio.open_nursery() as nursery:

@@ -224,5 +224,5 @@ class _LedgerSteps:
         return "no rule is in the way"
 
     async def _index(self) -> str:
-        (await connect_index(self._client)).disconnect()
+        (await connect_index(self._client)).end_node_session()
         return "a current index serves executions"

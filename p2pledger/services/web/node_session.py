@@ -213,7 +213,7 @@ class Desk:
             if self._index is not None:
                 return (await self._index.wait_for_height(height + 1, wait_ms=_INDEX_WAIT_MS)).height
         if self._index is not None:
-            self._index.disconnect()
+            self._index.end_node_session()
             self._index = None
         return None
 
@@ -221,7 +221,7 @@ class Desk:
         if self._index is None:
             self._index = opened
         else:  # Another request was faster.
-            opened.disconnect()
+            opened.end_node_session()
 
     async def drafted(self, operations: Sequence[tuple[str, Mapping[str, Any]]]) -> Draft:
         """Return a draft of operations that are given by names and decimal amounts."""

@@ -218,7 +218,7 @@ class _Runner:
         market = await Market.open(client, tenant.config, self._keypair)
         accounts = followed_accounts(tenant, market)
         if new := [account for account in accounts if not records.cursor(account)]:
-            (await connect_index(client)).disconnect()
+            (await connect_index(client)).end_node_session()
         for account in list(accounts)[:1]:
             await begin_window(client, account)
         height = await client.final_height()

@@ -91,7 +91,7 @@ class WrappedClient:
         counters = cast("Client", None).counters
         delay_reason = cast("Client", None).delay_reason
         discover_endpoints = cast("Client", None).discover_endpoints
-        endpoints = cast("Client", None).endpoints
+        failover_endpoints = cast("Client", None).failover_endpoints
         genesis = cast("Client", None).genesis
         has_outbox_file = cast("Client", None).has_outbox_file
         is_closed = cast("Client", None).is_closed
@@ -109,7 +109,7 @@ class WrappedClient:
         counters = forward("counters")
         delay_reason = forward("delay_reason")
         discover_endpoints = forward("discover_endpoints")
-        endpoints = forward("endpoints")
+        failover_endpoints = forward("failover_endpoints")
         genesis = forward("genesis")
         has_outbox_file = forward("has_outbox_file")
         is_closed = forward("is_closed")
@@ -126,7 +126,7 @@ class WrappedClient:
     try_reconnect = blocking(Client.try_reconnect)
     switch_endpoints = blocking(Client.switch_endpoints)
     suspend_session = blocking_plain(Client.suspend_session)
-    disconnect = blocking_plain(Client.disconnect)
+    end_node_session = blocking_plain(Client.end_node_session)
     roll_back = blocking(Client.roll_back)
     connection_lost_error = blocking_plain(Client.connection_lost_error)
     query_connected_node = blocking(Client.query_connected_node)
@@ -251,7 +251,7 @@ class WrappedEarlier:
         counters = cast("Earlier", None).counters
         delay_reason = cast("Earlier", None).delay_reason
         discover_endpoints = cast("Earlier", None).discover_endpoints
-        endpoints = cast("Earlier", None).endpoints
+        failover_endpoints = cast("Earlier", None).failover_endpoints
         genesis = cast("Earlier", None).genesis
         is_closed = cast("Earlier", None).is_closed
         node = cast("Earlier", None).node
@@ -265,7 +265,7 @@ class WrappedEarlier:
         counters = forward("counters")
         delay_reason = forward("delay_reason")
         discover_endpoints = forward("discover_endpoints")
-        endpoints = forward("endpoints")
+        failover_endpoints = forward("failover_endpoints")
         genesis = forward("genesis")
         is_closed = forward("is_closed")
         node = forward("node")
@@ -279,7 +279,7 @@ class WrappedEarlier:
     try_reconnect = blocking(Earlier.try_reconnect)
     switch_endpoints = blocking(Earlier.switch_endpoints)
     suspend_session = blocking_plain(Earlier.suspend_session)
-    disconnect = blocking_plain(Earlier.disconnect)
+    end_node_session = blocking_plain(Earlier.end_node_session)
     roll_back = blocking(Earlier.roll_back)
     connection_lost_error = blocking_plain(Earlier.connection_lost_error)
     query_connected_node = blocking(Earlier.query_connected_node)
