@@ -83,9 +83,8 @@ class Table:
     def header(self) -> list[str]:
         """Return the names in the header as they are written, also those of columns that were not asked for."""
         number, separator, _, _ = self._detect_layout()
-        return [
-            cell.strip() for cell in _split_cells(next(islice(_split_lines(self.text), number - 1, None)), separator)
-        ]
+        found = {(line, each): cells for line, each, cells in candidate_headers(_split_lines(self.text))}
+        return [cell.strip() for cell in found[number, separator]]
 
     def line_error(self, number: int, why: str, hint: str = "") -> InvalidInput:
         """Return the error for line ``number`` of the file."""
@@ -167,10 +166,19 @@ class BadRow(ValueError):
 
 
 def candidate_headers(lines: Iterable[str]) -> Iterator[tuple[int, str, list[str]]]:
-    """Yield each possible header: its line number, a separator, and its cells by that separator."""
-    for number, line in enumerate(islice(lines, MAX_HEADER_LINE), start=1):
-        for separator in _SEPARATORS:
-            yield number, separator, _split_cells(line, separator)
+    """Yield each possible header: the number of its last line, a separator, and its cells by that separator.
+
+    A quoted cell may span lines. A quote that is never properly closed, as in a title, ends with its line.
+    """
+    first, ends = list(islice(lines, MAX_HEADER_LINE)), dict.fromkeys(_SEPARATORS, 0)
+    for at, line in enumerate(first):
+        for separator in [each for each, end in ends.items() if end == at]:
+            reader = CsvRows(first[at:], delimiter=separator, skipinitialspace=True, strict=True)
+            try:
+                cells, ends[separator] = next(reader, []), at + reader.line_count
+            except ValueError:
+                cells, ends[separator] = _split_cells(line, separator), at + 1
+            yield ends[separator], separator, cells
 
 
 def rows_below(lines: Iterable[str], header: int, separator: str) -> Iterator[tuple[int, list[str]]]:

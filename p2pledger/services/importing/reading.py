@@ -20,7 +20,7 @@ from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.text.parsers import MAX_ROW_LENGTH
 from p2pledger.primitives.text.saved_tables import MAX_HEADER_LINE, BadRow, candidate_headers, rows_below
 from p2pledger.primitives.text.saved_text import detect_encoding, normalise_spaces
-from p2pledger.services.importing import workbook
+from p2pledger.services.importing import xls, xlsx
 from p2pledger.services.importing.cells import Cell, plain_reference, text_in
 from p2pledger.services.importing.columns import COLUMNS, TABLES, Column
 from p2pledger.services.importing.layout import Layout
@@ -29,16 +29,18 @@ from p2pledger.services.importing.report import Problem, Sheet
 from p2pledger.services.importing.staging import PAGE, Progress, Staging, State
 from p2pledger.services.importing.table import Rows, TableReader, is_number
 from p2pledger.services.importing.vocabulary import CANCELLATIONS, SCALED, key_of
+from p2pledger.services.importing.workbook import Worksheet
 
 Files: TypeAlias = str | os.PathLike[str] | Iterable[str | os.PathLike[str]]
 """One path or several: of CSV files, of workbooks, or of folders with such files."""
 _Lines: TypeAlias = Sequence[tuple[int, Sequence[Cell]]]
 
-_SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xlsb", ".xls", ".ods")
+_SUFFIXES: Final = (".csv", ".tsv", ".xlsx", ".xlsm", ".xls", ".xlsb", ".ods")
 """The suffixes of the files read from a folder.
 
-Files with the last three cannot be read, and are reported rather than skipped.
+Files with the last two cannot be read, and are reported rather than skipped.
 """
+_WORKBOOK_READERS: Final = {xlsx.SIGNATURE: xlsx.sheets, xls.SIGNATURE: xls.sheets}
 _NO_HEADER: Final = f"none of its first {MAX_HEADER_LINE} rows names the columns of {', '.join(TABLES)}"
 _MAX_HEADER_CELLS: Final = 1_024
 _UNDECODED: Final = re.compile("[\0\udc80-\udcff]")
@@ -105,8 +107,8 @@ class _Reader:
         try:
             with path.open("rb") as file:
                 beginning = file.read(4_096)
-            if beginning.startswith(b"PK\3\4"):
-                self._read_workbook(path, source)
+            if read_sheets := _WORKBOOK_READERS.get(beginning[:4]):
+                self._read_workbook(path, source, read_sheets(path, reads_struck=self._format.hidden == "read"))
             else:
                 self._read_csv(path, source, beginning)
         except OSError as error:
@@ -114,10 +116,10 @@ class _Reader:
         except ValueError as error:
             self._staging.problem(source, error.line if isinstance(error, BadRow) else 0, "", str(error))
 
-    def _read_workbook(self, path: Path, whole: int) -> None:
+    def _read_workbook(self, path: Path, whole: int, sheets: Iterable[Worksheet]) -> None:
         staging, format = self._staging, self._format
         problem_count, has_table = staging.problem_count, False
-        for sheet in workbook.sheets(path, reads_struck=format.hidden == "read"):
+        for sheet in sheets:
             if key_of(sheet.name) in self._ignored or (sheet.is_hidden and format.hidden == "skip"):
                 why = "ignored" if key_of(sheet.name) in self._ignored else "hidden"
                 staging.sheets.append(Sheet(str(path), sheet.name, left_out=(f"{why} sheet",)))
@@ -156,14 +158,14 @@ class _Reader:
         first = list(islice(lines, MAX_HEADER_LINE))
         if not first:
             raise ValueError("the file is empty")
-        found = [(line, separator, [cell.strip() for cell in row]) for line, separator, row in candidate_headers(first)]
+        found = [(line, separator, _strip_cells(row)) for line, separator, row in candidate_headers(first)]
         at, layout = self._header(row for _, _, row in found)
         header, separator, _ = found[at]
         if not layout.table:
             return self._refuse(source, Sheet(str(path)), [(line, row) for line, _, row in found], _NO_HEADER)
         above = [(line, row) for line, each, row in found if each == separator and line <= header]
         below = rows_below(chain(first, lines), header, separator)
-        rows = ((line, [cell.strip() for cell in row], "") for line, row in below)
+        rows = ((line, _strip_cells(row), "") for line, row in below)
         return self._read_table(source, Sheet(str(path)), above, layout, rows)
 
     def _header(self, rows: Iterable[Sequence[Cell]]) -> tuple[int, Layout]:
@@ -230,6 +232,13 @@ class _Reader:
             ):
                 cause = f"it looks like a row of {layout.table}, but is above the header"
                 self._staging.problem(source, line, "", cause)
+
+
+def _strip_cells(row: list[str]) -> list[str]:
+    """Strip a CSV row's cells. A sheet that was formatted up to its last column adds thousands of empty ones."""
+    if len(row) > _MAX_HEADER_CELLS and not "".join(row[_MAX_HEADER_CELLS:]).strip():
+        row = row[:_MAX_HEADER_CELLS]
+    return [cell.strip() for cell in row]
 
 
 def _is_cover(rows: Iterable[Sequence[Cell]]) -> bool:

@@ -14,7 +14,8 @@ from openpyxl.xml.constants import SHARED_STRINGS, SHEET_MAIN_NS
 
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.services.importing import read_rows, write_sample, write_template
-from p2pledger.services.importing.workbook import _cell, sheets
+from p2pledger.services.importing.workbook import make_cell
+from p2pledger.services.importing.xlsx import sheets
 from tests.services.importing.files import problems, read, rewritten
 
 HEADER = "reference,trade_date,settlement_date,seller,buyer,instrument,quantity,amount,currency"
@@ -137,7 +138,7 @@ def test_memory_does_not_grow_with_rows_or_shared_strings(tmp_path: Path) -> Non
     def held_bytes(count: int) -> int:
         """Return the lowest level during the last rows: it rises and falls with each buffer of XML."""
         path, levels = with_shared_strings(tmp_path / "t.xlsx", count), deque(maxlen=500)
-        _cell.cache_clear()  # Otherwise it reuses entries that were allocated before tracing began.
+        make_cell.cache_clear()  # Otherwise it reuses entries that were allocated before tracing began.
         tracemalloc.start()
         try:
             for sheet in sheets(path):

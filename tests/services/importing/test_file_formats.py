@@ -1,0 +1,124 @@
+"""A table is found in CSV, xlsx and xls files, however its sheet was formatted."""
+
+import tracemalloc
+from datetime import date
+
+import pytest
+import xlwt
+from openpyxl import Workbook
+from openpyxl.styles import Font
+
+from p2pledger.primitives.text.saved_tables import Table
+from p2pledger.services.importing import Format, read_rows
+from tests.services.importing.files import problems, read, with_part
+
+HEADER = ["Trade ID", "Trade Date", "Settlement Date", "Seller", "Buyer", "ISIN", "Qty", "Net Amount (EUR)"]
+ROW = ["K-7", date(2026, 3, 2), date(2026, 3, 4), "Föhre", "青桐证券", "XS9900000019", 40, 3999.6]
+STRUCK = xlwt.easyfont("struck_out on")
+
+
+def line(cells, separator=","):
+    return separator.join(map(str, cells)) + "\r\n"
+
+
+@pytest.fixture
+def expected(tmp_path):
+    [(table, cells)] = found = read(tmp_path, line(HEADER) + line(ROW))
+    assert (table, cells["amount"], cells["settlement_date"]) == ("trades", "3999.6", "2026-03-04")
+    return found
+
+
+@pytest.mark.parametrize("separator", ",;\t")
+@pytest.mark.parametrize("title", ["", '"Daily\nblotter"\r\n', '"Blotter, never closed\r\n'])
+def test_header_cells_may_span_lines(tmp_path, expected, separator, title):
+    text = title + line(('"' + name.replace(" ", "\n") + '"' for name in HEADER), separator) + line(ROW, separator)
+    assert read(tmp_path, text) == expected
+    [(row, column, _)] = problems(read(tmp_path, text.replace("3999.6", "much")))
+    assert (row, column) == (text.count("\n"), "amount")
+
+
+def test_other_tables_may_have_wrapped_headers_too():
+    table = Table('day,"closing\nprice"\n2026-03-02,7.5\n', "prices.csv", ["day", "closing_price"])
+    assert [(each.number, each.cells["closing_price"]) for each in table] == [(3, "7.5")]
+    assert table.header() == ["day", "closing\nprice"]
+
+
+def xlsx(path):
+    book = Workbook()
+    for number, row in enumerate((HEADER, ROW), 1):
+        book.active.append(row)
+        book.active[f"XFD{number}"].font = Font(bold=True)
+    book.save(path)
+    return path
+
+
+def test_formatted_empty_columns_are_not_part_of_the_table(tmp_path, expected):
+    assert list(read_rows(xlsx(tmp_path / "t.xlsx"))) == expected
+    empty = [""] * 16_000
+    assert read(tmp_path, line(HEADER + empty) + line(ROW + empty)) == expected
+    assert [row for row, _, _ in problems(read(tmp_path, line(HEADER + empty) + line([*ROW, *empty, "void"])))] == [2]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("cells", [20_000, 3_000_000])
+def test_a_row_wider_than_a_sheet_is_refused_in_little_memory(tmp_path, cells):
+    wide = b"<row>" + b"<c/>" * cells + b"</row></sheetData>"
+    path = with_part(xlsx(tmp_path / "t.xlsx"), "xl/worksheets/sheet1.xml", b"</sheetData>", wide)
+    tracemalloc.start()
+    try:
+        [problem] = read_rows(path)
+        assert tracemalloc.get_traced_memory()[1] < 40 * 2**20
+    finally:
+        tracemalloc.stop()
+    assert ("more than 16,384 cells" if cells == 20_000 else "row element is larger") in problem.cause
+
+
+def xls(folder, edit=lambda sheet: None, font="", **format):
+    book = xlwt.Workbook()
+    book.dates_1904 = format.pop("is_1904", False)
+    sheet = book.add_sheet("Blotter", cell_overwrite_ok=True)
+    for at, (name, value) in enumerate(zip(HEADER, ROW, strict=True)):
+        sheet.write(1, at, name)
+        sheet.write(2, at, value, xlwt.easyxf(font, "DD.MM.YY" if isinstance(value, date) else "General"))
+    sheet.write(1, 255, None, xlwt.easyxf("font: bold on"))
+    edit(sheet)
+    book.save(folder / "t.xls")
+    return list(read_rows(folder / "t.xls", Format(**format)))
+
+
+@pytest.mark.parametrize("is_1904", [False, True])
+def test_xls_is_read_like_csv(tmp_path, expected, is_1904, capfd):
+    assert xls(tmp_path, is_1904=is_1904) == expected
+    assert capfd.readouterr() == ("", "")
+
+
+@pytest.mark.parametrize(
+    ("edit", "cause"),
+    [
+        (lambda sheet: sheet.write(2, 7, 3999.6, xlwt.easyxf(num_format_str='0.00 "GBP"')), "GBP"),
+        (lambda sheet: sheet.write(2, 7, 3999.6, xlwt.easyxf("font: struck_out on")), "struck through"),
+        (lambda sheet: sheet.write_rich_text(2, 0, ["K-", ("7", STRUCK), "8"]), "in part"),
+        (lambda sheet: sheet.row(2).set_cell_error(6, "#DIV/0!"), "#DIV/0!"),
+        (lambda sheet: sheet.write(2, 6, True), "TRUE"),
+        (lambda sheet: sheet.write(2, 7, xlwt.Formula("G3*99.99")), "empty"),
+        (lambda sheet: sheet.merge(1, 2, 3, 3), "merged"),
+        (lambda sheet: setattr(sheet, "visibility", 1), "the sheet is hidden"),
+    ],
+)
+def test_xls_cells_that_show_something_else_are_refused(tmp_path, edit, cause):
+    [problem] = xls(tmp_path, edit)
+    assert cause in problem.cause
+
+
+def test_hidden_and_struck_xls_rows_follow_the_setting(tmp_path, expected):
+    assert "the row is struck through" in xls(tmp_path, font="font: struck_out on")[0].cause
+    assert xls(tmp_path, font="font: struck_out on", hidden="read") == expected
+    assert xls(tmp_path, lambda sheet: setattr(sheet.row(2), "hidden", 1), hidden="skip") == []
+
+
+def test_a_truncated_xls_is_refused(tmp_path, capfd):
+    xls(tmp_path)
+    data = (tmp_path / "t.xls").read_bytes()
+    for size in range(8, len(data), 509):
+        assert "cannot be read as an xls workbook" in read(tmp_path, data[:size])[0].cause
+    assert capfd.readouterr() == ("", "")
