@@ -11,6 +11,7 @@ from p2pledger.market.conditions.corporate_actions import ClaimDays, Entitled, M
 from p2pledger.market.conditions.markets import MarketRow, Member
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
+from p2pledger.market.conditions.parties import SubAccount, SubAccountByCustomer
 from p2pledger.market.conditions.permissions import Flagging
 from p2pledger.market.conditions.reorganisations import Converting, Reorganised
 from p2pledger.market.conditions.retired import Horizon, RetiredIds
@@ -132,6 +133,8 @@ def header() -> str:
     }
     custody = {
         "CUSTODY_OMNIBUS": int(AccountKind.OMNIBUS),
+        "SUB_ACCOUNT": SubAccount.kind,
+        "SUB_ACCOUNT_BY_CUSTOMER": SubAccountByCustomer.kind,
         "SEIZING_SHARES": Seizing.kind,
         "VOTED_ARTICLE": ArticleRow.kind,
         "ALLOCATE_ROLES": sum(1 << number for number in RoleNumber if number.role in Allocate.article.roles),

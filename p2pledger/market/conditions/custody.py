@@ -23,7 +23,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
 from p2pledger.engine.ledger.tables import NOBODY, Table, TableRow, register_of
 from p2pledger.market.conditions.membership import acting_for
-from p2pledger.market.conditions.parties import Owner, has_role, holder_of
+from p2pledger.market.conditions.parties import Owner, has_role, holder_of, sub_account_of
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.market.parties import AccountKind, Role
 from p2pledger.primitives.reasons import Reason
@@ -81,6 +81,12 @@ def allocated(books: Books, account: bytes, asset: bytes, party: bytes = NOBODY)
     """Return a party's share in an omnibus account; without a party, the sum of all shares."""
     row = books.row(Beneficiary, beneficiary_key(account, asset, party))
     return 0 if row is None else row.amount
+
+
+def customer_units(books: Books, account: bytes, asset: bytes, customer: bytes) -> int:
+    """Return all that a customer owns through an omnibus account: its share, and the units in its sub-account."""
+    own = sub_account_of(books, account, customer)
+    return allocated(books, account, asset, customer) + (books.holding(asset, own).total if own else 0)
 
 
 def beneficiaries_of(books: Books, account: bytes, asset: bytes) -> Iterator[tuple[bytes, int]]:

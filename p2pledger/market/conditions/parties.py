@@ -3,6 +3,9 @@
 A *party* is an account listed in PARTIES: a genesis member, or an account registered by a sponsor
 (``features/parties/registration.py``). An account belongs to the party that OWNERS names, else to itself if it is a
 party, else to nobody. All ownership lookups go through this module.
+
+A customer's *sub-account* (``sub_accounts.py``) has two owners. Its party is the broker, who signs for it and whose
+name others see. Its *beneficial owner* is the customer, for whom regulatory orders and holder rules count its units.
 """
 
 from __future__ import annotations
@@ -15,7 +18,7 @@ from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
-from p2pledger.engine.ledger.tables import NOBODY, ParameterRow, Party, Table, TableRow, parameter_key
+from p2pledger.engine.ledger.tables import NOBODY, ParameterRow, PartRow, Party, Table, TableRow, parameter_key
 from p2pledger.primitives.chain.parameters import Parameters
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.parties import AccountKind, Role, Tier
@@ -73,6 +76,73 @@ class PartyAccount(TableRow):
     table: ClassVar[Table] = Table.PARTY_ACCOUNTS
 
 
+@dataclass(frozen=True, slots=True)
+class SubAccount(PartRow):
+    """The customer and the omnibus account of a sub-account, which is the key."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 168
+
+    customer: bytes
+    omnibus: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class SubAccountByCustomer(PartRow):
+    """A sub-account, keyed by its customer and its omnibus account."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 169
+
+    account: bytes
+
+
+@dataclass(frozen=True, slots=True)
+class SubAccountByOmnibus(PartRow):
+    """A sub-account, keyed by its omnibus account and its customer."""
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 170
+
+    account: bytes
+
+
+def customer_of(books: Books, account: bytes) -> bytes | None:
+    """Return the customer of a sub-account; None for any other account."""
+    owner = books.row(Owner, account)
+    if owner is None or owner.kind is not AccountKind.SEGREGATED or owner.owner != owner.custodian:
+        return None
+    row = books.row(SubAccount, SubAccount.key(account))
+    return None if row is None else row.customer
+
+
+def beneficial_owner_of(books: Books, account: bytes) -> bytes:
+    """Return the customer of a sub-account, or else the account's holder. No view or refusal may show the result."""
+    return customer_of(books, account) or holder_of(books, account)
+
+
+def signer_of(books: Books, account: bytes) -> bytes:
+    """Return the account whose keys sign for this one: the broker for a sub-account, and otherwise itself."""
+    return holder_of(books, account) if customer_of(books, account) else account
+
+
+def sub_account_of(books: Books, omnibus: bytes, customer: bytes) -> bytes | None:
+    """Return a customer's sub-account of an omnibus account, if it has one."""
+    row = books.row(SubAccountByCustomer, SubAccountByCustomer.key(customer, omnibus)) if customer else None
+    return None if row is None else row.account
+
+
+def sub_accounts_of(books: Books, customer: bytes) -> Iterator[bytes]:
+    """Yield a customer's sub-accounts at all brokers."""
+    return (row.account for _, row in books.rows(SubAccountByCustomer, SubAccountByCustomer.prefix(customer)))
+
+
+def sub_accounts_in(books: Books, omnibus: bytes) -> Iterator[tuple[bytes, bytes]]:
+    """Yield (customer, sub-account) for an omnibus account, by customer. Their number has no limit."""
+    rows = books.rows(SubAccountByOmnibus, SubAccountByOmnibus.prefix(omnibus))
+    return ((key[33:65], row.account) for key, row in rows)
+
+
 def party_of(books: Books, account: bytes) -> bytes | None:
     """Return the party that owns an account, or None if none is registered."""
     owner = books.row(Owner, account)
@@ -87,8 +157,13 @@ def holder_of(books: Books, account: bytes) -> bytes:
 
 
 def same_party(books: Books, one: bytes, two: bytes) -> bool:
-    """Return whether two accounts are the same account, or belong to the same party."""
-    return one == two or holder_of(books, one) == holder_of(books, two)
+    """Return whether two accounts are the same account, or belong to the same party.
+
+    A sub-account stands alone. It is not its broker's, and a match with its customer's accounts would reveal them.
+    """
+    if one == two:
+        return True
+    return holder_of(books, one) == holder_of(books, two) and not (customer_of(books, one) or customer_of(books, two))
 
 
 def party_named(books: Books, party: bytes) -> Party | None:

@@ -87,6 +87,7 @@ enum {
     GATE_PROGRAM_NEEDS_ARE_CHECKED = 6,
     GATE_RECEIPTS_PROVE_RESULTS = 6,
     GATE_NEUTRAL_CONTRACT_TERMS = 6,
+    GATE_CUSTOMERS_ARE_OWNERS = 7,
 };
 
 /* Operations. */
@@ -355,6 +356,8 @@ enum {
 /* What allocations and crossings read. ALLOCATE_ROLES has a bit for each role. */
 enum {
     CUSTODY_OMNIBUS = 1,
+    SUB_ACCOUNT = 168,
+    SUB_ACCOUNT_BY_CUSTOMER = 169,
     SEIZING_SHARES = 147,
     VOTED_ARTICLE = 3,
     ALLOCATE_ROLES = 82,

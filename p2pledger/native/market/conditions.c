@@ -73,12 +73,43 @@ int p2l_holder_of(const struct p2l_state *state, const uint8_t *account, const u
     return p2l_read_versioned(&reader, 6) && p2l_read_bytes(&reader, 32, holder);
 }
 
+const uint8_t *p2l_customer_of(const struct p2l_state *state, const uint8_t *account)
+{
+    uint8_t key[81] = {SUB_ACCOUNT};
+    struct p2l_span row;
+    struct p2l_reader reader;
+    const uint8_t *customer;
+    memcpy(key + 1, account, 32);
+    if (p2l_state_width(state, SHARED) != sizeof key || !p2l_state_get(state, SHARED, key, &row))
+        return NULL;
+    reader = p2l_reader_over(row);
+    return p2l_read_versioned(&reader, 3) && p2l_read_bytes(&reader, 32, &customer) ? customer : NULL;
+}
+
+int p2l_beneficial_owner_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **owner)
+{
+    struct p2l_span row;
+    struct p2l_reader reader;
+    const uint8_t *custodian, *customer;
+    *owner = account;
+    if (!p2l_state_get(state, OWNERS, account, &row))
+        return 1;
+    reader = p2l_reader_over(row);
+    if (!p2l_read_versioned(&reader, 6) || !p2l_read_bytes(&reader, 32, owner) || !p2l_read_bytes(&reader, 32, &custodian))
+        return 0;
+    /* A sub-account's party is also its custodian, so other accounts rarely need the second search. */
+    if (memcmp(*owner, custodian, 32) == 0 && (customer = p2l_customer_of(state, account)) != NULL)
+        *owner = customer;
+    return 1;
+}
+
 int p2l_same_party(const struct p2l_state *state, const uint8_t *one, const uint8_t *other)
 {
     const uint8_t *first, *second;
     if (!p2l_holder_of(state, one, &first) || !p2l_holder_of(state, other, &second))
         return -1;
-    return memcmp(first, second, 32) == 0;
+    return memcmp(first, second, 32) == 0 &&
+           (memcmp(one, other, 32) == 0 || (p2l_customer_of(state, one) == NULL && p2l_customer_of(state, other) == NULL));
 }
 
 /* Something that holds up to a moment, the moment itself included; 0 is without end. */

@@ -18,6 +18,10 @@ void p2l_conditions_close(struct p2l_conditions *conditions);
 
 /* Who counts as the holder of what is in an account. */
 int p2l_holder_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **holder);
+/* The customer of a sub-account, or NULL for any other account. */
+const uint8_t *p2l_customer_of(const struct p2l_state *state, const uint8_t *account);
+/* The customer of a sub-account, or else the holder. */
+int p2l_beneficial_owner_of(const struct p2l_state *state, const uint8_t *account, const uint8_t **owner);
 /* Whether two accounts are one, or belong to one party: 1, 0, or -1 if that cannot be read. */
 int p2l_same_party(const struct p2l_state *state, const uint8_t *one, const uint8_t *other);
 

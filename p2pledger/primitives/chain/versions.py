@@ -135,6 +135,7 @@ class Gate(Enum):
     PROGRAM_NEEDS_ARE_CHECKED = 6, "A program that needs an instruction or a function which is missing is not deployed."
     RECEIPTS_PROVE_RESULTS = 6, "The receipt of a program's run also commits to a result of more than 256 bytes."
     NEUTRAL_CONTRACT_TERMS = 6, "A contract term that does not apply is accepted with a neutral value, such as 0."
+    CUSTOMERS_ARE_OWNERS = 7, "Regulatory orders reach a customer's omnibus shares; one over its broker seizes none."
 
     def __init__(self, since: int, description: str) -> None:
         self.since = since

@@ -9,7 +9,13 @@ from p2pledger.market.conditions.claims import Claim, Trusted
 from p2pledger.market.conditions.custody import Beneficiary
 from p2pledger.market.conditions.holders import Merging
 from p2pledger.market.conditions.lookalikes import Lookalike
-from p2pledger.market.conditions.parties import Owner, PartyAccount
+from p2pledger.market.conditions.parties import (
+    Owner,
+    PartyAccount,
+    SubAccount,
+    SubAccountByCustomer,
+    SubAccountByOmnibus,
+)
 from p2pledger.market.conditions.permissions import Flagging, Permission
 from p2pledger.market.feature import (
     Feature,
@@ -22,7 +28,10 @@ _NO_UNITS: Final = NotApplicable("it records who parties are and what they may d
 
 PARTIES: Final = Feature(
     name="parties",
-    rows=(Party, Owner, PartyAccount, Lookalike, Beneficiary, Permission, Claim, Trusted, Flagging, Merging),
+    rows=(
+        *(Party, Owner, PartyAccount, Lookalike, Beneficiary, Permission, Claim, Trusted, Flagging, Merging),
+        *(SubAccount, SubAccountByCustomer, SubAccountByOmnibus),
+    ),
     rules={**registration.RULES, **omnibus.RULES, **permissions.RULES, **claims.RULES},
     scheduled_tasks={DueKind.FLAG_ASSETS: permissions.flag_assets, DueKind.MERGE_HOLDER: registration.merge_holder},
     views=(),
