@@ -1,4 +1,4 @@
-"""Plays seeded business twice, once with a disturbance that should be neutral, and prints how the results differ."""
+"""Plays seeded business twice, with a neutral disturbance or by another route, and prints how the results differ."""
 
 import argparse
 import gc
@@ -11,6 +11,8 @@ from functools import partial
 from p2pledger.primitives.chain.versions import NEWEST_RULES
 from tests.market.twins.draw import draw
 from tests.market.twins.pair import play
+from tests.market.twins.routes import draw as route_draw
+from tests.market.twins.routes import pair as route_pair
 from tests.market.twins.shrink import shrink
 
 _PROGRESS_S = 30
@@ -31,11 +33,23 @@ def run_seed(options, seed):
     return counts, seconds, "\n".join([command, repr(scenario), *(f"  {each}" for each in findings)])
 
 
+def run_route_seed(options, seed):
+    """As ``run_seed``, for one sale by two routes."""
+    begun, pair = time.process_time(), route_draw.draw(seed)
+    result = route_pair.play(pair, options.rules)
+    seconds, findings = time.process_time() - begun, result.findings
+    result.counts["pairs", "compared"] += 1
+    if findings and not options.no_shrink:
+        pair, findings = shrink(pair, options.rules, route_pair.play, route_pair.candidates)
+    command = f"python -m tests.market.twins --routes --rules {options.rules} --seeds {seed}"
+    return result.counts, seconds, "\n  ".join([f"{command}\n{pair}", *findings]) if findings else ""
+
+
 def table(counts):
     sections = {section: [] for section, _ in sorted(counts, key=lambda each: (each[0][0].isupper(), each))}
     for (section, name), number in counts.most_common():
         sections[section].append(f"{name} {number:,}")
-    return "\n".join(f"{section:16}{', '.join(parts)}" for section, parts in sections.items())
+    return "\n".join(f"{section:19}{', '.join(parts)}" for section, parts in sections.items())
 
 
 def seed_range(text):
@@ -50,7 +64,9 @@ def main():
     parser = argparse.ArgumentParser(prog="python -m tests.market.twins", description=__doc__)
     parser.add_argument("--seeds", type=seed_range, default="1..200", help="one seed, or FIRST..LAST; each is one pair")
     parser.add_argument("--rules", type=int, choices=range(5, NEWEST_RULES + 1), default=NEWEST_RULES)
-    parser.add_argument("--upgrade", action="store_true", help="start the disturbed twin under rules version 5")
+    mode = parser.add_mutually_exclusive_group()
+    mode.add_argument("--routes", action="store_true", help="vary the route of a sale, instead of disturbing a ledger")
+    mode.add_argument("--upgrade", action="store_true", help="start the disturbed twin under rules version 5")
     parser.add_argument("--no-shrink", action="store_true", help="print the whole scenario of a finding")
     parser.add_argument("--jobs", type=int, default=1, help="processes")
     options = parser.parse_args()
@@ -59,8 +75,9 @@ def main():
     if options.upgrade and options.rules == 5:
         parser.error("--upgrade needs a later rules version than 5")
     counts, seconds, findings, reported = Counter(), 0.0, 0, time.monotonic()
+    run = partial(run_route_seed if options.routes else run_seed, options)
     with ProcessPoolExecutor(options.jobs, initializer=gc.set_threshold, initargs=(50_000,)) as pool:
-        for done, (part, used, finding) in enumerate(pool.map(partial(run_seed, options), options.seeds), 1):
+        for done, (part, used, finding) in enumerate(pool.map(run, options.seeds), 1):
             counts.update(part)
             seconds += used
             if finding:

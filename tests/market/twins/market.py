@@ -71,6 +71,8 @@ PRICE_FEN = 12
 TICK, BOOK_LOT = 10_000, 100
 
 INVESTORS = ("alice", "bob", "carol", "erin", "frank", "grace")
+NEWCOMERS = ("heidi", "ivan")
+"""They start without units or memberships, and only the twins of ``routes/`` use them."""
 SHORT, CENTRAL = "dave", "dealer"
 TRADERS = (*INVESTORS, SHORT, CENTRAL)
 PARTIES = (*TRADERS, "issuer", "broker", "court")
@@ -124,7 +126,7 @@ def _markets():
 
 @cache
 def _founded(rules_version):
-    roles = dict.fromkeys(INVESTORS, ("investor",)) | ROLES
+    roles = dict.fromkeys((*INVESTORS, *NEWCOMERS), ("investor",)) | ROLES
     members = tuple(Member(name, _POLICY, each) for name, each in roles.items())
     world = World(replace(genesis(), members=members).check(), rules_version=rules_version)
     world.checked = world.witnessed = False

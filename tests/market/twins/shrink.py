@@ -5,7 +5,7 @@ from dataclasses import MISSING, fields, replace
 from tests.market.twins.pair import play
 
 
-def _simpler(item):
+def simpler(item):
     """Yield the deal or disturbance with one term at its default, or without one of its elections."""
     for field in fields(item):
         value = getattr(item, field.name)
@@ -22,15 +22,15 @@ def _candidates(scenario):
     if scenario.upgrade_at:
         yield replace(scenario, upgrade_at=None)
     for at, deal in enumerate(deals):
-        yield from (replace(scenario, deals=(*deals[:at], each, *deals[at + 1 :])) for each in _simpler(deal))
-    yield from (replace(scenario, disturbance=each) for each in _simpler(scenario.disturbance))
+        yield from (replace(scenario, deals=(*deals[:at], each, *deals[at + 1 :])) for each in simpler(deal))
+    yield from (replace(scenario, disturbance=each) for each in simpler(scenario.disturbance))
 
 
-def shrink(scenario, rules_version):
+def shrink(scenario, rules_version, play=play, candidates=_candidates):
     """Return the shortest scenario found that still has a finding, and its findings."""
     findings = play(scenario, rules_version).findings
     while True:
-        for candidate in _candidates(scenario):
+        for candidate in candidates(scenario):
             if found := play(candidate, rules_version).findings:
                 scenario, findings = candidate, found
                 break
