@@ -137,6 +137,10 @@ class Gate(Enum):
     NEUTRAL_CONTRACT_TERMS = 6, "A contract term that does not apply is accepted with a neutral value, such as 0."
     CUSTOMERS_ARE_OWNERS = 7, "Regulatory orders reach a customer's omnibus shares; one over its broker seizes none."
 
+    PRICES_HAVE_CURRENCIES = 7, "A price in another currency is converted at a published rate, or values nothing."
+    FIXINGS_KEEP_THEIR_TIME = 7, "A delayed fixing uses the values that had been published when it was due."
+    DEFAULT_BRINGS_NO_GAIN = 7, "A close-out counts a derivative's remaining payments, and debts in every currency."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description
