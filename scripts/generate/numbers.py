@@ -7,7 +7,14 @@ from p2pledger import core
 from p2pledger.engine.ledger import gas
 from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
 from p2pledger.market.conditions import debts
-from p2pledger.market.conditions.corporate_actions import ClaimDays, Entitled, MarketClaim
+from p2pledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    ClaimDays,
+    Entitled,
+    MarketClaim,
+    OpenAction,
+)
 from p2pledger.market.conditions.markets import MarketRow, Member
 from p2pledger.market.conditions.omnibus import Seizing
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus
@@ -83,6 +90,9 @@ def header() -> str:
         "MOST_NEIGHBOURS": MOST_NEIGHBOURS,
         "SETTLEMENT_RULES": RULES_VERSION,
         "CLAIM_DAYS": ClaimDays.kind,
+        "ACTIONS_ACTION": ActionRow.kind,
+        "ACTIONS_OPEN": OpenAction.kind,
+        "ACTION_ANNOUNCED": int(ActionStatus.ANNOUNCED),
         "ACTIONS_CONVERTING": Converting.kind,
         "ACTIONS_REORGANISED": Reorganised.kind,
     }

@@ -141,6 +141,12 @@ class Gate(Enum):
     FIXINGS_KEEP_THEIR_TIME = 7, "A delayed fixing uses the values that had been published when it was due."
     DEFAULT_BRINGS_NO_GAIN = 7, "A close-out counts a derivative's remaining payments, and debts in every currency."
 
+    TRADES_CHECKED_ALIKE = 7, "Permissions and limits apply to both sides and both assets of a trade, on every route."
+    EX_DATE_ON_EVERY_ROUTE = 7, "Plain trades, offers and fills from the ex-date on leave the dividend with the seller."
+    INCOME_ONCE_ACROSS_REGISTERS = 7, "No units cross between registers while a record date has ended in only one."
+    RESERVATIONS_SERVE_BOOKS = 7, "A venue's trading order uses the units that are reserved or committed for the venue."
+    REVOKED_AUTHORITY_ENDS = 7, "A venue's instruction is affirmed only by authorities that stand at its last leg."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description
