@@ -59,6 +59,7 @@ from p2pledger.market.features.orders.stop import resume_market
 from p2pledger.market.features.orders.sums import begin_summing
 from p2pledger.market.features.settlement.agreement import schedule_reindexing
 from p2pledger.market.features.settlement.market_claims import claims_of
+from p2pledger.market.features.settlement.unmatched import schedule_review
 from p2pledger.market.holdings.backlog import backlog_of, note_block
 from p2pledger.market.holdings.bulk_tasks import TaskBooks
 from p2pledger.market.holdings.due import DueItem, DueKind, Parked, next_due_ms, park, postpone
@@ -115,6 +116,7 @@ def _run_tasks(branch: core.Branch, place: BlockContext, in_bulk: bool) -> Sched
     run.open_block()
     books = Books(branch)
     schedule_reindexing(books, place)
+    schedule_review(books, place)
     if not books.is_empty(Table.ORDERS_OVER):
         begin_summing(books, place)  # For orders of an earlier rules version.
     books.post(branch)

@@ -52,6 +52,7 @@ from p2pledger.market.features.settlement.rows import (
     Processing,
     Settlement,
 )
+from p2pledger.market.features.settlement.unmatched import MAX_UNMATCHED_DAYS
 from p2pledger.market.features.settlement.unusual import USUAL_SETTLED_LEGS
 from p2pledger.market.holdings.due import DueKind, Parked
 from p2pledger.market.holdings.packed import MAX_ENTRIES
@@ -85,6 +86,7 @@ def header() -> str:
     operations = {operation_name(kind).upper(): kind for kind in (*BULK_OPERATIONS, DeclareDefault)}
     limits = {
         "EXPIRY_BUSINESS_DAYS": EXPIRY_BUSINESS_DAYS,
+        "MAX_UNMATCHED_DAYS": MAX_UNMATCHED_DAYS,
         "MOST_COUNTERPARTS": MOST_COUNTERPARTS,
         "MAX_SIMILAR": MAX_SIMILAR,
         "MOST_NEIGHBOURS": MOST_NEIGHBOURS,

@@ -24,7 +24,9 @@ from p2pledger.primitives.market.orders import Appeal, Order
 from p2pledger.primitives.schema.forms import Operation
 
 
-def require_registers_open(books: Books, place: BlockContext, operation: Operation) -> None:
+def require_registers_open(
+    books: Books, place: BlockContext, operation: Operation, *, is_protective: bool = False
+) -> None:
     """Refuse an operation with ``register_closed``, if it has read an asset whose register is closed to it."""
     if not place.has(Gate.WAITING_ACTIONS_STAY_LOCAL):
         require_none_closed(books, place)
@@ -35,13 +37,18 @@ def require_registers_open(books: Books, place: BlockContext, operation: Operati
             require_no_paged_seizure(books, place, asset)
     elif not isinstance(operation, Appeal | FreezeNotes | ReleaseNotes):
         for asset in books.assets_read(AssetFlag.CLOSED):
-            if asset in converting_assets(books) or not _is_open_while_waiting(books, place, operation, asset):
+            if asset in converting_assets(books) or not _is_open_while_waiting(
+                books, place, operation, asset, is_protective
+            ):
                 raise register_closed(books, place, asset)
 
 
-def _is_open_while_waiting(books: Books, place: BlockContext, operation: Operation, asset: bytes) -> bool:
+def _is_open_while_waiting(
+    books: Books, place: BlockContext, operation: Operation, asset: bytes, is_protective: bool
+) -> bool:
     if isinstance(operation, ExerciseOptions):
         return grace_period_of(books, place, asset) is not None
     movements = (each for each in books.report_entries if isinstance(each, Movement) and each.asset == asset)
     changes_hands = any(each.source != each.target and each.cause is not Cause.ORDER for each in movements)
-    return (operation.is_allowed_in_market_stop() or isinstance(operation, FundAction)) and not changes_hands
+    is_allowed = is_protective or operation.is_allowed_in_market_stop() or isinstance(operation, FundAction)
+    return is_allowed and not changes_hands

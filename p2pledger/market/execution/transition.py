@@ -70,6 +70,7 @@ from p2pledger.market.containment import (
 )
 from p2pledger.market.execution.closed_registers import require_registers_open
 from p2pledger.market.execution.due_budget import DueBudget
+from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import Surcharges
 from p2pledger.market.features.confidential.legs import verify_ahead
@@ -484,7 +485,8 @@ def _execute_operations(
     taken = 0
     for index, operation in enumerate(signed.transaction.operations):
         try:
-            require_open(books, place, operation)
+            if not (protects := is_protective(books, place, operation)):
+                require_open(books, place, operation)
             if budget is not None:
                 taken = budget.take(books, operation, taken, place.rules_version)
             try:
@@ -493,9 +495,10 @@ def _execute_operations(
                 reserve_returned(books, place, books.report_entries[told_before:])
             except Exception as error:
                 if isinstance(error, Refused) or is_rule_fault(error):
-                    require_registers_open(books, place, operation)  # A mix of old and new units may be the cause.
+                    # A mix of old and new units may be the cause.
+                    require_registers_open(books, place, operation, is_protective=protects)
                 raise
-            require_registers_open(books, place, operation)
+            require_registers_open(books, place, operation, is_protective=protects)
         except Refused as refusal:
             return _refusal_at(index, refusal, place)
     books.encode_rows()

@@ -87,6 +87,8 @@ class DueKind(IntEnum):
     CLEAR_POOL = 124
     FORGET_STAKE = 125
     RESUME_TASKS = 126
+    UNMATCHED_TIMEOUT = 176
+    REVIEW_UNMATCHED = 177
 
 
 @dataclass(frozen=True, slots=True)

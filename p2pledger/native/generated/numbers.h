@@ -88,6 +88,9 @@ enum {
     GATE_RECEIPTS_PROVE_RESULTS = 6,
     GATE_NEUTRAL_CONTRACT_TERMS = 6,
     GATE_CUSTOMERS_ARE_OWNERS = 7,
+    GATE_PROTECTION_IN_STOPS = 7,
+    GATE_INSTRUCTIONS_CAN_BE_REJECTED = 7,
+    GATE_UNMATCHED_WAIT_IS_LIMITED = 7,
     GATE_PRICES_HAVE_CURRENCIES = 7,
     GATE_FIXINGS_KEEP_THEIR_TIME = 7,
     GATE_DEFAULT_BRINGS_NO_GAIN = 7,
@@ -329,6 +332,8 @@ enum {
     DUE_CLEAR_POOL = 124,
     DUE_FORGET_STAKE = 125,
     DUE_RESUME_TASKS = 126,
+    DUE_UNMATCHED_TIMEOUT = 176,
+    DUE_REVIEW_UNMATCHED = 177,
 };
 
 /* The kind of the rows of parked tasks. */
@@ -576,6 +581,7 @@ enum {
 /* Limits of instructions, the version of their rules, and the kind of rows with days of market claims. */
 enum {
     EXPIRY_BUSINESS_DAYS = 20,
+    MAX_UNMATCHED_DAYS = 90,
     MOST_COUNTERPARTS = 256,
     MAX_SIMILAR = 8,
     MOST_NEIGHBOURS = 32,

@@ -266,11 +266,14 @@ static int join_seller(struct p2l_dealings *dealings, const struct p2l_calendar 
     return is_selling && !other_sells ? join(dealings, calendar, row, &other) : join(dealings, calendar, &other, row);
 }
 
-/* It waits until it expires. */
+/* It waits until it expires or times out (settlement/unmatched.py). */
 static int keep_waiting(struct p2l_dealings *dealings, struct p2l_instruction *row, const char *reason)
 {
+    const uint64_t timeout_ms = dealings->time_ms + MAX_UNMATCHED_DAYS * UINT64_C(86400000);
+    const int times_out = dealings->rules_version >= GATE_UNMATCHED_WAIT_IS_LIMITED && timeout_ms <= row->expires_ms;
     p2l_instruction_reason(row, reason);
-    return p2l_instruction_due(&dealings->journal, row, DUE_INSTRUCTION_EXPIRY, row->expires_ms + 1) &&
+    return p2l_instruction_due(&dealings->journal, row, times_out ? DUE_UNMATCHED_TIMEOUT : DUE_INSTRUCTION_EXPIRY,
+                               times_out ? timeout_ms : row->expires_ms + 1) &&
            p2l_instruction_write(&dealings->journal, row);
 }
 

@@ -136,6 +136,9 @@ class Gate(Enum):
     RECEIPTS_PROVE_RESULTS = 6, "The receipt of a program's run also commits to a result of more than 256 bytes."
     NEUTRAL_CONTRACT_TERMS = 6, "A contract term that does not apply is accepted with a neutral value, such as 0."
     CUSTOMERS_ARE_OWNERS = 7, "Regulatory orders reach a customer's omnibus shares; one over its broker seizes none."
+    PROTECTION_IN_STOPS = 7, "During a market-wide stop, members can still hold, cancel, revoke and lower limits."
+    INSTRUCTIONS_CAN_BE_REJECTED = 7, "A participant that has not agreed to an instruction can cancel it alone."
+    UNMATCHED_WAIT_IS_LIMITED = 7, "An instruction stays unmatched for at most 90 days, whatever its settlement date."
 
     PRICES_HAVE_CURRENCIES = 7, "A price in another currency is converted at a published rate, or values nothing."
     FIXINGS_KEEP_THEIR_TIME = 7, "A delayed fixing uses the values that had been published when it was due."

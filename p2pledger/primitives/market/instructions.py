@@ -185,12 +185,12 @@ class SetHold(Operation):
 
 @dataclass(frozen=True, slots=True)
 class Cancel(Operation):
-    """Cancels an instruction, or agrees to its cancellation."""
+    """Cancels or rejects an instruction, or agrees to its cancellation."""
 
     code: ClassVar[int] = 54
     rules_version: ClassVar[int] = 1
     article = _SETTLEMENT_ARTICLE
-    command = Command("instruction cancel", "Cancel an instruction, or agree to cancel it.")
+    command = Command("instruction cancel", "Cancel or reject an instruction.")
     work = Work(3_000)
     winds_down = True
 

@@ -26,7 +26,7 @@ __all__ = ["IN_TIME", "QUEUED", "RESOURCES", "open_of"]
 MaybeAccount = Annotated[Account, OPTIONAL]
 Word = Annotated[str, within(0, 35)]
 AfterDue = Annotated[bytes, within(0, 41)]
-QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
+QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY, DueKind.UNMATCHED_TIMEOUT)
 IN_TIME: Final = ("", "FUTU", "CYCL")
 """The reason codes of instructions that only wait for their settlement time."""
 

@@ -77,6 +77,10 @@ def _trade(room: Room) -> instructions.Instruct:
     return instruct("alice", dvp(), "bob", trade_day=room.today, settle_day=room.today + 1, salted=room.salt())
 
 
+def _distant_trade(room: Room) -> list[Operation]:
+    return [replace(_trade(room), settle_day=room.today + 1_000)]
+
+
 def _many_trades(room: Room) -> list[Operation]:
     made, height = _trade(room), room.stage.height
     return [replace(made, salt=bytes((1, number)) + height.to_bytes(14, "big")) for number in range(100)]
@@ -182,6 +186,8 @@ _DRAWS: dict[str, Draw] = {
     "scheduled task review_guarantee": _kinds(netting.PostCover),
     "scheduled task index_rows": _many_trades,
     "scheduled task reindex_unmatched": lambda room: [_trade(room)],
+    "scheduled task review_unmatched": _distant_trade,
+    "scheduled task unmatched_timeout": _distant_trade,
     "reason account_exists": lambda room: [opening(LOOSE[0])],
     "reason asset_exists": lambda room: [tx.Define(BOND, AssetKind.SECURITY, 0, account("issuer"), "A bond")],
     "reason unknown_asset": lambda room: [tx.Transfer(ALICE, BOB, UNKNOWN_ASSET, 1)],
@@ -311,10 +317,15 @@ _DRAWS: dict[str, Draw] = {
 """By the name in ``Tally.missing``. An operation that is not listed is simply drawn again and again."""
 _OWN_KIND = {f"operation {operation_name(kind)}": _kinds(kind) for kind in OPERATIONS.values()}
 _UNDER_SIMPLEX = ("operation set_validators", "operation report", "reason bad_evidence")
-_AFTER_UPGRADE = {"scheduled task index_rows": 6, "scheduled task reindex_unmatched": 1}
+_AFTER_UPGRADE = {
+    "scheduled task index_rows": 6,
+    "scheduled task reindex_unmatched": 1,
+    "scheduled task review_unmatched": 1,
+}
 """The steps before the upgrade. Indexing needs a task only for more older rows than one block takes."""
 _WITH_RETENTION = ("reason retired", "reason before_window")
 _OVER_DAYS = (*_OF_VOTES, "reason register_closed", *pool_draws.OVER_DAYS)
+_PAUSE_DAYS = {"scheduled task forget_refusal": 8, "scheduled task unmatched_timeout": 91}
 GOALS = tuple(_DRAWS)
 
 
@@ -329,7 +340,7 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
         for step in range(1, _STEPS + 1):
             pause_ms = (
                 DAY_MS
-                * (8 if goal == "scheduled task forget_refusal" else 1)
+                * _PAUSE_DAYS.get(goal, 1)
                 * (step % 10 == 0 and (goal.startswith("scheduled task") or bool(retains) or goal in _OVER_DAYS))
             )
             walker.send([room.transaction(draw(room))], room.moment_of_next_block() + pause_ms)

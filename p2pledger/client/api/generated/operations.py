@@ -341,7 +341,7 @@ class Operations(Generic[_T]):
         by: str | bytes,
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
-        """Cancels an instruction, or agrees to its cancellation."""
+        """Cancels or rejects an instruction, or agrees to its cancellation."""
     def cancel_offering(
         self, /, *,
         by: str | bytes,

@@ -12,6 +12,7 @@ An operation may run only if no units change hands by it, except under a regulat
 * supervision and due process;
 * keys, signatures and information. The operations of a draft are checked like any others;
 * cancellations, and from rules version 6 on the close of a book, so that nobody meets the reopening with old prices;
+* from rules version 7 on, holds, revocations and lower limits (``execution/protective.py``);
 * rights with a deadline, and notices whose day matters, such as the claim of a hash lock. Their payments wait;
 * relaying, since links would expire without headers. A decided trade waits for its scheduled task.
 

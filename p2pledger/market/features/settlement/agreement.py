@@ -16,7 +16,8 @@ cash amount prevails within the tolerance; without cash, the earlier one is. Eve
 both rows, and an operation that names either acts on the principal.
 
 **Cancellation** needs only the maker before matching. Afterwards it needs both parties, or all participants if there
-are not exactly two. A locked instruction cannot be cancelled.
+are not exactly two. A locked instruction cannot be cancelled. From rules version 7 on, a participant that has not
+agreed can reject the instruction alone, since it could never settle without that participant.
 
 The core enters and matches bilateral trades on the same rows (``native/market/instruction_entry.c``): keep both in
 sync.
@@ -421,8 +422,13 @@ def expire_instruction(books: Books, place: BlockContext, reference: bytes) -> i
             due_ms = max(later.expires_ms, place.time_ms) + 1
             put_instruction(books, reference, with_due(books, reference, later, DueKind.INSTRUCTION_EXPIRY, due_ms))
             return 1
+    close_unmatched(books, reference, row)
+    return max(1, row.legs_there) if place.has(Gate.UNMATCHED_WAIT_IS_LIMITED) else 1
+
+
+def close_unmatched(books: Books, identifier: bytes, row: InstructionRow) -> None:
+    """End an instruction whose time to be completed and matched is over."""
     if row.processing is Processing.PENDING:
-        close(books, reference, row, Processing.REJECTED, IsoReason.LATE)
+        close(books, identifier, row, Processing.REJECTED, IsoReason.LATE)
     else:
-        close(books, reference, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")
-    return 1
+        close(books, identifier, row, Processing.CANCELLED, IsoReason.CANS, "not matched in time")

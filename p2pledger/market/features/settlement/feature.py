@@ -44,6 +44,7 @@ from p2pledger.market.features.settlement.match_index import Search
 from p2pledger.market.features.settlement.matching import Statement
 from p2pledger.market.features.settlement.reorganisation import FOLLOWERS
 from p2pledger.market.features.settlement.rows import AffirmationRow, InstructionRow, LegRow, takers_of
+from p2pledger.market.features.settlement.unmatched import UnmatchedReview, review_unmatched, time_out_unmatched
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.reading.access import PAGE
 from p2pledger.market.reading.readers import Tells
@@ -64,7 +65,7 @@ _AFTER_KEY: Final = Blob("after", 0, PART_KEY_WIDTH)
 SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
-        *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg),
+        *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
         *(LimitRow, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
     ),
@@ -79,6 +80,8 @@ SETTLEMENT: Final = Feature(
         DueKind.RETRY_FUNDED: retry_funded,
         DueKind.WATCH_CUT_OFF: watch_cut_off,
         DueKind.REINDEX_UNMATCHED: reindex_unmatched,
+        DueKind.UNMATCHED_TIMEOUT: time_out_unmatched,
+        DueKind.REVIEW_UNMATCHED: review_unmatched,
     },
     views=(
         View("instruction", views.instruction, _INSTRUCTION, Tells.OWN),

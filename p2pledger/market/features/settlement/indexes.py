@@ -30,7 +30,7 @@ from p2pledger.primitives.market.netting import NettingMode
 
 OUTCOMES: Final = ("pending", "failing", "settled", "cancelled")
 """The outcomes that a venue's report counts: the settlement statuses in order, then cancelled or rejected."""
-_QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY)
+_QUEUED: Final = (DueKind.SETTLE, DueKind.RECYCLE, DueKind.INSTRUCTION_EXPIRY, DueKind.UNMATCHED_TIMEOUT)
 """The kinds of an instruction's scheduled task. An open instruction has one, unless it is in a closing netting
 cycle.
 """

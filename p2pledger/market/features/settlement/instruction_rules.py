@@ -32,6 +32,7 @@ from p2pledger.market.features.settlement.credit.usage import use_limits
 from p2pledger.market.features.settlement.fails.waiting import retry_released
 from p2pledger.market.features.settlement.fees import digest_for
 from p2pledger.market.features.settlement.rows import (
+    REJECTED_BY_PARTICIPANT,
     AffirmationRow,
     InstructionRow,
     IsoReason,
@@ -50,10 +51,9 @@ from p2pledger.market.features.settlement.rows import (
     require_revocable,
     settlement_day,
     waiting_reason,
-    with_due,
 )
+from p2pledger.market.features.settlement.unmatched import with_expiry
 from p2pledger.market.features.settlement.unusual import has_unusual_legs
-from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.instructions import (
@@ -140,7 +140,7 @@ class InstructRule:
         row = with_participant(books, identifier, row, operation.by, affirmed=True)
         if operation.counterparty:
             row = with_participant(books, identifier, row, operation.counterparty, affirmed=False)
-        row = with_due(books, identifier, row, DueKind.INSTRUCTION_EXPIRY, row.expires_ms + 1)
+        row = with_expiry(books, place, identifier, row)
         take_legs(books, place, identifier, row, operation.legs)
 
 
@@ -264,11 +264,12 @@ class SetHoldRule:
 
 
 class CancelRule:
-    """Cancels an instruction, or agrees to its cancellation.
+    """Cancels or rejects an instruction, or agrees to its cancellation.
 
     who may     before matching, the sender alone; afterwards both parties together, or all participants if no
                 counterparty is named or a venue sent it. From rules version 4 on, the sides of a venue's failing trade
-                do not need the venue
+                do not need the venue. From version 7 on, a participant that has not affirmed rejects it alone, unless
+                its own party has sent or matched it
     signed by   by
     needs       an instruction that is not locked
     changes     the participant's request is recorded; the last required one cancels the instruction
@@ -282,7 +283,14 @@ class CancelRule:
         permissions.require(books, place, operation.by, operation.code)
         identifier, row = principal_of(books, operation.instruction)
         said = require_participant(books, identifier, operation.by)
+        if row.processing is Processing.CANCELLED and row.rule == REJECTED_BY_PARTICIPANT:
+            return  # Participants that cancel together succeed in any order.
         require_revocable(row)
+        if not said.affirmed and _may_reject(books, place, row, operation.by):
+            books.put(AffirmationRow, affirmation_key(identifier, operation.by), replace(said, cancels=True))
+            row = replace(row, cancels=row.cancels + (not said.cancels))
+            close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI, REJECTED_BY_PARTICIPANT)
+            return
         if row.matched is Matched.UNMATCHED:
             if operation.by != row.by:
                 raise Refused(Reason.NOT_A_PARTICIPANT, "its maker alone cancels what is not matched")
@@ -299,6 +307,15 @@ class CancelRule:
             close(books, identifier, row, Processing.CANCELLED, IsoReason.CANI)
         else:
             put_instruction(books, identifier, row)
+
+
+def _may_reject(books: Books, place: BlockContext, row: InstructionRow, account: bytes) -> bool:
+    """Return whether an account that has not affirmed may reject. No party escapes a match by another account."""
+    if not place.has(Gate.INSTRUCTIONS_CAN_BE_REJECTED):
+        return False
+    has_matched = row.matched is Matched.MATCHED and row.origin is Origin.PARTY and row.counterparty
+    bound = (row.by, row.counterparty) if has_matched else (row.by,)
+    return not any(same_party(books, account, each) for each in bound)
 
 
 def _sides_cancel(books: Books, place: BlockContext, identifier: bytes, row: InstructionRow) -> bool:

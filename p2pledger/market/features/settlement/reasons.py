@@ -30,6 +30,7 @@ from p2pledger.market.features.settlement.fails.parts import Pieces, trade_of
 from p2pledger.market.features.settlement.fees import visible_legs
 from p2pledger.market.features.settlement.matching import MATCHING_FIELDS, nearest
 from p2pledger.market.features.settlement.rows import (
+    REJECTED_BY_PARTICIPANT,
     InstructionRow,
     IsoReason,
     LegRow,
@@ -203,6 +204,8 @@ class Standing:
                 return _Reason("OTHR", f"a rule refuses it{f': {rule}' if rule else ''}")
             case IsoReason.CANI if row.is_open:
                 return _Reason("CANI", f"{self._names(self._who('cancels'))} asked for its cancellation")
+            case IsoReason.CANI if row.rule == REJECTED_BY_PARTICIPANT:
+                return _Reason("CANI", "a participant that had not agreed to it rejected it")
             case IsoReason.CANI if count := self._pieces.allocations:
                 return _Reason("CANI", f"replaced by {count} allocation{'s' * (count > 1)}")
             case IsoReason.CANI:

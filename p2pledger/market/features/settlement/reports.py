@@ -80,7 +80,7 @@ def _instruction_tasks(
                 yield TaskLine("wait", identifier, account, row.due_ms, what)
     if row.is_locked:
         return
-    deadline_ms = row.expires_ms or row.due_ms
+    deadline_ms = row.deadline_ms or row.due_ms
     if row.legs_there < row.leg_count:
         missing = f"{row.leg_count - row.legs_there} of {row.leg_count} legs"
         if row.by in accounts:

@@ -79,6 +79,8 @@ RULES_VERSION: Final = 1
 """The version of the settlement rules. An instruction keeps the version under which it was locked."""
 EXPIRY_BUSINESS_DAYS: Final = 20
 """The number of business days after the settlement date on which settlement is retried."""
+REJECTED_BY_PARTICIPANT: Final = "rejected by a participant"
+"""The ``rule`` of an instruction that was cancelled by a participant that had not agreed to it."""
 
 
 class Processing(IntEnum):
@@ -260,6 +262,11 @@ class InstructionRow(TableRow):
         entry.
         """
         return self.matched is Matched.MATCHED and self.affirmed == self.participants
+
+    @property
+    def deadline_ms(self) -> int:
+        """The last ms before the instruction expires, or times out if it stays unmatched (``unmatched.py``)."""
+        return self.due_ms - 1 if self.due_kind == DueKind.UNMATCHED_TIMEOUT else self.expires_ms
 
     @property
     def reported_reason(self) -> str:

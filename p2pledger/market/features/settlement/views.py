@@ -122,7 +122,7 @@ def _told(read: Reading, identifier: bytes, row: InstructionRow, standing: Stand
         row.calendar,
         row.trade_day,
         row.pair,
-        row.expires_ms,
+        row.deadline_ms,
         row.rules_version,
         tuple(MomentLine(name, moment.height, moment.time_ms) for name, moment in moments),
         tuple(

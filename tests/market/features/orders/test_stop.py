@@ -10,6 +10,7 @@ from p2pledger.market.catalogue import RULES, check_invariants
 from p2pledger.market.conditions.cross_ledger import TradeStatus, trade_of
 from p2pledger.market.conditions.orders import OrderRow, OrderStatus, name_of
 from p2pledger.market.contracts.examples import example_of
+from p2pledger.market.execution.protective import PROTECTIVE_IF
 from p2pledger.market.features.ballots.rows import require_vote
 from p2pledger.market.features.contracts.rows import ContractStatus
 from p2pledger.market.features.corporate_actions.reorganisation_rows import Step, require_reorganisation
@@ -507,7 +508,8 @@ def test_no_operation_or_task_moves_units_in_a_stop(seed):
             others = [each for each in operations if getattr(each, "phase", None) is not BookPhase.CLOSED]
             succeeded |= {operation_name(type(each)) for each in others if outcome.receipt(0).succeeded}
             assert totals() == before, kind
-    assert {"propose", "publish_value"} <= succeeded <= {operation_name(kind) for kind in RULES if kind.runs_in_stop}
+    allowed = {operation_name(kind) for kind in RULES if kind.runs_in_stop or kind in PROTECTIVE_IF}
+    assert {"propose", "publish_value"} <= succeeded <= allowed
     assert sum(1 for _ in room.books.rows(Postponed)) > 5
     walker.pause(2)
     assert not is_stopped(stage.version)

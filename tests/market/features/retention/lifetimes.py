@@ -17,7 +17,7 @@ STANDING = {
     "instruments": "InstrumentRow Accreditation Venue HolderRules HolderSum",
     "restrictions": "RestrictionRow RestrictedShare",
     "calendars": "CalendarRow FormerCalendar",
-    "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages",
+    "settlement": "LimitRow CommitmentRow Position FailRulesRow CategoryRow Mandate Outages UnmatchedReview",
     "payments": "Money Attestation",
     "exchange": "BookRow Ticker Trader BookOfSecurity BookOfSymbol BookOfVenue",
     "links": "Link Flow RetiredCrossings",

@@ -373,7 +373,9 @@ def test_before_it_is_matched_its_maker_alone_cancels() -> None:
     world = founded()
     entered = instruct("alice", dvp(), "bob")
     world.do(entered, "alice")
+    world.rules_version = 6  # Later he may reject it.
     world.refuse("not_a_participant", Cancel(entered.id, account("bob")), "bob")
+    world.rules_version = 7
     world.do(Cancel(entered.id, account("alice")), "alice")
     row = state(world, entered.id)
     assert (row.processing, row.reason) == (Processing.CANCELLED, IsoReason.CANI)
@@ -468,7 +470,7 @@ def test_what_nobody_matches_is_cancelled_by_the_system() -> None:
 
 
 def test_an_expiry_at_the_end_of_time_is_held_back_by_nothing() -> None:
-    world = founded()
+    world = founded(rules_version=6)
     entered = instruct("alice", dvp(), "bob", settle_day=2**32 - 1)
     world.do(entered, "alice")
     world.wait_until(START_MS + 40_000 * DAY_MS)
