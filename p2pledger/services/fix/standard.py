@@ -110,6 +110,8 @@ _MESSAGES: Final = {
     "y": f"""SecurityReqID!4 SecurityResponseID!4 SecurityRequestResult!4 TotNoRelatedSym LastFragment
         NoRelatedSym( {_INSTRUMENT} 5:MinPriceIncrement 5:LowLimitPrice 5:HighLimitPrice 5:TradingReferencePrice
         RoundLot MinTradeVol 5:PriceType Currency {_TEXT} )""",
+    "e": f"SecurityStatusReqID! {_INSTRUMENT} Currency 5:CurrencyCodeSource SubscriptionRequestType! 5:MarketID",
+    "f": f"SecurityStatusReqID {_INSTRUMENT} UnsolicitedIndicator SecurityTradingStatus HighPx LowPx {_TEXT}",
     "V": f"""MDReqID! SubscriptionRequestType! {_PARTIES.replace("No", "5:No", 1)} MarketDepth! MDUpdateType
         AggregatedBook Scope MDImplicitDelete 5:MDQuoteType NoMDEntryTypes( MDEntryType )
         NoRelatedSym( {_INSTRUMENT} 5:Currency 5:CurrencyCodeSource 5:SettlType )""",

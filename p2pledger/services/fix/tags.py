@@ -152,6 +152,11 @@ class Tag(IntEnum):
     OpenCloseSettlFlag = 286
     SecurityReqID = 320
     SecurityResponseID = 322
+    SecurityStatusReqID = 324
+    UnsolicitedIndicator = 325
+    SecurityTradingStatus = 326
+    HighPx = 332
+    LowPx = 333
     TradingSessionID = 336
     NumberOfOrders = 346
     MessageEncoding = 347

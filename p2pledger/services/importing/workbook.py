@@ -120,7 +120,7 @@ def _label(code: str) -> str:
 @lru_cache(1_024, typed=True)
 def make_cell(value: object, style: Style) -> Cell:
     """Return the cell that shows a stored value in a style."""
-    if style.epoch and type(value) in (int, float):
+    if style.epoch and isinstance(value, int | float) and not isinstance(value, bool):
         from openpyxl.utils.datetime import from_excel
 
         try:

@@ -66,6 +66,7 @@ EXCHANGE: Final = Feature(
     views=(
         View("books", views.book_list, (*_FILTERS, CURSOR), Tells.PUBLIC),
         View("book_terms", views.book_terms, (_BOOK,), Tells.PUBLIC),
+        View("book_status", views.book_status, (_BOOK, Number("levels", 0, MAX_LEVELS)), Tells.PUBLIC),
         View("book", views.book_depth, (_BOOK, Number("levels", 0, MAX_LEVELS)), Tells.PUBLIC),
         View("trading_order", views.trading_order, (Reference("order"),), Tells.OWN),
         View(

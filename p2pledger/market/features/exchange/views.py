@@ -12,8 +12,11 @@ from typing import Final
 from p2pledger.engine.ledger import queries
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import Refused
+from p2pledger.engine.ledger.tables import NOBODY
 from p2pledger.market.conditions.membership import acting_for, is_expelled
+from p2pledger.market.conditions.orders import OrderOver, OrderRow
 from p2pledger.market.features.exchange import auction_price, uncrossing
+from p2pledger.market.features.exchange.checks import require_tradable
 from p2pledger.market.features.exchange.matching import OrderBook
 from p2pledger.market.features.exchange.phases import next_phase_ms
 from p2pledger.market.features.exchange.rows import (
@@ -34,11 +37,13 @@ from p2pledger.market.features.exchange.rows import (
 )
 from p2pledger.market.features.settlement.agreement import has_authorised
 from p2pledger.market.holdings.buckets import Encumbrance
+from p2pledger.market.holdings.stop import current_stop
 from p2pledger.market.reading.access import PAGE, NoView, Reading, optional
 from p2pledger.market.reading.budget import MAX_ROWS, Budgeted, cursor_of
 from p2pledger.primitives.codec import Fields
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, BookPhase, Side, TradingOrderStatus
+from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import (
     MAX_ACCOUNTS,
@@ -92,6 +97,21 @@ def book_list(read: Reading, fields: Fields) -> BookList:
 def book_terms(read: Reading, fields: Fields) -> BookLine:
     """One order book's terms, phase and ticker, without the work of an indicative price."""
     return book_line(read, _named_book(read, fields.binary("book", 32)))
+
+
+def book_status(read: Reading, fields: Fields) -> BookDepth:
+    """A book with its depth. It also counts as halted while a stop, freeze or suspension prevents all its trading."""
+    found, books = book_depth(read, fields), read.books
+    row, reason = require_book(books, found.line.book), "market-wide stop" * (current_stop(books) is not None)
+    for asset in row.security, row.money:
+        orders = (books.row(OrderRow, key[48:]) for key, _ in books.rows(OrderOver, NOBODY + asset))
+        if any(order is not None and order.stands_at(read.place.time_ms) for order in orders):
+            reason = reason or f"{asset_text(asset)} is frozen"
+    try:
+        require_tradable(books, row)
+    except Refused as refusal:
+        reason = reason or refusal.rule or refusal.reason.title
+    return replace(found, line=replace(found.line, is_halted=True, halt_reason=reason)) if reason else found
 
 
 def book_depth(read: Reading, fields: Fields) -> BookDepth:

@@ -62,6 +62,7 @@ class SessionConfig:
     cancels_on_disconnect: bool = False
     reuses_order_ids: bool = False
     time_zone: tzinfo = UTC
+    has_portable_security_list: bool = False
 
     @property
     def signs(self) -> bool:
@@ -210,6 +211,7 @@ def _tenant(table: _Table, tls: Tls | None, dictionaries: Callable[[Path, Path |
     comp_id, sessions = table.get("comp_id", str, party), dict[str, SessionConfig]()
     known = "comp_id version rights accounts username password_hash certificate_sha256 ignored_tags dictionary"
     known += " transport_dictionary request_quota_mib message_quota_mib cancel_on_disconnect reuse_order_ids time_zone"
+    known += " portable_security_list"
     for each in table.tables("sessions", known):
         session = _session(each, comp_id, tls, dictionaries)
         if sessions.setdefault(session.settings.name, session) is not session:
@@ -263,8 +265,19 @@ def _session(
         table.refuse(
             f'{"cancel_on_disconnect" if cancels else "reuse_order_ids"} needs "orders" in the session\'s rights'
         )
-    orders = cancels, reuses, _time_zone(table, is_needed=reuses)
-    return SessionConfig(settings, frozenset(map(Right, rights)), accounts, *login, ignored, request_quota, *orders)
+    zone, is_portable = _time_zone(table, is_needed=reuses), table.get("portable_security_list", bool, False)
+    return SessionConfig(
+        settings,
+        frozenset(map(Right, rights)),
+        accounts,
+        *login,
+        ignored,
+        request_quota,
+        cancels,
+        reuses,
+        zone,
+        is_portable,
+    )
 
 
 def _time_zone(table: _Table, *, is_needed: bool) -> tzinfo:

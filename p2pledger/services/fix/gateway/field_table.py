@@ -143,7 +143,7 @@ _OF_EXECUTIONS: Final = tags(
 )
 _OF_TRADES: Final = tags(
     """SecondaryTradeID=1040 SecondaryFirmTradeID=1042 SecondaryTradeReportID=818 SecondaryTradeReportRefID=881
-    TradeRequestID=568 TradeLinkID=820 TradeNumber=2490 TotNumTradeReports=748 LastRptRequested UnsolicitedIndicator=325
+    TradeRequestID=568 TradeLinkID=820 TradeNumber=2490 TotNumTradeReports=748 LastRptRequested UnsolicitedIndicator
     AsOfIndicator=1015 AnonymousTradeIndicator=2961 AlgorithmicTradeIndicator=2667 IntraFirmTradeIndicator=2373
     OffMarketPriceIndicator=1930 ExecMethod=2405 ConfirmationMethod=1927 VerificationMethod=1931
     RegulatoryTransactionType=2347 RegulatoryReportTypeBusinessDate=2869 VoluntaryRegulatoryReport=1935
@@ -298,6 +298,11 @@ TABLES: Final[Mapping[str, FieldTable]] = {
     "x": FieldTable(
         _BOOK | tags("SecurityReqID MarketID Currency"),
         {**_SECURITY, Tag.SecurityListRequestType: _only("0 4 5"), Tag.SubscriptionRequestType: _only("0")},
+        _OF_ALL,
+    ),
+    "e": FieldTable(
+        _BOOK | tags("SecurityStatusReqID MarketID Currency"),
+        {**_SECURITY, Tag.SubscriptionRequestType: _only("0 1 2")},
         _OF_ALL,
     ),
     "V": FieldTable(_BOOK | tags("MDReqID MarketDepth NoMDEntryTypes NoRelatedSym Currency"), _MARKET_DATA, _OF_ALL),

@@ -1,4 +1,4 @@
-"""Answers the requests that change nothing: mass status (AF), the security list (x) and market data (V).
+"""Answers the requests that change nothing: mass status (AF), the security list (x), a status (e) and market data (V).
 
 They are not stored. Each session's inquiries wait in memory, are answered in their order and beside its orders, and are
 dropped when its connection ends. A long answer is sent as fast as the client reads it.
@@ -14,10 +14,9 @@ from typing import Final
 import trio
 
 from p2pledger.engine.storage.errors import StorageFailed
-from p2pledger.services.fix.dictionary import FIX44
-from p2pledger.services.fix.gateway.fields import NO_SYMBOL, Cause, Refusal, refusal_of, require_supported, wire_text
+from p2pledger.services.fix.gateway.fields import NO_SYMBOL, Cause, Refusal, refusal_of, require_supported
 from p2pledger.services.fix.gateway.market import Market
-from p2pledger.services.fix.gateway.market_data import MarketData, market_data_refusal
+from p2pledger.services.fix.gateway.market_data import MarketData, business_refusal, market_data_refusal
 from p2pledger.services.fix.gateway.records import packed, unpacked
 from p2pledger.services.fix.gateway.reports import NO_ORDER_ID, REJECTED
 from p2pledger.services.fix.gateway.rows import Order
@@ -34,17 +33,13 @@ from p2pledger.services.fix.message import BusinessReason, BusinessReject, Messa
 from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.tags import Tag
 
-INQUIRIES: Final = {"AF": Tag.MassStatusReqID, "x": Tag.SecurityReqID, "V": Tag.MDReqID}
+INQUIRIES: Final = {"AF": Tag.MassStatusReqID, "x": Tag.SecurityReqID, "e": Tag.SecurityStatusReqID, "V": Tag.MDReqID}
 """Maps the message type of each inquiry to the tag of its request identifier."""
 MAX_WAITING_BYTES: Final = 2**18
 """The maximum size of one session's waiting inquiries: over a thousand ordinary requests."""
 _PAUSE_S: Final = 0.01
 _UNDISCLOSED: Final = "7"
 """The Side of a report that refers to no order."""
-_BUSINESS_REASONS: Final = {
-    Cause.INSTRUMENT: BusinessReason.UNKNOWN_SECURITY,
-    Cause.UNAVAILABLE: BusinessReason.APPLICATION_NOT_AVAILABLE,
-}
 
 _log: Final = logging.getLogger("p2pledger.fix")
 
@@ -94,13 +89,13 @@ class Inquiries:
 
     async def _answer(self, market: Market, session: Session, request: Message, before: int) -> None:
         try:
-            if request.type == "V":
+            if request.type in ("V", "e"):
                 await self._market_data.answer(market, session, request)
             elif request.type == "x":
                 market.begin_round()
                 lines = await market.patiently(partial(listed_books, market, request))
-                size, is_44 = min(MAX_FRAGMENT, session.room_for(ENTRY_BYTES)), session.name.startswith(FIX44)
-                for message in security_lists(market, request, lines, size, is_44=is_44):
+                size = min(MAX_FRAGMENT, session.room_for(ENTRY_BYTES))
+                for message in security_lists(market, request, lines, size, self._tenant.configs[self._name]):
                     session.send(message)
                     await _until_read(session)
             else:
@@ -148,5 +143,4 @@ def _refusal(request: Message, refusal: Refusal) -> Message:
         return market_data_refusal(request, refusal)
     if request.type == "x" and (answer := security_list_refusal(request, refusal)) is not None:
         return answer
-    reason = _BUSINESS_REASONS.get(refusal.cause, BusinessReason.OTHER)
-    return BusinessReject(reason, wire_text(refusal.text), request[INQUIRIES[request.type]]).answer(request)
+    return business_refusal(request, refusal, INQUIRIES[request.type])

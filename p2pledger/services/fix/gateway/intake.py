@@ -51,13 +51,14 @@ _MESSAGES: Final = {
     **dict.fromkeys("DFGHq", (Right.ORDERS, Tag.ClOrdID)),
     "AF": (Right.ORDERS, Tag.MassStatusReqID),
     "x": (Right.ORDERS, Tag.SecurityReqID),
+    "e": (Right.ORDERS, Tag.SecurityStatusReqID),
     "V": (Right.MARKET_DATA, Tag.MDReqID),
     "AE": (Right.TRADE_CAPTURE, Tag.TradeReportID),
     "J": (Right.TRADE_CAPTURE, Tag.AllocID),
 }
 """Maps each message type to the right that it needs and the tag of its identifier.
 
-The right to market data includes the security list.
+The right to market data includes the security list and status.
 """
 _IDENTIFIER: Final = re.compile("[ -~]{1,64}")
 _MAX_ROUTE_LENGTH: Final = 64
@@ -112,7 +113,7 @@ class Intake(Application):
             drop(message.header, config.ignored_tags)
         right, kind = _MESSAGES[message.type]
         reference = message.get(kind)
-        if right not in config.rights and not (message.type == "x" and Right.MARKET_DATA in config.rights):
+        if right not in config.rights and not (message.type in ("x", "e") and Right.MARKET_DATA in config.rights):
             raise BusinessReject(BusinessReason.NOT_AUTHORIZED, f"This session lacks the right {right}", reference[:64])
         if message.type == "H":
             return self._report_status(session.name, message)

@@ -37,7 +37,9 @@ from p2pledger.services.fix.tags import Tag
 _MAX_LOOKUPS: Final = 8
 """A round with more unknown names reads all parties once, so that wrong names cannot hold up other sessions."""
 _CACHE_S: Final = 5.0
-_OF_BOOKS: Final = tags("ExDestination SecurityExchange Symbol SecurityID SecurityIDSource Currency SettlCurrency")
+_OF_BOOKS: Final = tags(
+    "ExDestination SecurityExchange MarketID Symbol SecurityID SecurityIDSource Currency SettlCurrency"
+)
 _OF_VENUES: Final = Tag.ExDestination, Tag.SecurityExchange, Tag.MarketID
 _MAX_FOUND: Final = 20_000
 PATIENCE_S: Final = 10.0

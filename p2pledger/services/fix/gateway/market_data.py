@@ -1,5 +1,7 @@
 """Answers a MarketDataRequest (V) with snapshots (W), and keeps its subscription up to date (W or X).
 
+A SecurityStatusRequest (e) subscribes to a book in the same way, and gets its status (f).
+
 Prices come from the ledger's view of a book and trades from an index's tape. Both are public in a closed network, name
 nobody, and are read with the tenant's own key.
 
@@ -10,7 +12,7 @@ subscription that cannot be kept right ends with a MarketDataRequestReject (Y).
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from decimal import Decimal
 from functools import partial
@@ -26,7 +28,8 @@ from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, required, wire_text
 from p2pledger.services.fix.gateway.identifiers import firm_of
 from p2pledger.services.fix.gateway.market import Market
-from p2pledger.services.fix.message import Message, Value, format_timestamp
+from p2pledger.services.fix.gateway.security_status import status_fields
+from p2pledger.services.fix.message import BusinessReason, BusinessReject, Fields, Message, Value, format_timestamp
 from p2pledger.services.fix.session import Session
 from p2pledger.services.fix.tags import Tag
 
@@ -59,13 +62,26 @@ _REASONS_OF_TAGS: Final[dict[int, str]] = {
 }
 """Values of MDReqRejReason (281)."""
 
+_IDENTIFIERS: Final = {"V": Tag.MDReqID, "e": Tag.SecurityStatusReqID}
+_BUSINESS_REASONS: Final = {
+    Cause.INSTRUMENT: BusinessReason.UNKNOWN_SECURITY,
+    Cause.UNAVAILABLE: BusinessReason.APPLICATION_NOT_AVAILABLE,
+}
+
 _T = TypeVar("_T")
 _Entry: TypeAlias = dict[int, Value]
 _Entries: TypeAlias = dict[tuple[str, str], _Entry]
 """A book's entries by MDEntryType and, for a level, by price."""
 
 
+def business_refusal(request: Message, refusal: Refusal, identifier: int) -> Message:
+    reason = _BUSINESS_REASONS.get(refusal.cause, BusinessReason.OTHER)
+    return BusinessReject(reason, wire_text(refusal.text), request[identifier]).answer(request)
+
+
 def market_data_refusal(request: Message, refusal: Refusal) -> Message:
+    if request.type == "e":
+        return business_refusal(request, refusal, Tag.SecurityStatusReqID)
     reason = _REASONS_OF_TAGS.get(refusal.tag) or _REASONS.get(refusal.cause)
     body: _Entry = {Tag.MDReqID: request[Tag.MDReqID], Tag.MDReqRejReason: reason, Tag.Text: wire_text(refusal.text)}
     return Message("Y", body, request.reply_header())
@@ -88,6 +104,7 @@ class _Watch:
     """The book's number of trades and its turnover. A change shows that the tape has new trades."""
     last_trade: TapeLine | None = None
     needs_snapshot: bool = True
+    status: _Entry = field(default_factory=dict)
 
     @property
     def key(self) -> tuple[str, str, str]:
@@ -104,7 +121,7 @@ class _Watch:
 
 
 def _key(session: Session, request: Message) -> tuple[str, str, str]:
-    return session.name, firm_of(request), request[Tag.MDReqID]
+    return session.name, firm_of(request), request.type + request[_IDENTIFIERS[request.type]]
 
 
 def _entries(watch: _Watch, found: BookDepth) -> _Entries:
@@ -132,11 +149,20 @@ def _trade(line: TapeLine) -> _Entry:
     return {Tag.MDEntryPx: line.price, Tag.MDEntrySize: line.quantity, Tag.MDEntryDate: day, Tag.MDEntryTime: time}
 
 
+def _update_status(watch: _Watch, view: Viewed[BookDepth]) -> list[Message]:
+    request, before = watch.request, watch.status
+    watch.height, watch.status = view.height, status_fields(view.statement)
+    body = {**request.values, **watch.instrument, Tag.UnsolicitedIndicator: bool(before), **watch.status}
+    return [Message("f", body, request.reply_header())] if watch.status != before else []
+
+
 def _update(watch: _Watch, view: Viewed[BookDepth], tape: Sequence[TapeLine]) -> list[Message]:
     """Return the messages that bring a subscriber up to a book's view, and record them as sent.
 
     ``tape`` has the book's trades, the newest first.
     """
+    if watch.request.type == "e":
+        return _update_status(watch, view)
     request, before, ticker = watch.request, watch.entries, view.statement.line.ticker
     trades = [line for line in reversed(tape) if line.height > watch.height and _TRADE in watch.types]
     is_first = watch.height < 0
@@ -171,6 +197,19 @@ def _update(watch: _Watch, view: Viewed[BookDepth], tape: Sequence[TapeLine]) ->
     ] + snapshots
 
 
+def _selection(request: Message) -> tuple[Sequence[Fields], frozenset[str], int]:
+    """Return the instruments, entry types and depth of a MarketDataRequest."""
+    if request[Tag.SubscriptionRequestType] == _SUBSCRIBE and Tag.MDUpdateType not in request:
+        raise Refusal(Cause.OTHER, f"a subscription needs {named(Tag.MDUpdateType)}", Tag.MDUpdateType)
+    if not 0 <= (depth := request.integer(Tag.MarketDepth)) <= MAX_LEVELS:
+        what = f"{named(Tag.MarketDepth)} must be from 0 to {MAX_LEVELS}"
+        raise Refusal(Cause.UNSUPPORTED, what, Tag.MarketDepth)
+    types = frozenset(required(each, Tag.MDEntryType) for each in request.group(Tag.NoMDEntryTypes))
+    if not (instruments := request.group(Tag.NoRelatedSym)) or not types:
+        raise Refusal(Cause.OTHER, f"{named(Tag.NoRelatedSym)} or {named(Tag.NoMDEntryTypes)} is empty")
+    return instruments, types, depth
+
+
 class MarketData:
     """The subscriptions of a tenant's sessions. They end with their connection."""
 
@@ -191,22 +230,15 @@ class MarketData:
         self._waiting.cancel()
 
     async def answer(self, market: Market, session: Session, request: Message) -> None:
-        """Answer a MarketDataRequest. If it raises Refusal, it has sent nothing."""
-        key, kind = _key(session, request), request[Tag.SubscriptionRequestType]
+        """Answer a request for market data or a status. If it raises Refusal, it has sent nothing."""
+        key, kind, identifier = _key(session, request), request[Tag.SubscriptionRequestType], _IDENTIFIERS[request.type]
         if kind == _UNSUBSCRIBE:
             if self._watches.pop(key, None) is None:
-                raise Refusal(Cause.UNKNOWN_RECORD, f"no subscription has this {named(Tag.MDReqID)}")
+                raise Refusal(Cause.UNKNOWN_RECORD, f"no subscription has this {named(identifier)}")
             return
         if key in self._watches:
-            raise Refusal(Cause.DUPLICATE, f"another subscription already has this {named(Tag.MDReqID)}")
-        if kind == _SUBSCRIBE and Tag.MDUpdateType not in request:
-            raise Refusal(Cause.OTHER, f"a subscription needs {named(Tag.MDUpdateType)}", Tag.MDUpdateType)
-        if not 0 <= (depth := request.integer(Tag.MarketDepth)) <= MAX_LEVELS:
-            what = f"{named(Tag.MarketDepth)} must be from 0 to {MAX_LEVELS}"
-            raise Refusal(Cause.UNSUPPORTED, what, Tag.MarketDepth)
-        types = frozenset(required(each, Tag.MDEntryType) for each in request.group(Tag.NoMDEntryTypes))
-        if not (instruments := request.group(Tag.NoRelatedSym)) or not types:
-            raise Refusal(Cause.OTHER, f"{named(Tag.NoRelatedSym)} or {named(Tag.NoMDEntryTypes)} is empty")
+            raise Refusal(Cause.DUPLICATE, f"another subscription already has this {named(identifier)}")
+        instruments, types, depth = _selection(request) if request.type == "V" else ([request], frozenset[str](), 0)
         if len(instruments) + (len(self._of(session)) if kind == _SUBSCRIBE else 0) > MAX_BOOKS:
             raise Refusal(
                 Cause.LIMIT,
@@ -214,7 +246,7 @@ class MarketData:
             )
         market.begin_round()
         lines = {line.book: line for line in [await market.patiently(partial(market.book, x)) for x in instruments]}
-        kept = Message("V", {tag: request.get(tag) for tag in (Tag.MDReqID, Tag.MDUpdateType)}, request.header)
+        kept = Message(request.type, {tag: request.get(tag) for tag in (identifier, Tag.MDUpdateType)}, request.header)
         watches = [_Watch(session, kept, book, market.instrument_of(x), types, depth) for book, x in lines.items()]
         views = await _views(market, watches)
         tapes = await _tapes(market, watches, views)
@@ -297,7 +329,8 @@ def _tape(watch: _Watch, views: _Views, tapes: _Tapes) -> list[TapeLine]:
     return _got(tapes[watch.book, watch.height]) if _lacks_trades(watch, views) else []
 
 
-async def _views(market: Market, watches: Iterable[_Watch]) -> _Views:
+async def _views(market: Market, watches: Sequence[_Watch]) -> _Views:
+    with_status = {watch.book for watch in watches if watch.request.type == "e"}
     levels: dict[bytes, int] = {}
     for watch in watches:
         levels[watch.book] = max(watch.levels, levels.get(watch.book, 0))
@@ -307,7 +340,9 @@ async def _views(market: Market, watches: Iterable[_Watch]) -> _Views:
     async def read() -> None:
         while unread:
             book = unread.pop()
-            ask: Callable[[], Awaitable[Viewed[BookDepth]]] = partial(market.client.book, book, levels=levels[book])
+            ask = partial(market.client.book, book, levels=levels[book])
+            if book in with_status:
+                ask = partial(market.client.view, BookDepth, "book_status", book, levels[book])
             try:
                 views[book] = await market.patiently(ask)
             except Refusal as refusal:

@@ -7,6 +7,8 @@ from collections.abc import Iterator, Sequence
 from typing import Final
 
 from p2pledger.primitives.responses.trading import BookLine
+from p2pledger.services.fix.dictionary import FIX44
+from p2pledger.services.fix.gateway.config import SessionConfig
 from p2pledger.services.fix.gateway.field_table import named
 from p2pledger.services.fix.gateway.fields import Cause, Refusal, isin_of, required, symbol_of, wire_text
 from p2pledger.services.fix.gateway.market import Market, code_of
@@ -49,7 +51,7 @@ def security_list_refusal(request: Message, refusal: Refusal) -> Message | None:
 
 
 def security_lists(
-    market: Market, request: Message, lines: Sequence[BookLine], size: int, *, is_44: bool
+    market: Market, request: Message, lines: Sequence[BookLine], size: int, config: SessionConfig
 ) -> Iterator[Message]:
     """Yield the answer in fragments of ``size`` books."""
     for start in range(0, len(lines), size):
@@ -57,21 +59,35 @@ def security_lists(
             Tag.SecurityRequestResult: 0,
             Tag.TotNoRelatedSym: len(lines),
             Tag.LastFragment: start + size >= len(lines),
-            Tag.NoRelatedSym: [_entry(market, line, is_44=is_44) for line in lines[start : start + size]],
+            Tag.NoRelatedSym: [_entry(market, line, config) for line in lines[start : start + size]],
         }
         yield _answer(request, body)
 
 
-def _entry(market: Market, line: BookLine, *, is_44: bool) -> dict[int, Value]:
-    """Return a book's entry, in the version's field order. Text has the terms for which the version has no field."""
+def _entry(market: Market, line: BookLine, config: SessionConfig) -> dict[int, Value]:
+    """Return a book's entry. Text has the terms that get no field.
+
+    Engines check the order of a group's fields, and their FIX 5.0 SP2 dictionaries disagree about it. So an entry
+    follows the client's dictionary. Without one it has the standard's order, or only the fields on which all agree.
+    """
+    instrument, dictionary = market.instrument_of(line), config.settings.dictionary
     words = [f"tick {line.tick}", line.buy_lot and f"buy lot {line.buy_lot}", f"quoted per {line.quoted_per}"]
-    text = wire_text(", ".join(filter(None, (*words, "members only" * line.members_only))))
-    if is_44:
+    words.append("members only" * line.members_only)
+    if config.settings.begin_string == FIX44:
         terms: dict[int, Value] = {Tag.Currency: code_of(line.money), Tag.RoundLot: line.lot, Tag.MinTradeVol: line.lot}
+    elif config.has_portable_security_list and dictionary is None:
+        terms = {Tag.Currency: code_of(line.money)}
+        more = {
+            "lot": line.lot,
+            "low limit": line.lowest,
+            "high limit": line.highest,
+            "reference": line.reference_price,
+        }
+        words += [f"{name} {value}" for name, value in more.items() if value]
     else:
         terms = {
             Tag.MinPriceIncrement: line.tick,
-            Tag.SecurityExchange: market.code_of(line.venue),
+            Tag.SecurityExchange: instrument.pop(Tag.SecurityExchange),
             Tag.LowLimitPrice: line.lowest,
             Tag.HighLimitPrice: line.highest,
             Tag.TradingReferencePrice: line.reference_price,
@@ -80,7 +96,7 @@ def _entry(market: Market, line: BookLine, *, is_44: bool) -> dict[int, Value]:
             Tag.PriceType: PRICE_TYPES.get(line.quoted_per),
             Tag.Currency: code_of(line.money),
         }
-    instrument = market.instrument_of(line)
-    if not is_44:
-        del instrument[Tag.SecurityExchange]  # It follows MinPriceIncrement.
-    return {**instrument, **terms, Tag.Text: text}
+    entry = {**instrument, **terms, Tag.Text: wire_text(", ".join(filter(None, words)))}
+    if dictionary and (layout := dictionary.messages.get("y")) and (group := layout.members.get(Tag.NoRelatedSym)):
+        return {tag: entry[tag] for tag in group.members if tag in entry} | entry
+    return entry

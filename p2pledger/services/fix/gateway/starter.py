@@ -41,6 +41,7 @@ key = {key}
 [[tenants.sessions]]
 comp_id = {client}
 version = {version}
+portable_security_list = true
 password_hash = "{password_hash}"
 rights = ["orders", "trade_capture", "market_data"]
 accounts = {accounts}

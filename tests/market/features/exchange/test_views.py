@@ -7,6 +7,7 @@ import pytest
 from p2pledger.market.features.exchange import views as exchange_views
 from p2pledger.market.overview import views
 from p2pledger.primitives.market.instruments import SetVenue
+from p2pledger.primitives.market.orders import Order, Power
 from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.market.trading import AdmitTrader, HaltBook, TimeInForce
 from p2pledger.primitives.responses.identifiers import Identifiers
@@ -29,6 +30,7 @@ from tests.market.features.exchange.venue import (
     phase,
     read,
 )
+from tests.market.features.orders.stops import REGULATORS, release, stopped
 from tests.market.market_world import BOND, SHARE, account
 
 
@@ -147,3 +149,23 @@ def test_a_book_that_has_halted_itself_is_a_task_of_its_venue():
     [task] = read(world, Tasks, "tasks", SSE).lines
     assert (task.what, task.reference) == ("resume_book", BOOK)
     assert task.sentence.startswith("book BOND is halted (")
+
+
+def test_a_books_status_includes_stops_freezes_and_a_disabled_venue():
+    def halt():
+        assert not read(world, BookDepth, "book", BOOK, 0).line.is_halted
+        line = read(world, BookDepth, "book_status", BOOK, 0).line
+        return line.is_halted and line.halt_reason
+
+    world = listed()
+    order = stopped(world, world.now_ms + 600_000)
+    assert halt() == "market-wide stop"
+    world.do(release(order), *REGULATORS)
+    world.do(
+        freeze := Order(*map(account, REGULATORS), b"f" * 16, Power.FREEZE, asset=BOND, catches_later=True), *REGULATORS
+    )
+    assert halt().endswith("is frozen")
+    world.do(replace(release(freeze), salt=b"r" * 16), *REGULATORS)
+    assert not halt()
+    world.do(SetVenue(account("csdc"), BOND, SSE, False), "csdc")
+    assert halt()

@@ -1,6 +1,7 @@
 """The security list, and market data by snapshot and subscription."""
 
 import random
+from xml.etree import ElementTree
 
 import pytest
 import trio
@@ -250,3 +251,53 @@ async def test_a_closed_network_shows_prices_without_names_and_an_outage_ends_a_
                 await one.expect("Y", "the ledger does not answer", MDReqID="M")
             one.ask("x", SecurityReqID="L", SecurityListRequestType=4)
             await one.expect("y", SecurityRequestResult=4)
+
+
+@versions
+async def test_a_status_subscription_follows_halts_and_phases(site, version):
+    async def change(operation, status, text, **terms):
+        (await site.ledger.do(operation, by=VENUE, book=site.book, **terms)).check()
+        await one.expect("f", text, SecurityTradingStatus=status, UnsolicitedIndicator="Y", HighPx=None)
+
+    async with site.gateway(viewers(site, "ONE", version=version)), site.trader("ONE", version=version) as one:
+        one.ask("e", SecurityStatusReqID="S", SubscriptionRequestType=1, Symbol="NOPE")
+        await one.expect("j", BusinessRejectRefID="S", BusinessRejectReason=2)
+        one.ask("e", SecurityStatusReqID="S", SubscriptionRequestType=1, Symbol=site.symbol)
+        await one.expect("f", SecurityStatusReqID="S", SecurityTradingStatus=17, UnsolicitedIndicator="N")
+        await change("halt_book", 2, "news pending", on=True, reason="news pending")
+        await change("halt_book", 17, "continuous", on=False)
+        await change("set_book_phase", 21, "auction call", phase="call")
+        await site.enter("broker-1", "buy", 5, "10.10")
+        await site.enter("broker-2", "sell", 3, "9.90")
+        await one.expect("f", SecurityTradingStatus=21, HighPx="10.10", LowPx="10.10")
+        await change("set_book_phase", 18, "closed", phase="closed")
+        one.ask("e", SecurityStatusReqID="S", SubscriptionRequestType=2, Symbol=site.symbol)
+        await nothing_more(one)
+        (await site.ledger.do("set_book_phase", by=VENUE, book=site.book, phase="continuous")).check()
+        one.ask("e", SecurityStatusReqID="T", SubscriptionRequestType=0, Symbol=site.symbol)
+        await one.expect("f", SecurityStatusReqID="T", SecurityTradingStatus=17)
+        await nothing_more(one)
+
+
+async def listed_entry(site, **settings):
+    own = session("ONE", [], ["market_data"], "5.0SP2", portable_security_list=True, **settings)
+    async with site.gateway(site.tenant(VENUE, own)), site.trader("ONE", version="5.0SP2") as one:
+        one.ask("x", SecurityReqID="L", SecurityListRequestType=0, Symbol=site.symbol)
+        return (await one.expect("y")).group(Tag.NoRelatedSym)[0]
+
+
+async def test_a_portable_security_list_has_the_fields_on_whose_order_engines_agree(site):
+    entry = await listed_entry(site)
+    assert list(entry.values) == [55, 48, 22, 207, 15, 58]
+    assert entry[Tag.Text] == "tick 0.01, quoted per 1, lot 1, low limit 5.00, high limit 15.00, reference 10.00"
+
+
+async def test_the_security_list_follows_the_clients_dictionary(site, shared_data, tmp_path):
+    folder = shared_data / "fix" / "dictionaries"
+    tree = ElementTree.parse(folder / "FIX50SP2.xml")
+    group = tree.find("components/component[@name='SecListGrp']/group")
+    group.remove(rules := group.find("component[@name='SecurityTradingRules']"))
+    group.append(rules)  # quickfix-go has them there.
+    tree.write(path := tmp_path / "client.xml")
+    entry = await listed_entry(site, dictionary=str(path), transport_dictionary=str(folder / "FIXT11.xml"))
+    assert list(entry.values)[5:12] == [15, 58, 1148, 1149, 1150, 562, 561]

@@ -291,6 +291,8 @@ async def each_inquiry_and_mass_cancel(site, trader):
     await trader.expect("y", SecurityRequestResult=2)
     trader.ask("x", SecurityReqID="L", SecurityListRequestType=2)
     await trader.expect("j", "SecurityListRequestType (559)")
+    trader.ask("e", SecurityStatusReqID="T", SubscriptionRequestType=0, Symbol=site.symbol)
+    await trader.expect("f", SecurityTradingStatus=17)
     trader.market_data("M", 0, symbols=["NOPE"])
     await trader.expect("Y", MDReqRejReason=0)
     trader.ask("AF", MassStatusReqID="S", MassStatusReqType=7)
