@@ -3,7 +3,7 @@
 from bisect import bisect_left
 
 from p2pledger._reference.messagepack import Reader, encode_uint
-from p2pledger._reference.scan import Row, bulk_operations
+from p2pledger._reference.scan import ONCE_HEAD_BYTES, Row, bulk_operations
 from p2pledger._reference.tree import Tables
 from p2pledger._reference.values import UINT64_MAX, WHOLE_TRANSACTION, MalformedBytes
 
@@ -15,6 +15,7 @@ TABLE_LOCKS = 4
 TABLE_REPLAY = 8
 TABLE_NATIVE = 9
 TABLE_SHARED = 63
+USED_KEY_KIND = 160
 FLAGGING_KEY = bytes((110,)) + bytes(80)
 
 # The reason codes that plain transactions can end with. A test holds them against the one table
@@ -225,8 +226,30 @@ def meets_flags(tables: Tables, data: bytes, row: Row) -> bool:
     return False
 
 
+def _used_key_row(tables: Tables, row: Row, height: int, time_ms: int | None) -> tuple[bytes, bytes]:
+    """Return the row that records an idempotency key. A used key is Undecided, since its refusal names a rule."""
+    width = len(FLAGGING_KEY)
+    if time_ms is None or len(row.once) > ONCE_HEAD_BYTES or tables.widths[TABLE_SHARED] != width:
+        raise Undecided
+    today = min(time_ms // 86_400_000, 2**32 - 1)
+    for day in max(today - 1, 0), today:
+        prefix = bytes((USED_KEY_KIND,)) + day.to_bytes(4, "big") + row.once[:16] + row.fee_payer
+        if tables.scan(TABLE_SHARED, prefix, None, 1):
+            raise Undecided
+    digests = [bytes((0xC4, len(each))) + each for each in (row.once[32:48], row.id, row.public_keys[:16])]
+    numbers = map(encode_uint, (height, time_ms, row.operation_count))
+    return (prefix + row.once[16:32]).ljust(width, b"\0"), b"".join([b"\x98\x01", *digests, *numbers, b"\xc4\x00"])
+
+
 def execute_transaction(
-    tables: Tables, data: bytes, row: Row, height: int, replay_window: int, fee: int, room: int
+    tables: Tables,
+    data: bytes,
+    row: Row,
+    height: int,
+    replay_window: int,
+    fee: int,
+    room: int,
+    time_ms: int | None = None,
 ) -> tuple[int, int, int]:
     """Execute one plain transaction by the protocol's rules 1 to 6.
 
@@ -246,6 +269,7 @@ def execute_transaction(
     operations = bulk_operations(data, row)
     try:
         _check_authority(tables, row.fee_payer, signers, WHOLE_TRANSACTION)
+        used_key = _used_key_row(tables, row, height, time_ms) if row.once else None
         for index, (number, account, other, _, _) in enumerate(operations):
             _check_authority(tables, other if number == 3 else account, signers, index)
     except _Refused as refused:
@@ -268,6 +292,8 @@ def execute_transaction(
         code, failed = refused.code, refused.operation
     else:
         overlay.write()
+        if used_key:
+            tables.put(TABLE_SHARED, *used_key)
     if due == native != 0:
         tables.delete(TABLE_NATIVE, row.fee_payer)
     elif due:

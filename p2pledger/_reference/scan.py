@@ -35,6 +35,8 @@ DEALINGS = ALONE | TOGETHER
 PLACE_OFFER = 57
 TAKE_OFFER = 58
 CROSS = 74
+ONCE_HEAD_BYTES = 49
+ONCE_RULES = 7
 BULK = PLAIN | ALONE | {34, 50, 52, PLACE_OFFER, CROSS}
 
 
@@ -56,6 +58,7 @@ class Row:
     rules_version: int
     public_keys: bytes
     signatures: bytes
+    once: bytes = b""
 
     @property
     def is_simple(self) -> bool:
@@ -217,6 +220,8 @@ class Columns:
             is_grouped = len(tables) == 3 * 256 and row.is_of_one_group
             table = simple if row.is_simple or is_grouped else usual
             reader, sizes = Reader(self.data, row.operations_at, row.end), [(0, row.end - row.start)]
+            if row.once:
+                sizes += [(0, 0)] * 3
             for _ in range(row.operation_count):
                 start = reader.position
                 code, _, _ = _read_operation(reader)
@@ -293,12 +298,21 @@ def _read_fields(reader: Reader, shapes: tuple[Shape, ...], added: int, start: i
         raise MalformedBytes("bad_form", start)
 
 
+def _read_once(reader: Reader, operation_count: int) -> bytes:
+    start, sizes = reader.position, (ONCE_HEAD_BYTES, ONCE_HEAD_BYTES + 32 * operation_count)
+    once = reader.binary(*sizes)
+    if len(once) not in sizes or once[ONCE_HEAD_BYTES - 1] > 1:
+        raise MalformedBytes("bad_form", start)
+    return once
+
+
 def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signature_room: int) -> Row:
     """Reads one signed transaction; `signature_room` is how many signatures the batch may still have."""
     start = reader.position
     reader.fields(2)
     body_at = reader.position
-    reader.versioned(7)
+    has_once = reader.data[body_at : body_at + 1] == b"\x98"
+    reader.versioned(7 + has_once)
     at = reader.position
     if reader.binary(8) != network_id:
         raise MalformedBytes("wrong_network", at)
@@ -314,6 +328,7 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         raise MalformedBytes("too_many", at)
     operations_at = reader.position
     found = [_read_operation(reader) for _ in range(operation_count)]
+    once = _read_once(reader, operation_count) if has_once else b""
     body_end = reader.position
     signatures_count = reader.array()
     if signatures_count == 0:
@@ -347,7 +362,8 @@ def _read_transaction(reader: Reader, network_id: bytes, limits: Limits, signatu
         is_of_one_group=any(group.issuperset(codes) and operation_count <= most for group, most in SIMPLE_GROUPS),
         bulk=all(number in BULK and (number not in ALONE or operation_count == 1) for number in codes)
         or all(number in TOGETHER for number in codes),
-        rules_version=max(rules_version for _, rules_version, _ in found),
+        rules_version=max(ONCE_RULES * has_once, *(rules_version for _, rules_version, _ in found)),
+        once=once,
         public_keys=b"".join(public_keys),
         signatures=b"".join(signatures),
     )

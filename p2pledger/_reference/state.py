@@ -417,7 +417,9 @@ class Branch:
                 if has_surcharges and row.is_simple and meets_flags(tables, columns.data, row):
                     return i
                 try:
-                    code, operation, paid = execute_transaction(tables, columns.data, row, at_height, window, due, room)
+                    code, operation, paid = execute_transaction(
+                        tables, columns.data, row, at_height, window, due, room, time_ms
+                    )
                 except Undecided:
                     return i
                 room -= paid

@@ -23,6 +23,7 @@ from p2pledger.market.features.escrow.feature import declare_escrow
 from p2pledger.market.features.exchange.feature import EXCHANGE
 from p2pledger.market.features.faults.feature import declare_faults
 from p2pledger.market.features.governance.feature import GOVERNANCE
+from p2pledger.market.features.idempotency.feature import IDEMPOTENCY
 from p2pledger.market.features.indexes.feature import declare_indexes
 from p2pledger.market.features.instruments.feature import INSTRUMENTS
 from p2pledger.market.features.links.feature import LINKS
@@ -79,6 +80,7 @@ CATALOGUE: Final = Catalogue(
     RSCOIN,
     CONFIDENTIAL,
     CHANNELS,
+    IDEMPOTENCY,
 )
 """All features. A feature imports only from those listed before it, so add new ones at the end."""
 

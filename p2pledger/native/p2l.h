@@ -95,6 +95,7 @@ struct p2l_row {
     uint32_t start, end; /* of the signed transaction in data */
     uint32_t body_at, body_end;
     uint32_t fee_payer_at, operations_at, operation_count;
+    uint32_t once_at; /* of the idempotency key, which ends the body; 0 without one */
     uint32_t first_signature, signature_count;
     uint32_t plain; /* transfers, locks and releases alone */
     uint32_t bulk;  /* these, allocations, crossings, standing offers, instructions and trading orders */
@@ -102,6 +103,9 @@ struct p2l_row {
     uint32_t call;  /* one call of a program, and nothing else */
     uint32_t rules_version; /* the first that knows all of its operations */
 };
+
+/* An idempotency key begins with three digests of 16 bytes and the flag `strict` (primitives/chain/idempotency.py). */
+enum { P2L_ONCE_HEAD = 49 };
 
 /* A simple transaction (primitives/chain/work.py) has at most so many operations. They are all plain or, `with_groups`, all of
  * one group. */

@@ -231,6 +231,20 @@ static int read_operation(struct p2l_reader *reader, struct p2l_row *row, uint32
     return 1;
 }
 
+static int read_once(struct p2l_reader *reader, struct p2l_row *row)
+{
+    const size_t start = reader->position, with_objects = P2L_ONCE_HEAD + 32 * (size_t)row->operation_count;
+    const uint8_t *bytes;
+    size_t size;
+    if (!p2l_read_binary(reader, P2L_ONCE_HEAD, with_objects, &bytes))
+        return 0;
+    row->once_at = (uint32_t)(bytes - reader->data);
+    size = reader->position - row->once_at;
+    if (row->rules_version < GATE_IDEMPOTENCY_KEYS)
+        row->rules_version = GATE_IDEMPOTENCY_KEYS;
+    return ((size == P2L_ONCE_HEAD || size == with_objects) && bytes[P2L_ONCE_HEAD - 1] <= 1) || p2l_refuse(reader, P2L_BAD_FORM, start);
+}
+
 /* Room for one more item of `size` bytes, doubling; never more than the scanned bytes justify. */
 static int grow(void *array, size_t wanted, size_t size)
 {
@@ -284,7 +298,8 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
     if (!p2l_read_fields(reader, 2))
         return P2L_MALFORMED;
     body_at = reader->position;
-    if (!p2l_read_versioned(reader, 7))
+    const int has_once = body_at < reader->end && reader->data[body_at] == 0x98;
+    if (!p2l_read_versioned(reader, has_once ? 8 : 7))
         return P2L_MALFORMED;
     at = reader->position;
     if (!p2l_read_bytes(reader, 8, &bytes))
@@ -315,6 +330,9 @@ static int read_transaction(struct p2l_columns *columns, struct p2l_reader *read
         if (!read_operation(reader, row, &only_dealings))
             return P2L_MALFORMED;
     row->bulk |= only_dealings; /* what a settlement or a fill moves is told apart, and cannot be sorted among transfers */
+    row->once_at = 0;
+    if (has_once && !read_once(reader, row))
+        return P2L_MALFORMED;
     body_end = reader->position;
     if (!p2l_read_array(reader, &count))
         return P2L_MALFORMED;
@@ -494,6 +512,8 @@ uint64_t p2l_columns_work(const struct p2l_columns *columns, size_t index, const
     struct p2l_reader reader = {columns->data, row.operations_at, row.body_end, 0, 0};
     uint64_t work = cost_of(costs, 0, row.end - row.start), count, code;
     uint32_t unused = 0;
+    if (row.once_at != 0)
+        work += 3 * cost_of(costs, 0, 0);
     for (uint32_t i = 0; i < row.operation_count; i++) {
         struct p2l_reader head = reader;
         size_t start = reader.position;

@@ -110,6 +110,7 @@ CONSENT_TAG: Final = b"p2pl.cs1"
 GOSSIP_NETWORK_TAG: Final = b"p2pl.gn1"
 ENVELOPE_TAG: Final = b"p2pl.gs1"
 ENTRY_TAG: Final = b"p2pl.en1"
+IDEMPOTENCY_TAG: Final = b"p2pl.ik1"
 
 ZERO_HASH: Final = bytes(32)
 

@@ -316,6 +316,8 @@ class Reason(IntEnum):
     STAKE_NEEDED = 491, "The chain could stall without this stake."
     UNKNOWN_CHANNEL = 500, "The channel does not exist, or the author is not one of its writers."
     BAD_CHANNEL = 501, "The channel's name is not valid, or a limit on channels or entries is exceeded."
+    ALREADY_DONE = 510, "An earlier transaction with this idempotency key has succeeded, so this one did nothing."
+    KEY_REUSED = 511, "The idempotency key was already used for a different transaction."
 
     @property
     def is_receipt_code(self) -> bool:

@@ -150,6 +150,8 @@ def _is_reorganised(books: Books, asset: bytes) -> bool:
 
 def _is_free(operations: Sequence[Operation], receipt: Receipt) -> bool:
     """Return whether a RULED transaction is exempt from the surcharge: it succeeded, or its refusal is routine."""
+    if receipt.code in (Reason.ALREADY_DONE, Reason.KEY_REUSED):
+        return True
     if receipt.succeeded or not isinstance(operations[0], _DEALINGS):
         return receipt.succeeded
     is_of_trading = receipt.operation < len(operations) and isinstance(operations[receipt.operation], _TRADING)

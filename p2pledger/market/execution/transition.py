@@ -11,6 +11,8 @@ A block names batches; here they arrive as columns, checked and in the order in 
     5. the payer has the fee, and the block has room for its gas;         up to here a refusal leaves no trace,
     6. all of its operations succeed, or none does;                       from here on it is remembered, and paid for.
 
+Once the payer is known to have signed, a used idempotency key refuses the transaction (``features/idempotency/``).
+
 Before the transactions the engine's own rows are updated (``elections/``), and then the scheduled tasks run
 (``market/agenda.py``); after them the proposer of the block gets the fees and the reward, and the indexes of the views
 are updated (``market/features/indexes/``).
@@ -78,6 +80,7 @@ from p2pledger.market.features.drafts.rules import signed_before
 from p2pledger.market.features.escrow.claims import claim_deferred, fulfilments_in, only_claims
 from p2pledger.market.features.exchange.order_rules import forget_finished_orders
 from p2pledger.market.features.governance.seats import voters_of
+from p2pledger.market.features.idempotency.rules import check_key, forget_keys, use_key
 from p2pledger.market.features.indexes.maintenance import update_indexes
 from p2pledger.market.features.offers.ended import forget_ended_offers
 from p2pledger.market.features.orders.stop import require_open
@@ -164,6 +167,8 @@ def _execute(
         forget_finished_orders(branch, place, limit)
         if place.has(Gate.OFFERS_KEEP_THEIR_TERMS):
             forget_ended_offers(branch, place, limit or _MAX_FORGOTTEN)
+        if place.has(Gate.IDEMPOTENCY_KEYS):
+            forget_keys(branch, place, limit or _MAX_FORGOTTEN)
         if spec.restarted is not None and (restart := spec.restarted.restart_at(header.height)):
             execute_restart(parent, branch, restart, spec.restarted)
         due = run_due(branch, place, in_bulk=in_bulk)
@@ -368,6 +373,8 @@ def _execute_one(
     # No block includes an operation before its rules are in force, so only a simulation gets here.
     if any(operation.min_rules_version() > place.rules_version for operation in transaction.operations):
         return refused(Reason.NOT_IN_FORCE)
+    if (once := transaction.once) and not place.has(Gate.IDEMPOTENCY_KEYS):
+        return refused(Reason.NOT_IN_FORCE)
 
     # Rule 1: validity.
     if transaction.valid_until < place.height:
@@ -396,6 +403,11 @@ def _execute_one(
         reason, at, rule = _judge_authority(books, signed, place)
     except Exception as error:
         reason, at, rule = faults.contain(error, signed, place)
+    has_payer_signed = at != WHOLE_TRANSACTION
+    if once and has_payer_signed and (refusal := check_key(state, place, transaction.fee_payer, once)):
+        code, rule, books = int(refusal[0]), refusal[1], Books(state)
+        books.write(Table.REPLAY, remembered, ReplayRow(place.height, code, WHOLE_TRANSACTION, rule).encode())
+        return Receipt(signed.id, code, WHOLE_TRANSACTION), books, 0, rule
     if reason is not Reason.OK:
         return refused(reason, at, rule)
 
@@ -429,6 +441,8 @@ def _execute_one(
         books.report_entries += runs
         if fee:
             books.put_native_balance(transaction.fee_payer, money - fee)
+    elif once:
+        use_key(books, place, signed, once)
     row = ReplayRow(place.height, int(reason), at, rule, tuple([stored(each, place) for each in runs]) if runs else ())
     books.write(Table.REPLAY, remembered, row.encode())
     return Receipt(signed.id, int(reason), at), books, fee, rule

@@ -99,6 +99,7 @@ enum {
     GATE_INCOME_ONCE_ACROSS_REGISTERS = 7,
     GATE_RESERVATIONS_SERVE_BOOKS = 7,
     GATE_REVOKED_AUTHORITY_ENDS = 7,
+    GATE_IDEMPOTENCY_KEYS = 7,
 };
 
 /* Operations. */
@@ -349,6 +350,12 @@ enum {
 /* The kind of the rows of ended offers. */
 enum {
     ENDED_OFFER = 200,
+};
+
+/* Idempotency keys. */
+enum {
+    USED_KEY = 160,
+    USED_KEYS_COMPARED = 8,
 };
 
 /* Roles of parties. */

@@ -29,6 +29,7 @@
 #include "market/crossings.h"
 #include "market/freezes.h"
 #include "market/holders.h"
+#include "market/idempotency.h"
 #include "market/offers.h"
 #include "market/surcharges.h"
 #include "market/omnibus.h"
@@ -704,6 +705,16 @@ static int name_rule(struct p2l_trading *trading, size_t transaction, const stru
     return 1;
 }
 
+/* Adds the refusing rule, if there is one, to the receipt that was remembered last. */
+static int record_rule(struct execution *execution, size_t transaction)
+{
+    const struct p2l_rule *rule = &execution->dealings.rule;
+    if (rule->size > 0 && (!name_rule(execution->trading, transaction, rule) ||
+                           p2l_memory_name_last(&execution->memory, execution->state, rule->text, rule->size) != P2L_OK))
+        return P2L_NO_MEMORY;
+    return P2L_OK;
+}
+
 /* Python refuses a leg of a pool's account, but the core of rules version 5 accepted it. So the result of such a transaction
  * depends on who decides it, and before GATE_POOLS_HAVE_NO_LEGS this path must decide exactly those that that core did. It knew no
  * allocations or crossings, none of the refusals that begin a rule, and flagged signers only in dealings.
@@ -764,6 +775,13 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         reason = check_authority(&window->accounts[step->payer_at], allowed, signers, row->signature_count);
     if (reason != P2L_REASON_OK)
         return refuse(code, reason, WHOLE_TRANSACTION, row, guarding);
+    if (row->once_at != 0 && (reason = p2l_once_check(execution->state, columns, start + index, execution->place, rule)) != P2L_REASON_OK) {
+        if (reason == UNDECIDED)
+            return UNDECIDED;
+        p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, WHOLE_TRANSACTION);
+        decide(code, reason, WHOLE_TRANSACTION);
+        return record_rule(execution, start + index);
+    }
     for (i = 0; i < row->operation_count; i++) {
         const int is_allocation = operations[i].number == ALLOCATE;
         uint32_t debited = operations[i].number == RELEASE || is_allocation ? operations[i].other_at : operations[i].account_at;
@@ -838,11 +856,10 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         p2l_memory_add_written(&execution->memory, step->replay_key);
     else
         p2l_memory_add(&execution->memory, step->replay_key, execution->place->height, reason, i);
-    if (rule->size > 0 && (!name_rule(execution->trading, start + index, rule) ||
-                           p2l_memory_name_last(&execution->memory, execution->state, rule->text, rule->size) != P2L_OK))
+    if (row->once_at != 0 && reason == P2L_REASON_OK && p2l_once_use(execution->state, columns, start + index, execution->place) != P2L_OK)
         return P2L_NO_MEMORY;
     decide(code, reason, i);
-    return P2L_OK;
+    return record_rule(execution, start + index);
 }
 
 int p2l_execute(struct p2l_state *state, const struct p2l_columns *columns, size_t start, const struct p2l_place *place,

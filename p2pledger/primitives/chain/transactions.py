@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Annotated, ClassVar, Final, TypeAlias
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.primitives.chain.activation import ActivateRules
 from p2pledger.primitives.chain.capacity import AttestLatency
+from p2pledger.primitives.chain.idempotency import Once
 from p2pledger.primitives.chain.validators import Validator
 from p2pledger.primitives.chain.versions import RULES_VERSIONS
 from p2pledger.primitives.codec import Fields, Value, decode, encode
@@ -444,7 +445,7 @@ class Transaction:
     """The body of a transaction, which its signers sign. All operations succeed, or nothing changes.
 
     ``valid_until`` is a height. ``salt`` (16 bytes) distinguishes otherwise equal transactions. ``fee_payer`` must sign
-    too.
+    too. ``once`` needs rules version 7.
     """
 
     network_id: bytes
@@ -453,12 +454,12 @@ class Transaction:
     fee_payer: bytes
     operations: tuple[Operation, ...]
     max_fee: int = 0
+    once: Once | None = None
 
     def encode(self) -> bytes:
         operations = [operation.values() for operation in self.operations]
-        return encode(
-            [1, self.network_id, self.valid_until, self.salt, self.fee_payer, self.max_fee, operations],
-        )
+        body = [1, self.network_id, self.valid_until, self.salt, self.fee_payer, self.max_fee, operations]
+        return encode(body if self.once is None else [*body, self.once.encode()])
 
     @property
     def id(self) -> bytes:
@@ -467,13 +468,16 @@ class Transaction:
     @classmethod
     def read(cls, values: Value) -> Transaction:
         """Read a transaction from its decoded array. Raises PeerFault if it is malformed."""
-        body = Fields(values, what="transaction body", count=7, version=1)
+        has_key = type(values) is tuple and len(values) == 8
+        body = Fields(values, what="transaction body", count=7 + has_key, version=1)
         network_id, valid_until = body.binary("network_id", 8), body.integer("valid_until")
         salt, fee_payer = body.binary("salt", 16), body.binary("fee_payer", 32)
         max_fee, rows = body.integer("max_fee"), body.array("operations", most=2**16)
         if not rows:
             raise PeerFault("a transaction has no operations", code="malformed")
-        return cls(network_id, valid_until, salt, fee_payer, tuple(read_operation(row) for row in rows), max_fee)
+        operations = tuple(read_operation(row) for row in rows)
+        once = Once.decode(body.binary("once"), len(rows)) if has_key else None
+        return cls(network_id, valid_until, salt, fee_payer, operations, max_fee, once)
 
     def sign(self, keypairs: Iterable[Keypair]) -> bytes:
         """Sign the transaction, and return its canonical bytes, ready to submit."""
@@ -515,7 +519,7 @@ class SignedTransaction:
         ``known_id`` is the identifier, if a scan of the same bytes has already computed it.
         """
         fields = Fields(decode(data, limit_bytes=limit_bytes, what="transaction"), what="transaction", count=2)
-        values, pairs = fields.array("body", most=7), fields.array("signatures", most=2**16)
+        values, pairs = fields.array("body", most=8), fields.array("signatures", most=2**16)
         transaction = Transaction.read(values)
         signatures = []
         for pair in pairs:

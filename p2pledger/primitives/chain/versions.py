@@ -150,6 +150,8 @@ class Gate(Enum):
     RESERVATIONS_SERVE_BOOKS = 7, "A venue's trading order uses the units that are reserved or committed for the venue."
     REVOKED_AUTHORITY_ENDS = 7, "A venue's instruction is affirmed only by authorities that stand at its last leg."
 
+    IDEMPOTENCY_KEYS = 7, "A transaction may carry an idempotency key, whose repeats are refused for at least a day."
+
     def __init__(self, since: int, description: str) -> None:
         self.since = since
         self.description = description

@@ -8,6 +8,8 @@ adds a surcharge (``market/execution/surcharges.py``). It has at most 64 operati
     these, allocate, cross                                                 from rules version 6 on
     instruct, affirm, settle, enter_trading_order, cancel_trading_order    from rules version 6 on, at most 16
 
+A transaction with an idempotency key bears the charge of the transaction itself four times.
+
 The numbers are part of the rules. Changing one takes a gate and an entry in the operation's ``revised_work``.
 """
 

@@ -49,7 +49,7 @@ __all__ = [
 
 MAX_BATCHED_QUERIES: Final = 256
 """The maximum number of queries that one ``several`` query may bundle."""
-SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order")
+SMALL_VIEWS: Final = ("signers", "book_terms", "trading_order", "key_uses")
 """The views that a ``several`` query may bundle. Each of them reads only a few rows by key."""
 
 _Name: TypeAlias = Annotated[str, within(0, 64)]

@@ -51,6 +51,7 @@ from tests.market.walk import cross_ledger as cross_ledger_draws
 from tests.market.walk import offerings as offering_draws
 from tests.market.walk import programs as program_draws
 from tests.market.walk import rscoin as rscoin_draws
+from tests.market.walk.idempotency import KeyedWalker
 from tests.market.walk.room import LOOSE, UNKNOWN_ASSET, Room, SeededDice, opening
 from tests.market.walk.stage import SEATS, opened
 from tests.market.walk.tally import Tally
@@ -164,6 +165,7 @@ _OF_SALES = [
         "wrong_sale_phase", "no_such_right",
     )
 ]  # fmt: skip
+_OF_KEYS = ("reason already_done", "reason key_reused")
 _DRAWS: dict[str, Draw] = {
     "operation appeal": lambda room: [
         made := _order(room, orders.Power.FREEZE, account=ALICE, appeal_until_ms=room.now_ms + DAY_MS),
@@ -243,6 +245,7 @@ _DRAWS: dict[str, Draw] = {
     "reason unknown_vote": lambda room: [ballots.WithdrawVote(bytes(32))],
     "reason unknown_channel": lambda room: [channels.CloseChannel(ALICE, "never opened")],
     "reason bad_channel": lambda room: [channels.OpenChannel(ALICE, "\0")],
+    **dict.fromkeys(_OF_KEYS, _kinds(tx.Pay)),
     "reason too_many_quotes": _two_accounts_quote,
     **dict.fromkeys(_OF_ORDERS, _kinds(trading.EnterTradingOrder, trading.CancelTradingOrder, trading.SetBookPhase)),
     "reason bad_book": lambda room: [replace(_BOOK, lot=0)],
@@ -335,7 +338,8 @@ def pursue(goal: str, tally: Tally, *, is_fast: bool = False) -> None:
     engine, earlier_rules = "simplex" if goal in _UNDER_SIMPLEX else "pos", 4 if goal in _AFTER_UPGRADE else 0
     for _ in range(_STAGES if draw else 0):
         retains = "genesis" if goal in _WITH_RETENTION else ""
-        walker = Walker.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
+        kind = KeyedWalker if goal in _OF_KEYS else Walker
+        walker = kind.on(engine, dice, tally, earlier_rules, is_fast=is_fast, retains=retains)
         room = walker.room
         for step in range(1, _STEPS + 1):
             pause_ms = (

@@ -81,6 +81,7 @@ REASONS = {
         "programs": "Quota WakeUp",
         "cross_ledger": "ForeignSet ForeignHeaders",
         "channels": "ChannelRow",
+        "idempotency": "UsedKey",
     },
 }
 

@@ -1,0 +1,1 @@
+"""Idempotency keys: a call takes effect once, however often it is signed."""

@@ -1,0 +1,54 @@
+"""Looks up outcomes by idempotency key."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from typing import Final
+
+from p2pledger.market.features.idempotency.rules import UsedKey, find_first, live_days, uses_on
+from p2pledger.market.reading.access import Reading
+from p2pledger.primitives.chain.idempotency import DIGEST_BYTES, Once
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import Fields
+from p2pledger.primitives.responses.idempotency import KeyUse, KeyUses
+
+_MAX_ACCOUNTS: Final = 16
+"""How many accounts with the same key are searched for each day, if the caller does not know the fee payer."""
+
+
+def key_uses(read: Reading, fields: Fields) -> KeyUses:
+    """The recent transactions of an account with an idempotency key, given as its digest.
+
+    With ``request``, only the one that such a call repeats, or else those of other accounts with that request. Whoever
+    names a ``transaction``, as the receipt of a repeat does, may read its line.
+    """
+    account, key = fields.binary("account", 32), fields.binary("key", most=DIGEST_BYTES).ljust(DIGEST_BYTES, b"\0")
+    request, content = fields.binary("request", most=DIGEST_BYTES), fields.binary("content", most=DIGEST_BYTES)
+    named = fields.binary("transaction", most=32)
+    if not request:
+        read.scope.require("the idempotency keys of", [account])
+        found = [(account, row) for day in live_days(read.place) for row in uses_on(read.version, day, key, account)]
+    elif first := find_first(read.version, read.place, account, Once(key, request, content)):
+        found = [(account, first)]
+    else:
+        found = list(_search_accounts(read, key, request))
+    lines = [_line(payer, row) for payer, row in found if row.transaction == named or read.scope.may_read(payer)]
+    return KeyUses(read.place.has(Gate.IDEMPOTENCY_KEYS), tuple(sorted(lines, key=lambda line: line.height)))
+
+
+def _search_accounts(read: Reading, key: bytes, request: bytes) -> Iterator[tuple[bytes, UsedKey]]:
+    for day in live_days(read.place):
+        prefix, after = UsedKey.prefix(day, key), None
+        for _ in range(_MAX_ACCOUNTS):
+            if not (page := read.version.scan(UsedKey.table, prefix, after, 1)):
+                break
+            account = page[0][0][len(prefix) :][:32]
+            after = UsedKey.key(day, key, account, b"\xff" * DIGEST_BYTES)
+            if row := read.books.row(UsedKey, UsedKey.key(day, key, account, request)):
+                yield account, row
+
+
+def _line(account: bytes, row: UsedKey) -> KeyUse:
+    identifiers = [row.objects[32 * at : 32 * at + 32] for at in range(row.operation_count)]
+    objects = tuple(each.hex() if any(each) else "" for each in identifiers)
+    return KeyUse(account, row.transaction, row.height, row.time_ms, row.signer, objects)

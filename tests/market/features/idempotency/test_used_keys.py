@@ -1,0 +1,138 @@
+"""Idempotency keys in the ledger. Each block runs in the compiled core, in the reference core and in Python."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2pledger import _reference, core
+from p2pledger.engine.application import NotEntitled
+from p2pledger.engine.ledger.tables import ParameterRow, Table
+from p2pledger.market.execution.transition import execute_block, simulate
+from p2pledger.market.features.idempotency.rules import MAX_COMPARED, UsedKey, forget_keys
+from p2pledger.market.overview import views
+from p2pledger.market.reading.access import NoView
+from p2pledger.primitives.chain.idempotency import Once, key_digest
+from p2pledger.primitives.chain.parameters import Parameters
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
+from p2pledger.primitives.chain.work import COSTS
+from p2pledger.primitives.codec import decode_trusted, encode
+from p2pledger.primitives.errors import PeerFault
+from p2pledger.primitives.responses.idempotency import KeyUses
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.text.dates import DAY_MS
+from tests.market.closing import close
+from tests.market.market_world import CASH, account, founded
+from tests.market.small_market import LIMITS, copy_into, key
+
+ALICE, BOB = account("alice"), account("bob")
+PAY = Transfer(BOB, ALICE, CASH, 5)
+ONCE = Once(*map(key_digest, ("INV-1", "request", "content")))
+
+
+def keyed(world, operations=PAY, signer="bob", payer=None, **changes):
+    body = SignedTransaction.decode(world.signed(operations, signer, payer=payer)).transaction
+    return replace(body, max_fee=100, once=replace(ONCE, **changes)).sign([key(signer)])
+
+
+def run(world, *transactions, at_ms=None):
+    before = copy_into(_reference, world.version)
+    outcome = world.outcome(transactions, at_ms=at_ms)
+    batches = [_reference.scan_batch(each.data, world.spec.network_id, LIMITS) for each in world.batches]
+    assert execute_block(before, batches, header=world._header(), spec=world.spec).roots == outcome.roots
+    return [receipt.reason.title for receipt in outcome.receipts()]
+
+
+def test_repeats_in_one_block_stay_on_the_bulk_path_and_name_the_first():
+    world = founded()
+    before = world.books.holding(CASH, BOB).free
+    outcome = world.outcome([keyed(world, [PAY] * 8, objects=b"x" * 256) for _ in range(70)])
+    assert world.books.holding(CASH, BOB).free == before - 40
+    assert dict(outcome.rules) == dict.fromkeys(range(1, 70), outcome.receipt(0).id.hex())
+    assert not outcome.told
+
+
+def test_either_digest_makes_a_repeat_and_only_a_strict_key_refuses_other_calls():
+    world, other = founded(), {"request": bytes(16), "content": bytes(16)}
+    changes = {}, {"request": bytes(16)}, {"content": bytes(16), "is_strict": True}, other | {"is_strict": True}, other
+    reasons = run(world, *(keyed(world, **each) for each in changes))
+    assert reasons == ["ok", "already_done", "already_done", "key_reused", "ok"]
+
+
+def test_any_number_of_calls_may_share_a_key():
+    world, digests = founded(), [bytes([number]) * 16 for number in range(MAX_COMPARED + 2)]
+    for reason in "ok", "already_done":
+        assert set(run(world, *(keyed(world, request=each, content=each) for each in digests))) == {reason}
+    assert run(world, *(keyed(world, content=each) for each in digests[-3:-1])) == ["already_done", "ok"]
+
+
+def test_neither_a_refusal_nor_a_stranger_uses_up_a_key():
+    world, back = founded(), Transfer(ALICE, BOB, CASH, 1)
+    world.do(PAY, "bob")
+    others = keyed(world, replace(PAY, amount=2**62)), keyed(world, back, "alice", "bob"), keyed(world, back, "alice")
+    assert run(world, *others, keyed(world, is_strict=True)) == ["insufficient_free", "unauthorised", "ok", "ok"]
+    assert run(world, others[1]) == ["unauthorised"]
+
+
+def test_a_repeat_needs_no_fee_and_no_other_signer():
+    world = founded()
+    run(world, keyed(world))
+    with world.version.branch() as branch:
+        number = 1 + list(Parameters.__dataclass_fields__).index("least_fee")
+        branch.put(Table.PARAMETERS, number.to_bytes(2, "big"), ParameterRow(7).encode())
+        world.keep(branch)
+    sent = keyed(world), keyed(world, Transfer(ALICE, BOB, CASH, 1)), keyed(world, key=bytes(16))
+    assert run(world, *sent) == ["already_done", "already_done", "cannot_pay_fee"]
+
+
+def test_a_key_lasts_until_the_next_day_ends_and_its_repeats_never_settle():
+    world = founded()
+    midnight_ms, repeat = (world.now_ms // DAY_MS + 1) * DAY_MS, keyed(world)
+    assert run(world, keyed(world), at_ms=midnight_ms - 1) == ["ok"]
+    assert run(world, repeat, at_ms=midnight_ms + DAY_MS - 1) == ["already_done"]
+    assert run(world, repeat, at_ms=midnight_ms + DAY_MS) == ["duplicate"]
+    assert not list(world.books.rows(UsedKey))
+    assert run(world, keyed(world)) == ["ok"]
+
+
+def test_a_block_deletes_a_bounded_number_of_keys():
+    world = founded()
+    for day in range(2):
+        run(world, *(keyed(world, key=bytes([day, n]) * 8) for n in range(3)), at_ms=world.now_ms + DAY_MS)
+    with world.version.branch() as branch:
+        for left in 2, 0:
+            forget_keys(branch, replace(world.place, time_ms=world.now_ms + 2 * DAY_MS), 4)
+            assert len(branch.scan(UsedKey.table, UsedKey.prefix())) == left
+
+
+def test_a_closed_network_shows_a_use_to_the_accounts_readers_and_to_whoever_names_it():
+    world = founded()
+    [receipt] = world.block(keyed(world))
+    close(world)
+
+    def found(who, payer=BOB, request=b"", named=b""):
+        data = views.view(
+            world.version, world.place, key(who).public_key, "key_uses", (payer, ONCE.key, request, b"", named)
+        )
+        return [line.transaction for line in unpack(KeyUses, data).lines]
+
+    assert found("bob") == found("bob", bytes(32), ONCE.request) == [receipt.id]
+    assert found("dave", BOB, ONCE.request) == found("dave", bytes(32), ONCE.request) == []
+    assert found("dave", BOB, ONCE.request, receipt.id) == [receipt.id]
+    with pytest.raises((NoView, NotEntitled), match="idempotency keys of"):
+        found("dave")
+
+
+@pytest.mark.parametrize("implementation", [core, _reference])
+def test_the_scanners_agree_on_the_form_the_version_and_the_work(implementation):
+    world = founded()
+    data, network = keyed(world), world.spec.network_id
+    columns, _ = implementation.scan_transactions([data, world.signed(PAY, "bob")], network, LIMITS)
+    assert (columns.rules_version, columns.work(COSTS)) == (7, [13, 7])
+    early = simulate(world.version, data, height=world.height, time_ms=world.now_ms, spec=world.spec, rules_version=6)
+    assert early.receipt.reason.title == "not_in_force"
+    body, signatures = decode_trusted(data, what="transaction")
+    for field in 0, b"", bytes(48), bytes(48) + b"\2", bytes(50), bytes(113):
+        bad = encode([[*body[:7], field], signatures])
+        assert implementation.scan_transactions([bad], network, LIMITS)[0].count == 0
+        with pytest.raises(PeerFault):
+            SignedTransaction.decode(bad)
