@@ -2,11 +2,13 @@
 
     python benchmarks/bench_library.py
     python benchmarks/bench_library.py --rows first-trade --investors 100000
+    python benchmarks/bench_library.py --rows cpu
 
 ``trade`` has 256 tasks call ``ledger.trade``, and ``each_of`` gives the same trades to the bulk call. ``postgres`` is a
 central registrar: a stored function with durable commits, no replica and no signatures, under the best of three numbers
 of pgbench clients. All trade among eight brokers, whose row locks PostgreSQL holds through each commit.
 ``first-trade`` is the time from connecting to the outcome of a trade with an investor, among few and many of them.
+``cpu`` is the client's CPU time for trades, instructions and orders (``client_costs.py``).
 
 The systems alternate, and a figure is the median of the rounds. A missed target is only reported.
 """
@@ -29,6 +31,7 @@ from typing import Final
 
 import trio
 from against_release import REPOSITORY, core_of, python_in, source_of
+from client_costs import KINDS, VENUE, Costs, cost_rows, measure_costs
 
 import p2pledger
 from p2pledger.cli.output import say, table
@@ -38,7 +41,7 @@ from p2pledger.primitives.market.parties import RegisterParty, RoleNumber
 from p2pledger.primitives.names import opened_account_id
 from p2pledger.primitives.policies import Policy
 
-ROWS: Final = ("trade", "each_of", "postgres", "first-trade")
+ROWS: Final = ("trade", "each_of", "postgres", "first-trade", "cpu")
 _RELEASE: Final = "ledger.trade of the release"
 _TARGETS: Final = {"trade": 12, "each_of": 25}
 _FEW_INVESTORS: Final = 20
@@ -160,6 +163,15 @@ async def first_trades_ms(investors: int, rounds: int) -> dict[str, list[float]]
     return {f"{count:,}": found for count, found in times_ms.items()}
 
 
+async def client_costs_us(investors: int, calls: int, rounds: int) -> Costs:
+    cluster = partial(p2pledger.Cluster, [VENUE], seed=7, index=False)
+    async with cluster() as small, cluster() as large:
+        say(f"registering {_FEW_INVESTORS} and {investors:,} investors")
+        await register_investors(small, range(_FEW_INVESTORS))
+        await register_investors(large, range(investors))
+        return await measure_costs(small, large, calls, rounds)
+
+
 def compare_rates(options: argparse.Namespace) -> None:
     runs: dict[str, Callable[[float], float]] = {
         row: partial(library_rate, REPOSITORY, row) for row in _TARGETS if row in options.rows
@@ -189,10 +201,11 @@ def main() -> int:
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS[:3])
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=float, default=10.0, help="of each run")
-    parser.add_argument("--investors", type=int, default=100_000, help="of the row first-trade")
+    parser.add_argument("--investors", type=int, default=100_000, help="of the rows first-trade and cpu")
+    parser.add_argument("--calls", type=int, default=2_048, help="in each run of the row cpu")
     options = parser.parse_args()
-    if options.rounds < 1 or not options.seconds > 0 or options.investors <= _FEW_INVESTORS:
-        parser.error(f"--rounds and --seconds must be positive, and --investors above {_FEW_INVESTORS}")
+    if min(options.rounds, options.calls) < 1 or not options.seconds > 0 or options.investors <= _FEW_INVESTORS:
+        parser.error(f"--rounds, --calls and --seconds must be positive, and --investors above {_FEW_INVESTORS}")
     try:
         core_of(REPOSITORY)
         compare_rates(options)
@@ -200,6 +213,9 @@ def main() -> int:
             times_ms = trio.run(first_trades_ms, options.investors, options.rounds)
             rows = [(count, f"{median(found):.1f}", f"{min(found):.1f}") for count, found in times_ms.items()]
             print(table(("investors", "first trade (ms)", "fastest"), rows))
+        if "cpu" in options.rows:
+            costs = trio.run(client_costs_us, options.investors, options.calls, options.rounds)
+            print(table(("client CPU (us a call)", *KINDS, "target"), cost_rows(costs)))
     except (P2PLedgerError, subprocess.CalledProcessError, OSError) as error:
         sys.exit(f"bench_library: {error}")
     except KeyboardInterrupt:

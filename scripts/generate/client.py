@@ -5,9 +5,13 @@ client/api/views. This module reads their source and imports none of it, so it a
 """
 
 import ast
+import inspect
+import textwrap
 from collections.abc import Collection, Iterable
 from pathlib import Path
 
+from p2pledger.market.catalogue import RULES
+from p2pledger.primitives.schema.forms import Account, operation_name
 from scripts.generate import PACKAGE, notice
 from scripts.generate.operations_stub import operations_stub
 
@@ -197,11 +201,25 @@ def options_file() -> str:
     return "\n".join(lines) + "\n"
 
 
+def signers_file() -> str:
+    """Return the table of the operations whose rule's ``must_sign`` does nothing but yield fields."""
+    lines = []
+    for kind, rule in sorted(RULES.items(), key=lambda item: item[0].code):
+        [function] = ast.parse(textwrap.dedent(inspect.getsource(rule.must_sign))).body
+        assert isinstance(function, ast.FunctionDef)
+        fields = [ast.unparse(statement).removeprefix("yield operation.") for statement in function.body]
+        if set(fields) <= {field.name for field in kind.form if isinstance(field, Account) and not field.optional}:
+            lines.append(f"    {kind.code}: {tuple(fields)!r},  # {operation_name(kind)}\n".replace("'", '"'))
+    note = '"""The fields that name an operation\'s signers, by its code, unless they depend on the state."""'
+    return f"{HEAD}SIGNER_FIELDS: dict[int, tuple[str, ...]] = {{\n{''.join(lines)}}}\n{note}\n"
+
+
 def files() -> dict[Path, str]:
     """Return the text of each generated file."""
     return {
         API / "generated" / "calls.py": features_file("FeatureCalls", subclasses_in(API, "LedgerBase")),
         API / "generated" / "views.py": features_file("FeatureViews", subclasses_in(API / "views", "Views")),
+        API / "generated" / "signers.py": signers_file(),
         API / "generated" / "operations.py": HEAD + operations_stub(),
         PACKAGE / "services" / "wrappers" / "generated" / "blocking.py": wrapped_file("blocking"),
         PACKAGE / "services" / "wrappers" / "generated" / "awaited.py": wrapped_file("awaited"),

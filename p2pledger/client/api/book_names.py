@@ -29,6 +29,8 @@ if TYPE_CHECKING:
     from p2pledger.client.api.queries import Queries, Viewed
     from p2pledger.primitives.schema.forms import Operation
 
+TRADING_OPERATIONS: Final = ("set_book", "set_book_phase", "halt_book", "cancel_trading_order", "enter_trading_order")
+"""The operations that ``with_trading_fields`` is applied to."""
 _INHERITED_ORDER_FIELDS: Final = ("side", "quantity", "price", "time_in_force", "expires_ms", "self_trade", "reference")
 _PRESERVED_BOOK_TERMS: Final = ("buy_lot", "quoted_per", "price_limit", "auction_rule", "members_only", "calendar")
 

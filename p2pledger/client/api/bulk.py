@@ -3,19 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
+from itertools import repeat
 from typing import Final
 
 import trio
 
 from p2pledger.client.api.deliveries import NotFinalInTime, TransactionIntent, idempotency_conflict_error
+from p2pledger.client.api.fast_path import MAX_CALLS, Lookups, PlainCall, PreparedCall, is_eligible
 from p2pledger.client.api.ledger_base import FieldInput, LedgerBase
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
 from p2pledger.primitives.keys import Keypair
 
-_MAX_PREPARE_TASKS: Final = 256
-"""The number of items whose names are resolved concurrently, so that their reads share requests."""
 _GROUP_SIZE: Final = 64
 _GROUPS_IN_FLIGHT: Final = 32
 
@@ -46,12 +47,16 @@ class BulkCalls(LedgerBase):
         if isinstance(items, str | Mapping) or not hasattr(items, "__iter__"):
             raise InvalidInput("items is not a list", hint="Give a list of (operation, fields)", code="bad_arguments")
         given, prepared, firsts = list(items), dict[int, TransactionIntent](), dict[str, TransactionIntent]()
+        unpacked: dict[int, tuple[str, dict[str, FieldInput], str]] = {}
+        lookups = Lookups()
         keys: dict[bytes, list[Keypair]] = {}
 
-        async def prepare_item(at: int) -> None:
+        async def prepare_item(at: int, ready: PreparedCall | None = None) -> None:
             try:
-                name, fields, once = _unpack_item(given[at])
-                intent = prepared[at] = await self._prepare_intent([(name, fields)], once, timeout_s, keys)
+                name, fields, once = unpacked.pop(at, None) or _unpack_item(given[at])
+                intent = prepared[at] = await self._prepare_intent(
+                    [(name, fields)], once, timeout_s, keys, prepared=ready
+                )
                 intent.item = at
                 self.client.require_unused_key(once, intent.digest, intent.request)
                 first = firsts.setdefault(once, intent) if once and not self.client.has_signed(once) else intent
@@ -61,6 +66,25 @@ class BulkCalls(LedgerBase):
                 error.where = f"item {at + 1}" + (f", {error.where}" if error.where else "")
                 raise
 
+        async def prepare_part(numbers: range) -> None:
+            calls: dict[int, PlainCall] = {}
+            for at in numbers:
+                try:
+                    name, fields, once = unpacked[at] = _unpack_item(given[at])
+                    plain = self._normalise_operations([(name, fields)])
+                    if is_eligible(plain) and not (once and self.client.has_signed(once)):
+                        calls[at] = plain
+                except InvalidInput:  # It is raised again below, unless an earlier item fails.
+                    break
+            prepare_all = partial(self._fast_path.prepare_all, [*calls.values()], lookups)
+            ready = dict(zip(calls, await self._read_with_retry(prepare_all, timeout_s) if calls else (), strict=True))
+            if all(map(ready.get, numbers)):
+                for at in numbers:
+                    await prepare_item(at, ready[at])
+                await trio.lowlevel.checkpoint()
+            elif failure := await _run_concurrently(lambda at: prepare_item(at, ready.get(at)), numbers, MAX_CALLS):
+                raise failure
+
         turn = trio.Lock()
 
         async def submit_group(start: int) -> None:
@@ -68,11 +92,10 @@ class BulkCalls(LedgerBase):
                 pass
             await self.client.execute_intents(intents[start : start + _GROUP_SIZE], timeout_s)
 
-        # It fills the caches for the others.
-        if failure := await _run_concurrently(prepare_item, range(min(1, len(given))), 1):
-            raise failure
-        if failure := await _run_concurrently(prepare_item, range(1, len(given)), _MAX_PREPARE_TASKS):
-            raise failure
+        numbers = range(len(given))
+        await prepare_part(numbers[:1])  # It fills the caches for the others.
+        for start in numbers[1::MAX_CALLS]:
+            await prepare_part(numbers[start : start + MAX_CALLS])
         intents = [prepared[at] for at in range(len(given))]
         if failure := await _run_concurrently(submit_group, range(0, len(intents), _GROUP_SIZE), _GROUPS_IN_FLIGHT):
             outcomes = [intent.outcome for intent in intents]
@@ -93,7 +116,7 @@ class BulkCalls(LedgerBase):
 def _unpack_item(item: object) -> tuple[str, dict[str, FieldInput], str]:
     """Return the operation, the fields and the idempotency key of an item."""
     match item:
-        case (str(name), Mapping() as given) if all(isinstance(field, str) for field in given):
+        case (str(name), Mapping() as given) if all(map(isinstance, given, repeat(str))):
             fields = dict(given)
             if isinstance(once := fields.pop("once", ""), str):
                 return name, fields, once

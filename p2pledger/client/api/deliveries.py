@@ -148,7 +148,7 @@ class ReliableSubmitter(Submissions):
         It is separate, so that they delay no other transactions.
         """
         self._last_fee = 0, -inf
-        """The fee that was last read for signing, and the Trio time of that read."""
+        """The fee that was last read, and the Trio time of that read."""
         self.submit_batch_size = 64
         """The maximum number of transactions that ``submit_and_wait`` sends in one message.
 
@@ -200,7 +200,9 @@ class ReliableSubmitter(Submissions):
         """Return the current fee for one operation, in native money."""
         for _, row in (await self._shared_reply(RowsAnswer, FEE_QUERY[0], *FEE_QUERY[1])).lines:
             values = decode(row, limit_bytes=len(row), what="parameter")
-            return Fields(values, what="parameter", count=2, version=1).integer("least_fee")
+            fee = Fields(values, what="parameter", count=2, version=1).integer("least_fee")
+            self._last_fee = fee, trio.current_time()
+            return fee
         raise self._protocol_error("the node did not report the fee")
 
     @checks_arguments
@@ -345,7 +347,6 @@ class ReliableSubmitter(Submissions):
                 try:
                     with allow_stale_while_preparing():
                         fee = await self.least_fee()  # The answer also updates the height.
-                    self._last_fee = fee, trio.current_time()
                 except ConnectionLost:
                     await self.reconnect()
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks

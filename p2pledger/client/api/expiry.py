@@ -18,6 +18,7 @@ DEADLINE_FIELDS: Final = (
     "withdraw_until_ms",
 )
 """The fields of operations that take a duration instead of a time."""
+FIELDS_WITH_DURATIONS: Final = frozenset([*DEADLINE_FIELDS, "milestones"])
 _SECONDS_PER_UNIT: Final = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 

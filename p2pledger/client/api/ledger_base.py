@@ -8,22 +8,23 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
 from dataclasses import replace
 from decimal import Decimal
-from functools import cache, lru_cache, partial
+from functools import cache, partial
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar
 
-from p2pledger.client.api.amendments import with_current_terms
+from p2pledger.client.api.amendments import AMENDING_OPERATIONS, with_current_terms
 from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
-from p2pledger.client.api.expiry import with_expiry
+from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
+from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, is_eligible, named_signers
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.party_cache import PartyCache, fetch_accounts_by_name, fetch_names, run_with_display
-from p2pledger.client.api.prefixes import is_prefix
 from p2pledger.client.api.references import (
     TYPED_ARGUMENTS,
     expand_references,
+    lookup_plan,
     names_with_accounts,
     resolve_retired_record,
 )
@@ -35,13 +36,14 @@ from p2pledger.client.api.wallets import TradeTerms, Wallet, WalletFactory, sett
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
-from p2pledger.primitives.chain.transactions import Operation, Transfer
-from p2pledger.primitives.codec import U64_MAX, encode
+from p2pledger.primitives.chain.transactions import Operation
+from p2pledger.primitives.codec import encode
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.keys import Keypair
 from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.notation.fast_parser import try_parse_operation
 from p2pledger.primitives.notation.operations import parse_operation
-from p2pledger.primitives.notation.values import Names, is_core_operation, operation_kind, parse_scalar
+from p2pledger.primitives.notation.values import Names, operation_kind, parse_scalar
 from p2pledger.primitives.policies import Policy
 from p2pledger.primitives.schema.fields import Account
 from p2pledger.primitives.text.amounts import SMALLEST_UNITS_NOTE, amount_of, parse_amount
@@ -54,8 +56,7 @@ _T = TypeVar("_T")
 _TRADE_OPERATION: Final = "trade"
 """The name of a pseudo-operation that stands for two transfers in one transaction."""
 _TRADE_FIELDS: Final = ("seller", "buyer", "security", "quantity", "price")
-_asset_id: Final = lru_cache(1_024)(asset_id)
-_TRANSFER_FIELDS: Final = {"source", "target", "asset", "amount"}
+_UNCONVERTED_TYPES: Final = (str, bool, bytes)
 
 FieldInput = str | int | bool | Decimal | Sequence[object] | Mapping[str, object] | None
 """A field's value as a user writes it. None omits the field."""
@@ -84,6 +85,7 @@ class LedgerBase:
         self._clock_offset_ms = ahead_ms or (lambda: 0)
         self.client = client
         self._resolver = Resolver(client, keypairs, key_files, self._read_names)
+        self._fast_path = FastPath(client, self._resolver)
 
     async def __aenter__(self) -> Self:
         return self
@@ -230,33 +232,59 @@ class LedgerBase:
         timeout_s: float,
         known_keys: dict[bytes, list[Keypair]] | None = None,
         guesses: list[ReadRequest] | None = None,
+        prepared: PreparedCall | None = None,
     ) -> TransactionIntent:
-        """Resolve a call's names, and find its payer and keys.
+        """Resolve a call's names, and find its payer and keys, unless a bulk call has ``prepared`` it.
 
-        The queries that this will probably need are appended to ``guesses``, so that they can share one request.
+        A single call passes ``guesses``. It gets the queries that the call will probably need, to share one request.
         """
-        plain = self._normalise_operations(operations := list(operations or ()))
+        operations = list(operations or ())
+        plain = () if prepared else self._normalise_operations(operations)
         request = _digest_as_written(operations) if once else b""
-        if self.client.has_signed(once, request):
+        if once and self.client.has_signed(once, request):
             return TransactionIntent((), bytes(32), (), once, b"", request)
-        if guesses is not None:
-            guesses += FEE_QUERY, *self._resolver.predict_key_queries(_account_texts(plain, first_only=True))
+        if prepared is None:
+            prepare = partial(self._prepare_plain, plain, once, known_keys, guesses)
+            prepared = await read_with_retry([self.client], prepare, timeout_s)
+        for note in prepared.notes:
+            self._log_units_warning(note)
+        digest = digest_of(prepared.operations) if once else b""
+        if not prepared.signers or (once and self.client.has_signed(once)):
+            return TransactionIntent((), bytes(32), (), once, digest, request)
+        payer = prepared.signers[0]
+        return TransactionIntent(
+            prepared.operations, payer, prepared.keypairs, once, digest, request, fee_age_s=prepared.fee_age_s
+        )
 
-        async def prepare(names: Names) -> TransactionIntent:
+    async def _prepare_plain(
+        self,
+        plain: PlainCall,
+        once: str,
+        known_keys: dict[bytes, list[Keypair]] | None,
+        guesses: list[ReadRequest] | None,
+    ) -> PreparedCall:
+        if guesses is not None:
+            if is_eligible(plain) and (prepared := await self._fast_path.prepare(plain)):
+                return prepared
+            guesses += FEE_QUERY, *self._resolver.predict_key_queries(_account_texts(plain, first_only=True))
+        return await self._prepare_alone(plain, once, known_keys)
+
+    async def _prepare_alone(
+        self, plain: PlainCall, once: str, known_keys: dict[bytes, list[Keypair]] | None
+    ) -> PreparedCall:
+        """Prepare a call on the general path, which reads every notation and explains every error."""
+
+        async def prepare(names: Names) -> PreparedCall:
             made = [await self._build_operation(name, fields, names) for name, fields in plain]
-            digest = digest_of(made) if once else b""
             if self.client.has_signed(once):  # What it refers to may be gone since: nobody can say who signs it now.
-                return TransactionIntent((), bytes(32), (), once, digest, request)
-            sources = [each.source for each in made if isinstance(each, Transfer)]
-            if len(sources) < len(made):
-                await confirm_upgrades(self.client, made)
-            accounts = sources if len(sources) == len(made) else await _fetch_required_signers(self.client, made)
-            keypairs = await self._resolver.keys(accounts, names, known_keys)
-            return TransactionIntent(made, accounts[0], keypairs, once, digest, request)
+                return PreparedCall(made, [])
+            await confirm_upgrades(self.client, made)
+            named = named_signers(made, self._resolver.understood_rules)
+            accounts = named or await _fetch_required_signers(self.client, made)
+            return PreparedCall(made, [], accounts, await self._resolver.keys(accounts, names, known_keys))
 
         with allow_stale_while_preparing():
-            resolve = partial(self._resolver.run, prepare, _account_texts(plain), to_sign=True)
-            return await self._read_with_retry(resolve, timeout_s)
+            return await self._resolver.run(prepare, _account_texts(plain), to_sign=True)
 
     async def _resolve_account(self, who: str, names: Names) -> bytes:
         names = await self._read_with_retry(lambda: names_with_accounts(self.client, names, who))
@@ -285,14 +313,12 @@ class LedgerBase:
             for field, value in fields.items()
             if value is not None
         }
-        if name == "transfer":
-            return plain
-        now_ms = self._now_ms
-        plain = with_expiry(plain, now_ms)
-        if not is_core_operation(name):
+        if not FIELDS_WITH_DURATIONS.isdisjoint(plain):
+            plain = with_expiry(plain, self._now_ms)
+        if name in ("set_calendar", "set-calendar"):
             from p2pledger.client.api.zones import with_offsets
 
-            plain, _ = with_offsets(name, plain, now_ms)
+            plain, _ = with_offsets(name, plain, self._now_ms)
         return plain
 
     async def _build_operations(self, plain: Sequence[tuple[str, Mapping[str, Any]]]) -> list[Operation]:
@@ -353,11 +379,16 @@ class LedgerBase:
         return {account: name for account in accounts if (name := cache.first_name_of(account))}
 
     async def _build_operation(self, name: str, plain: Mapping[str, Any], names: Names) -> Operation:
-        if name == "transfer" and (transfer := _build_simple_transfer(plain, names)):
-            return transfer
-        plain, names = await expand_references(self.client, names, name, plain)
-        operation = parse_operation(name, plain, replace(names, say=self._log_units_warning), os.urandom(16))
-        return await with_current_terms(self.client, operation, plain)
+        plan, say = lookup_plan(name), self._log_units_warning
+        operation = try_parse_operation(name, plain, names, say) if plan.is_self_contained else None
+        if operation is None:
+            plain, names = await expand_references(self.client, names, name, plain)
+            operation = try_parse_operation(name, plain, names, say) or parse_operation(
+                name, plain, replace(names, say=say), os.urandom(16)
+            )
+        if plan.name in AMENDING_OPERATIONS:
+            return await with_current_terms(self.client, operation, plain)
+        return operation
 
     def _log_units_warning(self, note: str) -> None:
         """Log the note as a warning if it says that a plain integer was read as smallest units.
@@ -467,21 +498,6 @@ def _account_fields(operation: str) -> list[str]:
     return [field.name for field in operation_kind(operation).form if isinstance(field, Account)]
 
 
-def _build_simple_transfer(plain: Mapping[str, Any], names: Names) -> Transfer | None:
-    """Build a simple transfer quickly. Return None to leave prefixes and all errors to ``parse_operation``."""
-    if plain.keys() != _TRANSFER_FIELDS or not all(type(text) is str and text for text in plain.values()):
-        return None
-    if is_prefix(plain["source"].strip()) or is_prefix(plain["target"].strip()):
-        return None
-    try:
-        source, target = names.find_account(plain["source"]), names.find_account(plain["target"])
-        asset = _asset_id(plain["asset"])
-        amount = parse_amount(plain["amount"], names.decimals[asset], plain["asset"])
-    except (InvalidInput, KeyError):
-        return None
-    return Transfer(source, target, asset, amount) if source and target and 0 <= amount <= U64_MAX else None
-
-
 def _trade_legs(fields: Mapping[str, FieldInput]) -> list[tuple[str, Mapping[str, FieldInput]]]:
     """Return the two transfers of a trade."""
     for name in () if tuple(fields) == _TRADE_FIELDS else [*fields, *_TRADE_FIELDS]:
@@ -520,20 +536,19 @@ async def build_draft(
 
 def normalise_value(name: str, value: Any) -> Any:
     """Convert a value for ``parse_operation``. Numbers become texts, so that they do not mean smallest units."""
-    match value:
-        case float():
-            why = "a float is not exact"
-            raise InvalidInput(
-                f"field {name} is {value!r}", why=why, hint="Use a string or a Decimal", code="bad_field"
-            )
-        case bool() | str() | bytes():
-            return value
-        case int() | Decimal():
-            return f"{value:f}" if isinstance(value, Decimal) else str(value)
-        case Mapping():
-            return {key: normalise_value(f"{name}.{key}", inner) for key, inner in value.items()}
-        case Sequence():
-            return [normalise_value(name, inner) for inner in value]
+    if isinstance(value, _UNCONVERTED_TYPES):
+        return value
+    if isinstance(value, int):
+        return str(value)
+    if isinstance(value, Decimal):
+        return f"{value:f}"
+    if isinstance(value, Mapping):
+        return {key: x if type(x) is str else normalise_value(f"{name}.{key}", x) for key, x in value.items()}
+    if isinstance(value, Sequence):
+        return [normalise_value(name, inner) for inner in value]
+    if isinstance(value, float):
+        why, hint = "a float is not exact", "Use a string or a Decimal"
+        raise InvalidInput(f"field {name} is {value!r}", why=why, hint=hint, code="bad_field")
     raise InvalidInput(f"field {name} is {value!r}", hint="Use a string, an int or a Decimal", code="bad_field")
 
 

@@ -20,7 +20,7 @@ import fcntl
 import os
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 from hashlib import sha256
 from operator import attrgetter
 from pathlib import Path
@@ -35,6 +35,7 @@ from p2pledger.engine.forking import after_fork
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.schema.forms import Salt
 
 __all__ = ["Outbox", "digest_of"]

@@ -24,7 +24,7 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import P2PLedgerError
 from p2pledger.primitives.names import genesis_account_id
 from p2pledger.primitives.notation.values import Names
-from p2pledger.primitives.responses.queries import MAX_BATCHED_QUERIES, RowsAnswer
+from p2pledger.primitives.responses.queries import RowsAnswer
 
 _T = TypeVar("_T")
 _PARTIES_TABLE: Final = 6
@@ -191,13 +191,11 @@ async def fetch_accounts_named(client: Client, texts: Sequence[str]) -> dict[str
 async def fetch_rows(client: Client, table: int, prefixes: Sequence[bytes]) -> dict[bytes, bytes]:
     """Return the rows with these 32-byte keys. A shorter prefix gets up to two, which shows whether it is unique."""
     found: dict[bytes, bytes] = {}
-    for start in range(0, len(prefixes), MAX_BATCHED_QUERIES):
-        part = prefixes[start : start + MAX_BATCHED_QUERIES]
-        queries = [("rows", (table, _key_before(prefix), 1 if len(prefix) == 32 else 2)) for prefix in part]
-        for prefix, reply in zip(part, await client.read_shared(RowsAnswer, queries), strict=True):
-            if isinstance(reply, RequestFailed):
-                raise reply
-            found.update(line for line in reply.lines if line[0].startswith(prefix))
+    queries = [("rows", (table, _key_before(prefix), 1 if len(prefix) == 32 else 2)) for prefix in prefixes]
+    for prefix, reply in zip(prefixes, await client.read_shared(RowsAnswer, queries), strict=True):
+        if isinstance(reply, RequestFailed):
+            raise reply
+        found.update(line for line in reply.lines if line[0].startswith(prefix))
     return found
 
 

@@ -7,10 +7,11 @@ several records is refused with the candidates. ``Names.say`` reports each recor
 from __future__ import annotations
 
 import re
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextvars import ContextVar
 from dataclasses import replace
-from typing import TYPE_CHECKING, Any, Final
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, NamedTuple
 
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.client.api.prefixes import ambiguous_prefix_error, is_full_id, is_prefix
@@ -21,7 +22,7 @@ if TYPE_CHECKING:  # The command line loads a client only when it needs one.
     from p2pledger.primitives.notation.values import Names
     from p2pledger.primitives.responses.identifiers import IdentifierLine
     from p2pledger.primitives.responses.views import InstructionLine
-    from p2pledger.primitives.schema.forms import Field, Operation
+    from p2pledger.primitives.schema.forms import Field, ListOf, Operation
 
 __all__: list[str] = []
 
@@ -35,6 +36,10 @@ _MAX_REFERENCE_MATCHES: Final = 1_000
 """The maximum number of instructions with the same reference that are considered."""
 _MIN_INTENDED_PREFIX_DIGITS: Final = 8
 """The number of digits from which a text that matches an identifier's prefix is taken to be meant as that prefix."""
+_FILLED_FROM_RECORDS: Final = frozenset(
+    ["appoint_proxy", "bid_rate", "cast_ballot", "exercise_first_refusal", "reveal_secret", "subscribe", "tag_along"]
+)
+"""The operations that ``_fill_from_records`` is applied to."""
 _RETIRED_HINT: Final = ". It may have retired: ask a node with an index that reaches back to that day"
 
 
@@ -131,10 +136,12 @@ async def _find_prefix_matches(client: Queries, kind: str, digits: str) -> tuple
 
 async def names_with_accounts(client: Queries, names: Names, given: object) -> Names:
     """Return ``names`` extended to resolve the account prefixes in ``given``: a text, or lists and tables of texts."""
+    if not (prefixes := _account_prefixes(given)):
+        return names
     from p2pledger.engine.rpc.connection import RequestFailed
 
     found = {}
-    for digits in set(_account_prefixes(given)) - names.prefixes.keys():
+    for digits in set(prefixes) - names.prefixes.keys():
         try:
             found[digits] = tuple(line.id for line in (await client.identifiers("account", digits)).statement.lines)
         except RequestFailed as refusal:
@@ -143,14 +150,18 @@ async def names_with_accounts(client: Queries, names: Names, given: object) -> N
     return replace(names, prefixes={**names.prefixes, **found}) if found else names
 
 
-def _account_prefixes(given: object) -> Iterator[str]:
+@lru_cache(1)
+def _account_prefix_pattern() -> re.Pattern[str]:
     from p2pledger.primitives.responses.identifiers import MIN_ACCOUNT_DIGITS
 
+    return re.compile(rf"\b[0-9a-f]{{{MIN_ACCOUNT_DIGITS},63}}\b")
+
+
+def _account_prefixes(given: object) -> list[str]:
     if isinstance(given, str):
-        yield from re.findall(rf"\b[0-9a-f]{{{MIN_ACCOUNT_DIGITS},63}}\b", given.lower())
-    elif isinstance(given, Mapping | list | tuple):
-        for each in given.values() if isinstance(given, Mapping) else given:
-            yield from _account_prefixes(each)
+        return _account_prefix_pattern().findall(given.lower())
+    items = given if isinstance(given, list | tuple) else given.values() if isinstance(given, Mapping) else ()
+    return [digits for item in items if item for digits in _account_prefixes(item)]
 
 
 def record_kinds(kind: type[Operation]) -> dict[str, str]:
@@ -169,6 +180,43 @@ def _has_account(field: Field) -> bool:
     return any(map(_has_account, field.form)) if isinstance(field, Record | Row) else isinstance(field, Account)
 
 
+class LookupPlan(NamedTuple):
+    """The steps of ``expand_references`` that apply to one operation."""
+
+    name: str
+    account_fields: list[str]
+    record_kinds: dict[str, str]
+    key_fields: list[str]
+    encumbrances: ListOf | None
+    complete_trading: Callable[[Queries, Names, str, Mapping[str, Any]], Awaitable[dict[str, Any]]] | None
+    is_self_contained: bool
+    """Whether fields that parse as they are given, and have no prefix of an account, need no step."""
+
+
+@lru_cache(1_024)
+def lookup_plan(operation: str) -> LookupPlan:
+    from p2pledger.primitives.notation.values import is_core_operation, operation_kind
+    from p2pledger.primitives.schema.forms import ListOf, PublicKey, operation_name
+
+    kind, complete_trading = operation_kind(operation), None
+    name, fields = operation_name(kind), {field.name: field for field in kind.form}
+    if not is_core_operation(name):
+        from p2pledger.client.api.book_names import TRADING_OPERATIONS, with_trading_fields
+
+        complete_trading = with_trading_fields if name in TRADING_OPERATIONS else None
+    encumbrances = only if isinstance(only := fields.get("only"), ListOf) else None
+    is_completed = name in _FILLED_FROM_RECORDS or (complete_trading and name != "cancel_trading_order")
+    return LookupPlan(
+        name,
+        [field.name for field in kind.form if _has_account(field)],
+        record_kinds(kind),
+        [field.name for field in kind.form if isinstance(field, PublicKey)],
+        encumbrances,
+        complete_trading,
+        not (is_completed or encumbrances or "program" in fields),
+    )
+
+
 async def expand_references(
     client: Queries, names: Names, operation: str, fields: Mapping[str, Any]
 ) -> tuple[dict[str, Any], Names]:
@@ -176,22 +224,15 @@ async def expand_references(
 
     Return the fields, and ``names`` extended with the accounts that they mention.
     """
-    from p2pledger.primitives.notation.operations import list_items
-    from p2pledger.primitives.notation.values import is_core_operation, operation_kind
-    from p2pledger.primitives.schema.fields import PublicKey
-    from p2pledger.primitives.schema.forms import ListOf, operation_name
-
-    form, given = operation_kind(operation).form, dict(fields)
-    names = await names_with_accounts(client, names, [given.get(field.name) for field in form if _has_account(field)])
-    if not is_core_operation(operation):
-        from p2pledger.client.api.book_names import with_trading_fields
-
-        given = await with_trading_fields(client, names, operation, given)
+    plan, given = lookup_plan(operation), dict(fields)
+    names = await names_with_accounts(client, names, [given.get(field) for field in plan.account_fields])
+    if plan.complete_trading:
+        given = await plan.complete_trading(client, names, operation, given)
     if isinstance(program := given.get("program"), str) and program and not is_full_id(program):
         from p2pledger.client.api.program_files import resolve_program
 
         given["program"] = (await resolve_program(client, names, program)).program.hex()
-    for field, kind in record_kinds(operation_kind(operation)).items():
+    for field, kind in plan.record_kinds.items():
         text = given.get(field)
         if not isinstance(text, str) or not text or is_full_id(text):
             continue
@@ -201,13 +242,16 @@ async def expand_references(
             given[field] = (await find_unique_match(client, kind, text)).id.hex()
         if given[field] != text and (is_prefix(text) or kind == "contract"):
             names.say(f"{text} is {kind} {given[field]}")
-    for each in form:
-        if each.name == "only" and isinstance(each, ListOf) and given.get("only"):
-            given["only"] = await _resolve_encumbrances(client, names, given, list_items(each, given["only"], names))
-        if isinstance(each, PublicKey) and is_prefix(given.get(each.name)):
-            given[each.name] = names.node_key(given[each.name]).hex()
-    if not is_core_operation(operation):
-        given = await _fill_from_records(client, names, operation_name(operation_kind(operation)), given)
+    if plan.encumbrances and given.get("only"):
+        from p2pledger.primitives.notation.operations import list_items
+
+        items = list_items(plan.encumbrances, given["only"], names)
+        given["only"] = await _resolve_encumbrances(client, names, given, items)
+    for field in plan.key_fields:
+        if is_prefix(given.get(field)):
+            given[field] = names.node_key(given[field]).hex()
+    if plan.name in _FILLED_FROM_RECORDS:
+        given = await _fill_from_records(client, names, plan.name, given)
     return given, names
 
 

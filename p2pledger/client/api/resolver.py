@@ -15,6 +15,7 @@ A call reads its names, keys and fee in one request. For that it guesses its sig
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import field, replace
 from typing import Final, TypeVar
 
@@ -87,6 +88,7 @@ class Resolver:
         self.all_names_height = 0
         """A lower bound for the height at which ``all_names`` was read."""
         self._founders = {member.name: member.account for member in client.genesis.members}
+        self._founder_accounts = frozenset(self._founders.values())
         self._base_names: _PartialNames | None = None
         self._displayed = PartyCache(client.genesis)
         """The parties that results have shown. It never resolves a name."""
@@ -95,6 +97,8 @@ class Resolver:
         self._existing_accounts: set[bytes] = set()
         self._last_resolved: dict[str, bytes] = {}
         """The account that each name last resolved to. Used only to guess which keys to read ahead."""
+        self.understood_rules = client.genesis.rules
+        """A rules version whose operations the node is known to read."""
         self._cache_generation = client.times_restored, client.times_lost
 
     def read_key_files(self) -> dict[str, bytes]:
@@ -113,6 +117,7 @@ class Resolver:
             self.all_names = None
         if self._cache_generation != (since := (self._client.times_restored, self._client.times_lost)):
             self._cache_generation, self._base_names, self.all_names, self._existing_accounts = since, None, None, set()
+            self.understood_rules = self._client.genesis.rules
             self.forget_displayed()
 
     def forget_displayed(self) -> None:
@@ -143,8 +148,35 @@ class Resolver:
 
     def predict_key_queries(self, texts: Iterable[str]) -> list[ReadRequest]:
         """Return the reads that ``keys`` will probably make for the accounts that these texts name."""
-        accounts = [self._founders.get(text) or self._last_resolved.get(text) for text in texts]
-        return [("party", (account,)) for account in accounts if account]
+        return [("party", (account,)) for account in map(self.guess_account, texts) if account]
+
+    def guess_account(self, text: str) -> bytes | None:
+        return self._founders.get(text) or self._last_resolved.get(text)
+
+    async def base_names(self) -> _PartialNames:
+        """Return a resolver for the names that need no lookup. It may lack new assets and key files."""
+        self.drop_outdated()
+        return self._base_names or await self._ensure_loaded()
+
+    async def find_accounts(self, texts: Collection[str]) -> dict[str, bytes | None]:
+        """Return the account of each text that is a party's name or a whole identifier, and None for the others."""
+        names = await self.base_names()
+        found = {text: names.fixed.get(text) for text in texts}
+        wanted = [x for x in texts if not (found[x] or _is_node(x) or is_prefix(x.strip())) and x.isprintable()]
+        if wanted:
+            with suppress(_NeedsDirectory):
+                names = await self._look_up_names(names, wanted, to_sign=False)
+                found |= {text: Names.find_account(names, text) for text in wanted}
+        return found
+
+    async def find_keys(self, accounts: Collection[bytes]) -> dict[bytes, list[Keypair] | None]:
+        """Return the local keys that sign for each account, or None where ``keys`` would raise an error."""
+        found: dict[bytes, list[Keypair] | None] = dict.fromkeys(accounts)
+        for account, reply in (await self._fetch_parties([*accounts])).items():
+            if isinstance(reply, PartyAnswer):
+                with suppress(InvalidInput):
+                    found[account] = local_signing_keys(reply, self.keypairs, "")
+        return found
 
     async def run(
         self, work: Callable[[Names], Awaitable[_T]], texts: Iterable[str] = (), *, to_sign: bool = False
@@ -246,10 +278,14 @@ class Resolver:
         self._existing_accounts.update(account for account, reply in found.items() if isinstance(reply, PartyAnswer))
         return found
 
+    def founder_names(self, accounts: Iterable[bytes]) -> Names | None:
+        """Like ``names_of``, if these accounts are founders and so need no lookup."""
+        return self._base_names if self._founder_accounts.issuperset(accounts) else None
+
     async def names_of(self, accounts: Sequence[bytes]) -> Names:
         """Return a resolver that can display these accounts."""
         founders = self._founders
-        parties = await self._fetch_parties([account for account in accounts if account not in founders.values()])
+        parties = await self._fetch_parties([account for account in accounts if account not in self._founder_accounts])
         found = {each.name: key for key, each in parties.items() if isinstance(each, PartyAnswer) and each.name}
         return Names({**found, **founders}, self._base_names.decimals if self._base_names else {})
 

@@ -9,7 +9,7 @@ one round trip for all of them. A wrong guess only wastes a read.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from contextvars import ContextVar
 from typing import Final, TypeAlias, TypeVar
@@ -18,7 +18,7 @@ import trio
 
 from p2pledger.client.api.queries import Queries
 from p2pledger.engine.network.transport import Session
-from p2pledger.engine.rpc.batching import Batcher
+from p2pledger.engine.rpc.batching import MAX_BYTES, Batcher
 from p2pledger.engine.rpc.connection import RequestFailed
 from p2pledger.engine.rpc.queries import decode_reply, request_error
 from p2pledger.engine.rpc.read_barrier import ReadBarriers
@@ -33,7 +33,7 @@ _ReplyT = TypeVar("_ReplyT", bound=Reply)
 ReadRequest: TypeAlias = tuple[str, tuple[Value, ...]]
 """The kind and the arguments of a query."""
 _BUSY_PAUSE_S: Final = 0.02
-_READ_AHEAD_TTL_S: Final = 1.0
+READ_AHEAD_TTL_S: Final = 1.0
 """How long a call may use an answer that it has read ahead.
 
 The limit matters because a passphrase prompt can delay the call.
@@ -109,8 +109,10 @@ class SharedReads(Queries, ReadBarriers):
             items = [*({encode(guess): guess for guess in ahead.predicted_queries} | wanted).items()]
             if ahead.predicted_queries:
                 ahead.predicted_queries.clear()
-                ahead.expires_s = trio.current_time() + _READ_AHEAD_TTL_S
-            shared = await self._read_batcher.run(items, sum([len(key) for key, _ in items]))
+                ahead.expires_s = trio.current_time() + READ_AHEAD_TTL_S
+            shared: list[tuple[_SharedAnswer | None, Staleness | None]] = []
+            for part, size_bytes in _split_queries(items):
+                shared += await self._read_batcher.run(part, size_bytes)
             for (key, query), (answered, mark) in zip(items, shared, strict=True):
                 if key not in wanted:
                     if answered is not None and mark is None:
@@ -161,3 +163,14 @@ class SharedReads(Queries, ReadBarriers):
         else:
             answer = await self._read(kind, arguments)
         return _SharedAnswer(answer.code, answer.result)
+
+
+def _split_queries(items: list[tuple[bytes, ReadRequest]]) -> Iterator[tuple[list[tuple[bytes, ReadRequest]], int]]:
+    """Yield parts that each fit one request, with their sizes in bytes."""
+    start = size_bytes = 0
+    for at, (key, _) in enumerate(items):
+        if at > start and (at - start == MAX_BATCHED_QUERIES or size_bytes + len(key) > MAX_BYTES):
+            yield items[start:at], size_bytes
+            start, size_bytes = at, 0
+        size_bytes += len(key)
+    yield items[start:], size_bytes

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
-from dataclasses import astuple, field, fields, replace
+from dataclasses import field, fields
 from decimal import Decimal
+from operator import attrgetter
 from typing import TYPE_CHECKING, Any, Final, TypedDict, TypeVar, Unpack, cast
 
 import trio
@@ -24,6 +25,7 @@ from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import SILENCE_TIMEOUT_S
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput, P2PLedgerError
+from p2pledger.primitives.frozen_records import cache_per_class, generate_constructor
 from p2pledger.primitives.notation.values import Names
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.responses.trading import MAX_LEVELS, BookDepth, BookLine, TradingOrderLine
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.bulk import BulkCalls
 
 _T = TypeVar("_T")
+_outcome_values: Final = attrgetter(*[each.name for each in fields(Outcome)])
 _MAX_PASSES: Final = 8
 """The maximum passes of a mass cancel, in case orders are replaced faster than they are cancelled."""
 
@@ -175,15 +178,28 @@ class OrderFields(TypedDict, total=False):
 
 def _from_response_lines(kind: type[_T], names: Names, *lines: object, **given: Any) -> _T:
     """Build a ``kind`` from the equally named fields of response lines, converting party names and amounts."""
-    values = {name: value for line in lines for name, value in to_json_value(line).items()}
-    for each in fields(kind):  # type: ignore[arg-type]
-        if each.name in ("venue", "account"):
-            given[each.name] = names.name_of(bytes.fromhex(values[each.name])) or values[each.name]
-        elif str(each.type).startswith("Decimal"):
-            given[each.name] = Decimal(values[each.name]) if values[each.name] else None
-        elif each.name not in given:
-            given[each.name] = values[each.name]
-    return kind(**given)
+    convert = _converter(kind, tuple(map(type, lines)), tuple(given))
+    return cast("_T", convert(names, lines, given))
+
+
+@cache_per_class
+def _converter(kind: type[Any], line_kinds: tuple[type[Any], ...], given: tuple[str, ...]) -> Callable[..., Any]:
+    sources = {each.name: at for at, line in enumerate(line_kinds) for each in fields(line)}
+
+    def expression(name: str, hint: object) -> str:
+        if name in given:
+            return f"given[{name!r}]"
+        value = f"lines[{sources[name]}].{name}"
+        if name in ("venue", "account"):
+            return f"names.name_of({value}) or {value}.hex()"
+        if str(hint).startswith("Decimal"):
+            return f"Decimal({value}) if {value} else None"
+        return f"to_json_value({value}) if type({value}) is bytes else {value}"
+
+    values = [expression(each.name, each.type) for each in fields(kind)]
+    return generate_constructor(
+        kind, ["names", "lines", "given"], values, {"Decimal": Decimal, "to_json_value": to_json_value}
+    )
 
 
 def to_book(line: BookLine, names: Names) -> Book:
@@ -400,14 +416,15 @@ class TradingCalls(LedgerBase):
         return outcomes | replaced
 
     async def _enter_order(self, fields: Mapping[str, FieldInput], once: str, timeout_s: float) -> OrderOutcome:
-        outcome = await self.all_of([("enter_trading_order", fields)], once=once, timeout_s=timeout_s)
+        outcome = await self._execute([("enter_trading_order", fields)], once, timeout_s)
         return await self._with_order(outcome, bytes.fromhex(outcome.made))
 
     async def _with_order(self, outcome: Outcome, identifier: bytes) -> OrderOutcome:
         line = await try_fetch_order(self.client, identifier) if outcome.ok else None
-        names = self._resolver.all_names or Names()
-        with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
-            if line is not None and not names.accounts:
-                names = await self._resolver.names_of([line.account, line.venue])
-        order = None if line is None else to_trading_order(line, names)
-        return replace(OrderOutcome(*astuple(outcome)), order=order)
+        if line is None:
+            return OrderOutcome(*_outcome_values(outcome))
+        accounts = line.account, line.venue
+        if (names := self._resolver.all_names or self._resolver.founder_names(accounts)) is None:
+            with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
+                names = await self._resolver.names_of(accounts)
+        return OrderOutcome(*(*_outcome_values(outcome), to_trading_order(line, names or Names())))

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 _QUERY_TIMEOUT_S: Final = 5.0
 _MAX_SHOWN_NODES: Final = 10
-_UPGRADE_OPERATIONS: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
+UPGRADE_OPERATIONS: Final = frozenset({"Propose", "CastVote", "ActivateRules", "PostDraft", "SignDraft"})
 """The operations that can support a rules upgrade. They are listed by name, to avoid importing their modules."""
 _log: Final = logging.getLogger("p2pledger")
 _is_risk_accepted: ContextVar[bool] = ContextVar("is_accepted", default=False)
@@ -63,7 +63,7 @@ async def upgrade_risks(client: Client, operations: Sequence[Operation], warn: C
 
     ``warn`` is called if only a minority of validators cannot run them.
     """
-    if client.genesis.engine != "simplex" or _UPGRADE_OPERATIONS.isdisjoint(type(each).__name__ for each in operations):
+    if client.genesis.engine != "simplex" or UPGRADE_OPERATIONS.isdisjoint(type(each).__name__ for each in operations):
         return []
     if not (version := await _supported_version(client, operations)):
         return []

@@ -6,7 +6,7 @@ A node disconnects a client that sends a malformed message, so one wrong value w
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Coroutine, Iterable, Mapping, Sequence
-from functools import cache, wraps
+from functools import cache, partial, wraps
 from inspect import Signature, signature, unwrap
 from types import SimpleNamespace
 from typing import Annotated, Any, Final, ParamSpec, TypeVar, get_args, get_origin, get_type_hints
@@ -33,19 +33,20 @@ def checks_arguments(method: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[
     """
 
     @cache
-    def parameter_hints() -> tuple[Signature, dict[str, Any], list[str]]:
-        """Return the annotations, read at the first call. The return type is omitted, so it need not be imported."""
+    def parameter_checkers() -> tuple[Signature, dict[str, Any], list[str]]:
+        """Read the annotations at the first call. The return type is omitted, so it need not be imported."""
         parameters = {name: hint for name, hint in method.__annotations__.items() if name != "return"}
         holder = SimpleNamespace(__annotations__=parameters)
         known = signature(method)
         positional = [name for name, each in known.parameters.items() if each.kind < each.VAR_POSITIONAL]
-        return known, get_type_hints(holder, unwrap(method).__globals__, include_extras=True), positional
+        hints = get_type_hints(holder, unwrap(method).__globals__, include_extras=True)
+        return known, {name: _checker(hint) for name, hint in hints.items()}, positional
 
     @wraps(method)
     async def check_and_call(*given: _P.args, **named: _P.kwargs) -> _T:
-        known, hints, positional = parameter_hints()
+        known, checkers, positional = parameter_checkers()
         for name, value in (*zip(positional, given, strict=False), *named.items()):
-            wanted = name in hints and _type_mismatch(hints[name], value)
+            wanted = name in checkers and checkers[name](value)
             if wanted and value != known.parameters[name].default:
                 try:
                     if known.bind(*given, **named).arguments.get(name) is not value:
@@ -66,35 +67,42 @@ def copy_signature(model: Callable[_P, Coroutine[Any, Any, _T]]) -> Callable[[Ca
     return lambda blocking: blocking
 
 
-def _type_mismatch(hint: Any, value: Any) -> str:
-    """Return a description of the expected type, if the value does not match the annotation."""
-    if hint in (str, bytes, bool) and type(value) is hint:
-        return ""
+def _checker(hint: Any) -> Callable[[Any], str]:
+    """Return a function that describes the expected type, if a value does not match the annotation."""
     if get_origin(hint) is Annotated:
         hint, *marks = get_args(hint)
-        for mark in marks:
-            if hint is bytes and hasattr(mark, "width"):
-                return "" if isinstance(value, bytes) and len(value) == mark.width else f"{mark.width} bytes"
-    if get_origin(hint) in (Sequence, tuple):
-        parts = get_args(hint)
-        if not isinstance(value, Iterable) or isinstance(value, str | bytes):
-            return "a list"
-        items = tuple(value) if isinstance(value, Collection) else ()  # An iterator can be read only once.
-        if get_origin(hint) is tuple and len(items) != len(parts):
-            return f"{len(parts)} values"
-        wanted = [_type_mismatch(parts[number % len(parts)], item) for number, item in enumerate(items)]
-        return next((f"a list of {each}" for each in wanted if each), "")
-    if hint in (int, float) and isinstance(value, bool):
-        return "a number"
-    if hint is int:
-        return "" if isinstance(value, int) and 0 <= value <= U64_MAX else "a whole number"
-    if hint is float:
-        return "" if isinstance(value, int | float) and value == value else "a number"
-    words = {bytes: "bytes", str: "a string", bool: "True or False", Mapping: "a dict"}
+        if hint is bytes and (widths := [mark.width for mark in marks if hasattr(mark, "width")]):
+            return lambda value: "" if isinstance(value, bytes) and len(value) == widths[0] else f"{widths[0]} bytes"
     kind = get_origin(hint) or hint
+    if get_origin(hint) in (Sequence, tuple):
+        return partial(_check_items, [_checker(part) for part in get_args(hint)], kind is tuple)
+    if hint in (int, float):
+        return partial(_check_number, hint is int)
+    words = {bytes: "bytes", str: "a string", bool: "True or False", Mapping: "a dict"}
     if isinstance(kind, type) and kind.__module__.startswith("p2pledger."):
         words[kind] = f"{kind.__module__}.{kind.__name__}"
-    return "" if kind not in words or isinstance(value, kind) else words[kind]
+    wanted = words.get(kind, "")
+    return lambda value: "" if not wanted or isinstance(value, kind) else wanted
+
+
+def _check_items(checkers: Sequence[Callable[[Any], str]], is_tuple: bool, value: Any) -> str:
+    if not isinstance(value, Iterable) or isinstance(value, str | bytes):
+        return "a list"
+    items = tuple(value) if isinstance(value, Collection) else ()  # An iterator can be read only once.
+    if is_tuple and len(items) != len(checkers):
+        return f"{len(checkers)} values"
+    for number, item in enumerate(items):
+        if wanted := checkers[number % len(checkers)](item):
+            return f"a list of {wanted}"
+    return ""
+
+
+def _check_number(is_whole: bool, value: Any) -> str:
+    if isinstance(value, bool):
+        return "a number"
+    if is_whole:
+        return "" if isinstance(value, int) and 0 <= value <= U64_MAX else "a whole number"
+    return "" if isinstance(value, int | float) and value == value else "a number"
 
 
 def require_valid_operations(operations: Iterable[object]) -> None:

@@ -18,7 +18,7 @@ _Item = TypeVar("_Item")
 _Result = TypeVar("_Result")
 MAX_QUEUED: Final = 4_096
 """The maximum number of queued calls. Further ones wait for room."""
-_MAX_BYTES: Final = 65_536
+MAX_BYTES: Final = 65_536
 """The maximum size of a shared request. A larger call gets its own request."""
 
 
@@ -60,7 +60,8 @@ class Batcher(Generic[_Item, _Result]):
             if not self._connection.start_task(self._send_queued):
                 return await self._send(list(items))
             self._sender_count += 1
-        self._queue.append(call := _Call[_Item, _Result](items, size_bytes))
+        call: _Call[_Item, _Result] = _Call(items, size_bytes)
+        self._queue.append(call)
         try:
             await call.done.wait()
         finally:
@@ -78,7 +79,7 @@ class Batcher(Generic[_Item, _Result]):
             call = self._queue[0]
             if not call.is_abandoned:
                 count, size_bytes = count + len(call.items), size_bytes + call.size_bytes
-                if calls and (count > self._max_items or size_bytes > _MAX_BYTES):
+                if calls and (count > self._max_items or size_bytes > MAX_BYTES):
                     break
                 calls.append(call)
             self._queue.popleft()

@@ -28,6 +28,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from typing import Any
 
 from p2pledger._compat.aliases import add_released_names
@@ -139,10 +140,7 @@ def _parse_fields(
     around: bytes,
     defaults: Mapping[str, Any],
 ) -> dict[str, Any]:
-    """Parse the given fields of a schema, and return all values by name.
-
-    Assets are parsed first and amounts last, because an amount is written with its asset's decimals.
-    """
+    """Parse the given fields of a schema, and return all values by name."""
     for name in given:
         if name not in {field.name for field in form}:
             raise InvalidInput(
@@ -157,23 +155,27 @@ def _parse_fields(
             if isinstance(field, Salt) and salt:
                 values[field.name] = salt
             else:
-                values[field.name] = defaults[field.name] if field.name in defaults else _value_if_omitted(field)
-    for field in sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName)):
+                values[field.name] = defaults[field.name] if field.name in defaults else value_if_omitted(field)
+    for field in parsing_order(form):
         if field.name in given:
-            asset = _asset_of_amount(form, field, values) or around
+            asset = asset_of_amount(form, field, values) or around
             if names.whole_units and len({names.decimals.get(each) for each in _cash_leg_assets(field, values)}) > 1:
                 asset = b""  # One count of smallest units applies to all of them.
             values[field.name] = _parse_with_quote_fallback(field, given[field.name], names, salt, asset)
     return values
 
 
-def _asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any]) -> bytes:
+def parsing_order(form: SchemaFields) -> list[Field]:
+    """Return the assets first and the amounts last, because an amount is written with its asset's decimals."""
+    return sorted(form, key=lambda field: isinstance(field, Amount) - isinstance(field, AssetName))
+
+
+def asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any]) -> bytes:
     """Return the asset that an amount field is counted in.
 
     It comes from the field named by ``field.of``, else from the nearest asset field before the amount, else from the
     first one after it.
     """
-    at = form.index(field)
     if isinstance(field, Amount) and field.of:
         match next(part for part in form if part.name == field.of):
             case ListOf():
@@ -183,6 +185,7 @@ def _asset_of_amount(form: SchemaFields, field: Field, values: Mapping[str, Any]
                 return bytes(values[field.of] + values[register])
             case _:
                 return bytes(values[field.of])
+    at = form.index(field)
     before = [part.name for part in form[:at] if isinstance(part, AssetName) and values.get(part.name)]
     after = [part.name for part in form[at:] if isinstance(part, AssetName) and values.get(part.name)]
     return bytes(values[before[-1] if before else after[0]]) if before or after else b""
@@ -192,10 +195,15 @@ def _cash_leg_assets(field: Field, values: Mapping[str, Any]) -> set[bytes]:
     """Return the assets of the cash legs, for an amount that refers to legs."""
     legs = values[field.of] if isinstance(field, Amount) and field.of else None
     assets = {leg.asset for leg in legs} if isinstance(legs, tuple) else set()
-    return {asset for asset in assets if not is_valid_isin(asset[:12].decode("latin-1"))}
+    return {asset for asset in assets if not _has_isin(asset)}
 
 
-def _value_if_omitted(field: Field) -> Any:
+@lru_cache(1_024)
+def _has_isin(asset: bytes) -> bool:
+    return is_valid_isin(asset[:12].decode("latin-1"))
+
+
+def value_if_omitted(field: Field) -> Any:
     if getattr(field, "optional", False):
         return b""
     if isinstance(field, Text | ListOf | Blob) and field.least == 0:
@@ -332,6 +340,11 @@ def _parse_list(field: ListOf, plain: PlainValue, names: Names, salt: bytes, ass
         except InvalidInput as error:
             error.where = f"{field.name} {number}" + (f", {error.where}" if error.where else "")
             raise
+    return check_list(field, items)
+
+
+def check_list(field: ListOf, items: list[Any]) -> tuple[Any, ...]:
+    """Return a list's parsed items, sorted if it must ascend. Raises InvalidInput for a wrong count or a repeat."""
     if not field.least <= len(items) <= field.most:
         raise InvalidInput(
             f"field {field.name} has {len(items):,} items, not {field.least} to {field.most:,}", code="bad_field"
@@ -365,9 +378,7 @@ def format_fields(
 ) -> dict[str, PlainValue]:
     """Like ``format_operation_fields``, for any schema. ``around`` is the asset of amounts without an asset field."""
     return {
-        field.name: format_value(
-            field, values[field.name], names, asset=_asset_of_amount(form, field, values) or around
-        )
+        field.name: format_value(field, values[field.name], names, asset=asset_of_amount(form, field, values) or around)
         for field in form
     }
 

@@ -26,6 +26,8 @@ _UNITS_PATTERN: Final = re.compile(r"(.*\d) ?units?", re.IGNORECASE)
 
 def parse_amount(text: str, decimals: int, asset: str) -> int:
     """Parse a decimal number into smallest units. Raises InvalidInput if it has more decimals than the asset."""
+    if text.isascii() and text.isdecimal():
+        return _parse_unit_count(text + "0" * decimals, text)
     if found := _UNITS_PATTERN.fullmatch(normalise_characters(text)):
         return parse_smallest_units(found[1])
     whole, _, fraction = _normalise_number(text).partition(".")

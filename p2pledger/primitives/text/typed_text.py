@@ -43,6 +43,8 @@ def normalise_number(text: str, point: str = ".") -> str:
     ``point`` is the decimal separator, ``.`` or ``,``. The other one, a space or an apostrophe may only separate
     thousands, so 1,5 is refused if ``point`` is ``.``.
     """
+    if text.isascii() and text.isdecimal():
+        return text.lstrip("0") or "0"
     given = normalise_characters(text)
     found = _NUMBER_PATTERNS[point].fullmatch(given)
     if found is None or not re.search(r"\d", given):

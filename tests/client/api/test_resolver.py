@@ -4,15 +4,13 @@ import pytest
 import trio
 
 import p2pledger
-from p2pledger import KeyFile, Reason, asset_id
+from p2pledger import KeyFile, Reason
 from p2pledger.client.api.client import RequestFailed, TimedOut
-from p2pledger.client.api.ledger_base import _build_simple_transfer
 from p2pledger.cluster.readers import decision
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.lab.bench.capacity_vote import put_in_force
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.changes import ExpelMember
-from p2pledger.primitives.notation.operations import Names, parse_operation
 from tests.client.api.market_calls import (
     BOND,
     CASH,
@@ -27,19 +25,6 @@ from tests.client.api.market_calls import (
     send_transfer,
     transfer_call,
 )
-
-
-@pytest.mark.parametrize(
-    "amount", ["1", "1.5", "1,000.25", "1.005", "150 units", "1.5 units", "0", "-1", "９", " 2 ", "1e3", "9" * 20, "x"]
-)
-@pytest.mark.parametrize("asset", [CASH, "EUR@ICBC", "cny", asset_id(CASH).hex()])
-def test_the_shortcut_for_transfers_agrees_with_the_schema(amount, asset):
-    names = Names({"a": b"a" * 32, "b": b"b" * 32}, {asset_id(CASH): 2})
-    fields = {"source": "a", "target": "b", "asset": asset, "amount": amount}
-    if (transfer := _build_simple_transfer(fields, names)) is not None:
-        assert transfer == parse_operation("transfer", fields, names)
-    else:
-        assert (asset, amount) != (CASH, "1.5")
 
 
 @pytest.mark.slow

@@ -1,0 +1,263 @@
+"""Prepares many calls together: builds their operations, and finds their payers and keys.
+
+A *group* is the concurrent calls that wait at one moment, or the items of a bulk call. It reads each of its names,
+books and keys once, usually all in one request, and then needs no task switch for a single call. Every read starts
+after all calls of its group, and is forgotten with the group, so no call sees an older state than it would alone.
+
+The fast path reports no errors. It declines a call that is invalid, has an abbreviation, or is completed from a record
+other than a book. It declines a whole group if the node is not current. ``LedgerBase`` then takes the general path.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import field
+from functools import lru_cache
+from typing import TYPE_CHECKING, Any, Final, TypeAlias
+
+from p2pledger.client.api.amendments import AMENDING_OPERATIONS
+from p2pledger.client.api.client import Client
+from p2pledger.client.api.deliveries import FEE_QUERY
+from p2pledger.client.api.generated.signers import SIGNER_FIELDS
+from p2pledger.client.api.prefixes import is_full_id
+from p2pledger.client.api.references import lookup_plan
+from p2pledger.client.api.resolver import Resolver
+from p2pledger.client.api.shared_reads import READ_AHEAD_TTL_S, ReadAhead, ReadRequest
+from p2pledger.client.api.upgrade_risks import UPGRADE_OPERATIONS
+from p2pledger.engine.rpc.batching import Batcher
+from p2pledger.engine.rpc.connection import ConnectionLost
+from p2pledger.engine.rpc.staleness import allow_stale
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import P2PLedgerError
+from p2pledger.primitives.keys import Keypair
+from p2pledger.primitives.notation.fast_parser import try_parse_operation
+from p2pledger.primitives.notation.values import Names, operation_kind
+from p2pledger.primitives.responses.packing import unpack
+from p2pledger.primitives.responses.queries import ViewAnswer
+from p2pledger.primitives.schema.forms import Account, Operation
+from p2pledger.primitives.text.amounts import parse_amount
+
+if TYPE_CHECKING:
+    from p2pledger.primitives.responses.trading import BookLine
+
+PlainCall: TypeAlias = Sequence[tuple[str, Mapping[str, Any]]]
+"""The names and normalised fields of one transaction's operations."""
+MAX_CALLS: Final = 256
+"""The most calls that are built without yielding to the event loop."""
+_ORDER: Final = "enter_trading_order"
+_PLACEHOLDER: Final = bytes(32)
+
+
+@dataclass(slots=True)
+class PreparedCall:
+    operations: list[Operation]
+    notes: list[str]
+    """How ambiguous values were read."""
+    signers: Sequence[bytes] = ()
+    """The first one pays the fee."""
+    keypairs: Sequence[Keypair] = ()
+    fee_age_s: float = 0.0
+    """How long the fee that was read with the call may be used."""
+
+
+class Lookups:
+    """The answers that a group has read. None marks a text or an account that needs the general path."""
+
+    def __init__(self) -> None:
+        self.accounts: dict[str, bytes | None] = {}
+        self.books: dict[str, BookLine | None] = {}
+        self.keys: dict[bytes, list[Keypair] | None] = {}
+
+
+@dataclass(frozen=True, slots=True)
+class _GroupNames(Names):
+    """Resolves the texts in ``found``, and adds others to ``missed``. They get a placeholder."""
+
+    found: Mapping[str, bytes | None] = field(kw_only=True)
+    missed: list[str] = field(default_factory=list, kw_only=True)
+
+    def find_account(self, text: str) -> bytes | None:
+        if text in self.found:
+            return self.found[text]
+        self.missed.append(text)
+        return _PLACEHOLDER
+
+
+def is_eligible(call: PlainCall) -> bool:
+    """Return whether the fast path may be able to prepare a call. Raises InvalidInput ``unknown_operation``."""
+    return all(_is_eligible(name) and not (name == _ORDER and fields.get("replaces")) for name, fields in call)
+
+
+@lru_cache(1_024)
+def _is_eligible(name: str) -> bool:
+    plan = lookup_plan(name)
+    if plan.name in AMENDING_OPERATIONS or operation_kind(name).__name__ in UPGRADE_OPERATIONS:
+        return False
+    return plan.is_self_contained or name == _ORDER
+
+
+class FastPath:
+    def __init__(self, client: Client, resolver: Resolver) -> None:
+        self._client, self._resolver = client, resolver
+        self._batcher = Batcher(client, self._prepare_concurrent, max_items=MAX_CALLS, max_in_flight=1)
+
+    async def prepare(self, call: PlainCall) -> PreparedCall | None:
+        """Prepare an eligible call together with concurrent ones, and read the fee. Return None to decline."""
+        if prepared := (await self._batcher.run([call], 0))[0]:
+            prepared.fee_age_s = READ_AHEAD_TTL_S
+        return prepared
+
+    async def _prepare_concurrent(self, calls: list[PlainCall]) -> list[PreparedCall | None]:
+        return await self.prepare_all(calls, Lookups(), reads_fee=True)
+
+    async def prepare_all(
+        self, calls: Sequence[PlainCall], lookups: Lookups, *, reads_fee: bool = False
+    ) -> list[PreparedCall | None]:
+        """Prepare eligible calls. The result has None for each one that is declined. Raises ConnectionLost."""
+        is_sound = False
+        try:
+            with allow_stale() as marks, ReadAhead(self._client) as guesses:
+                guesses += [FEE_QUERY] * reads_fee
+                prepared = await self._build_all(calls, lookups, guesses)
+                await self._find_signers([*filter(None, prepared)])
+                await self._find_keys([*filter(None, prepared)], lookups)
+                if reads_fee and any(prepared):
+                    await self._client.least_fee()
+            is_sound = not marks
+        except ConnectionLost:
+            raise
+        except P2PLedgerError:
+            pass
+        finally:
+            if not is_sound:
+                lookups.accounts, lookups.books, lookups.keys = {}, {}, {}
+        return [each if each and each.keypairs else None for each in prepared] if is_sound else [None] * len(calls)
+
+    async def _build_all(
+        self, calls: Sequence[PlainCall], lookups: Lookups, guesses: list[ReadRequest]
+    ) -> list[PreparedCall | None]:
+        resolver, base = self._resolver, await self._resolver.base_names()
+        texts, signers, books = _texts_in(calls)
+        books -= lookups.books.keys()
+        guesses += [query for query in resolver.predict_key_queries(signers) if query[1][0] not in lookups.keys]
+        guesses += _book_queries(books, resolver.guess_account).values()
+        lookups.accounts |= await resolver.find_accounts([text for text in texts if text not in lookups.accounts])
+        if books:
+            lookups.books |= await self._read_books(books, lookups)
+        names = _GroupNames({}, base.decimals, keys=base.keys, found=lookups.accounts)
+        prepared, incomplete = [], []
+        for at, call in enumerate(calls):
+            misses = len(names.missed)
+            prepared.append(_build(call, names, lookups))
+            if len(names.missed) > misses:
+                incomplete.append(at)
+        if incomplete:  # Their lists or records name further parties.
+            lookups.accounts |= await resolver.find_accounts(set(names.missed))
+        for at in incomplete:
+            names.missed.clear()
+            built = _build(calls[at], names, lookups)
+            prepared[at] = None if names.missed else built
+        return prepared
+
+    async def _read_books(self, books: set[str], lookups: Lookups) -> dict[str, BookLine | None]:
+        from p2pledger.primitives.responses.trading import BookLine
+
+        found: dict[str, BookLine | None] = dict.fromkeys(books)
+        queries = _book_queries(books, lookups.accounts.get)
+        for book, answer in zip(queries, await self._client.read_shared(ViewAnswer, [*queries.values()]), strict=True):
+            if isinstance(answer, ViewAnswer):
+                line = unpack(BookLine, answer.statement)
+                if is_full_id(book) or (line.symbol == book.partition("@")[0] and line.phase != "delisted"):
+                    found[book] = line
+        return found
+
+    async def _find_signers(self, calls: list[PreparedCall]) -> None:
+        """Ask the node about signers that depend on the state, and about operations that may be too new for it."""
+        resolver = self._resolver
+        for call in calls:
+            call.signers = named_signers(call.operations, resolver.understood_rules)
+        if not (asked := [call for call in calls if not call.signers]):
+            return
+        from p2pledger.primitives.responses.directory import Signers
+
+        queries = [("view", ("signers", (tuple([encode(one.values()) for one in x.operations]),))) for x in asked]
+        for call, answer in zip(asked, await self._client.read_shared(ViewAnswer, queries), strict=True):
+            if isinstance(answer, ViewAnswer):
+                call.signers = unpack(Signers, answer.statement).accounts
+                for operation in call.operations:
+                    if operation.grown > resolver.understood_rules:
+                        resolver.understood_rules = max(resolver.understood_rules, operation.min_rules_version())
+
+    async def _find_keys(self, calls: list[PreparedCall], lookups: Lookups) -> None:
+        known = lookups.keys
+        known |= await self._resolver.find_keys({one for call in calls for one in call.signers if one not in known})
+        for call in calls:
+            keypairs = [found for account in call.signers if (found := known[account])]
+            if len(keypairs) == len(call.signers):
+                call.keypairs = [*{keypair.public_key: keypair for found in keypairs for keypair in found}.values()]
+
+
+def _texts_in(calls: Sequence[PlainCall]) -> tuple[set[str], set[str], set[str]]:
+    """Return the accounts outside lists and records, the likely signers among them, and the books."""
+    accounts, signers, books = set(), set(), set()
+    for call in calls:
+        for name, fields in call:
+            for key, signs in _account_fields(name):
+                if type(text := fields.get(key)) is str and text:
+                    accounts.add(text)
+                    if signs:
+                        signers.add(text)
+            if name == _ORDER and type(book := fields.get("book")) is str and book == book.strip():
+                books.add(book)
+    return accounts | {book.partition("@")[2] for book in books} - {""}, signers, books
+
+
+@lru_cache(1_024)
+def _account_fields(name: str) -> list[tuple[str, bool]]:
+    kind = operation_kind(name)
+    fields = [each.name for each in kind.form if isinstance(each, Account)]
+    return [(each, each in SIGNER_FIELDS.get(kind.code, fields[:1])) for each in fields]
+
+
+def _book_queries(books: Iterable[str], find_venue: Callable[[str], bytes | None]) -> dict[str, ReadRequest]:
+    """Return the query for each book that is written as its identifier or as ``SYMBOL@VENUE``."""
+    queries: dict[str, ReadRequest] = {}
+    for book in books:
+        from p2pledger.primitives.market.trading import MAX_SYMBOL_BYTES, book_id
+
+        symbol, _, venue = book.partition("@")
+        if is_full_id(book):
+            queries[book] = "view", ("book_terms", (bytes.fromhex(book),))
+        elif symbol.isascii() and 0 < len(symbol) <= MAX_SYMBOL_BYTES and (account := find_venue(venue)):
+            queries[book] = "view", ("book_terms", (book_id(account, symbol),))
+    return queries
+
+
+def _build(call: PlainCall, names: Names, lookups: Lookups) -> PreparedCall | None:
+    prepared = PreparedCall([], [])
+    try:
+        for name, fields in call:
+            if name == _ORDER:
+                if not (book := lookups.books.get(fields["book"])):
+                    return None
+                units = parse_amount(str(fields["quantity"]), book.security_decimals, "")
+                fields = {**fields, "book": book.book, "quantity": str(units)}
+            if not (operation := try_parse_operation(name, fields, names, prepared.notes.append)):
+                return None
+            prepared.operations.append(operation)
+    except Exception:  # The general path raises it again, for this caller alone.
+        return None
+    return prepared
+
+
+def named_signers(operations: Sequence[Operation], rules: int) -> list[bytes]:
+    """Return the accounts that must sign, if the fields name them all and these rules have the operations."""
+    accounts = []
+    for operation in operations:
+        fields = SIGNER_FIELDS.get(operation.code)
+        if not fields or (operation.grown > rules and operation.min_rules_version() > rules):
+            return []
+        for name in fields:
+            accounts.append(getattr(operation, name))
+    return accounts

@@ -1,0 +1,54 @@
+"""The fast parser gives the bytes and notes of ``parse_operation``, and declines whatever that refuses."""
+
+import random
+from dataclasses import replace
+
+import pytest
+
+from p2pledger.primitives.chain.transactions import OPERATIONS
+from p2pledger.primitives.codec import encode
+from p2pledger.primitives.notation.fast_parser import try_parse_operation
+from p2pledger.primitives.notation.operations import Names, parse_operation
+from p2pledger.primitives.schema.forms import operation_name
+from tests.primitives.samples import ALICE, BOB, BOND, CASH
+from tests.primitives.written_fields import ODD_VALUES, mutate, written_fields
+
+NAMES = Names({"alice": ALICE, "bob": BOB}, {BOND: 0, CASH: 2}, nodes={b"n" * 32: "alice", b"m" * 32: "ab" * 32})
+ASSETS = ["CNY@ICBC", "DE0005140008@CSDC"]
+SALT = b"s" * 16
+
+
+def parse_both_ways(name, fields, names=NAMES):
+    fast_notes, notes = [], []
+    if fast := try_parse_operation(name, fields, names, fast_notes.append, SALT):
+        general = parse_operation(name, fields, replace(names, say=notes.append), SALT)
+        assert (repr(fast), encode(fast.values())) == (repr(general), encode(general.values())), fields
+    assert fast_notes == notes
+    return fast
+
+
+@pytest.mark.parametrize("kind", OPERATIONS.values(), ids=operation_name)
+def test_every_operation_parses_alike(kind):
+    name, rng = operation_name(kind), random.Random(kind.code)
+    for _ in range(3):
+        fields = written_fields(kind, rng, ["alice", "bob"], ASSETS)
+        assert parse_both_ways(name, fields), "the usual notation is not declined"
+        for _ in range(15):
+            parse_both_ways(name, mutate(fields, rng))
+
+
+@pytest.mark.parametrize("asset", [*ASSETS, "EUR@ICBC", "cny", CASH.hex()])
+def test_amounts_parse_alike(asset):
+    terms = {"by": "alice", "origin": "party", "trade_day": "2026-03-02", "settle_day": "2026-03-02", "leg_count": "1"}
+    for amount in ODD_VALUES:
+        parse_both_ways("transfer", {"source": "alice", "target": "bob", "asset": asset, "amount": amount})
+        parse_both_ways("instruct", {**terms, "tolerance": amount, "legs": [["alice", "bob", asset, "1 units"]]})
+
+
+def test_accounts_decimals_and_salts_are_not_cached():
+    fields = {"source": "alice", "target": "bob", "asset": "CNY@ICBC", "amount": "1.5"}
+    first = parse_both_ways("transfer", fields)
+    second = parse_both_ways("transfer", fields, Names({"alice": BOB, "bob": ALICE}, {CASH: 4}))
+    assert (first.source, first.amount, second.source, second.amount) == (ALICE, 150, BOB, 15_000)
+    opening = {"opener": "alice", "policy": f"1 of {'cd' * 32}"}
+    assert len({try_parse_operation("open", opening, NAMES, print).salt for _ in range(3)}) == 3
