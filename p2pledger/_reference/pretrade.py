@@ -3,7 +3,7 @@
 They compute how much an account can deliver at a venue.
 """
 
-from p2pledger._reference.execute import TABLE_ACCOUNTS, TABLE_ASSETS, TABLE_HOLDINGS
+from p2pledger._reference.execute import TABLE_ACCOUNTS, TABLE_ASSETS, TABLE_HOLDINGS, TABLE_SHARED
 from p2pledger._reference.messagepack import Reader
 from p2pledger._reference.tree import Tables
 from p2pledger._reference.values import UINT64_MAX, MalformedBytes
@@ -11,8 +11,18 @@ from p2pledger._reference.values import UINT64_MAX, MalformedBytes
 # Numbers of the ledger, which this floor must not import. Tests compare the answers with those of the compiled core.
 _ENCUMBRANCES, _OWNERS, _BENEFICIARIES, _VENUES, _AFFIRMATIONS, _CREDIT = 15, 17, 19, 24, 32, 51
 _CREDIT_ROW, _VENUE_ROW, _POSITION_ROW = b"\0", b"\1", b"\4"
-_ORDERED_OR_EXPELLED, _RESTRICTING, _SECURITY = 1 | 8, 1 | 2 | 16 | 32 | 256 | 1024 | 2048, 0
+_ORDERED, _EXPELLED, _RESTRICTING, _SECURITY = 1, 8, 1 | 2 | 16 | 32 | 256 | 1024 | 2048, 0
 _OK, _HOLDING, _COMMITMENT, _CREDIT_LINE, _VENUE_LIMIT, _RESTRICTED, _NOT_AUTHORISED, _VENUE_OFF, _UNKNOWN = range(9)
+_PARTIES, _PERMISSIONS, _INSTRUMENTS, _ORDERS_OVER, _SUB_ACCOUNT_ROW, _INSTRUCT, _AFFIRM = (
+    6,
+    20,
+    21,
+    44,
+    b"\xa8",
+    50,
+    52,
+)
+_ROLES = b"anybody depository venue issuer bank central_bank broker investor regulator auditor operator".split()
 _NOBODY = bytes(32)
 
 
@@ -23,7 +33,10 @@ def check_trades(
     verdicts, available = bytearray(), bytearray()
     for i in range(len(accounts) // 32):
         try:
-            bound, most = _bound(tables, time_ms, venue, accounts[32 * i : 32 * i + 32], assets[16 * i : 16 * i + 16])
+            asked = tables, time_ms, venue, accounts[32 * i : 32 * i + 32], assets[16 * i : 16 * i + 16]
+            bound, most = _bound(*asked)
+            if most and (permitted := _permitted(*asked)) < most:
+                bound, most = _RESTRICTED, permitted
         except (MalformedBytes, ValueError):
             raise ValueError("the rows of the market cannot be read") from None
         verdicts.append(_OK if most and int.from_bytes(amounts[8 * i : 8 * i + 8], "big") <= most else bound)
@@ -65,10 +78,56 @@ def _position(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset:
     return (is_capped, max(0, units - used)) if time_ms < ends_ms else None
 
 
+def _holder(tables: Tables, account: bytes) -> bytes:
+    owner = _row(tables, _OWNERS, account, 6)
+    return account if owner is None else owner.binary(32)
+
+
+def _customer(tables: Tables, account: bytes) -> bytes:
+    row = _row(tables, TABLE_SHARED, _SUB_ACCOUNT_ROW + account + bytes(48), 3)
+    return b"" if row is None else row.binary(32)
+
+
 def _is_on(tables: Tables, venue: bytes, asset: bytes) -> bool:
-    owner = _row(tables, _OWNERS, venue, 6)
-    row = _row(tables, _VENUES, asset + (venue if owner is None else owner.binary(32)), 3)
+    row = _row(tables, _VENUES, asset + _holder(tables, venue), 3)
     return row is not None and row.switch()
+
+
+def _is_ordered(tables: Tables, account: bytes, asset: bytes) -> bool:
+    subjects = account, _customer(tables, account) or _holder(tables, account)
+    return any(any(tables.rows(_ORDERS_OVER, each + named)) for each in subjects for named in (asset, bytes(16)))
+
+
+def _permitted(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes) -> int:
+    """Return the greatest amount that the permissions let a venue's instruction take from an account."""
+    actors = (_INSTRUCT, venue, False), (_AFFIRM, account, False), (_AFFIRM, _customer(tables, account), True)
+    return min(_maximum(tables, time_ms, asset, *each) for each in actors if each[1])
+
+
+def _maximum(tables: Tables, time_ms: int, asset: bytes, operation: int, actor: bytes, is_customer: bool) -> int:
+    party, roles, asset_class = _holder(tables, actor), [_ROLES[0]], b""
+    if (row := _row(tables, _PARTIES, party, 7)) is not None:
+        row.text()
+        roles += [row.text() for _ in range(row.array())]
+    if (row := _row(tables, _INSTRUMENTS, asset, 12)) is not None:
+        _status, _nature, asset_class = row.uint(), row.uint(), row.text()
+    row = _row(tables, TABLE_ASSETS, asset, 8)
+    _flags, kind = _amount(row), _amount(row)
+    most, allowed = UINT64_MAX, []
+    for _, value in tables.rows(_PERMISSIONS):
+        row = Reader(value, 0, len(value))
+        row.versioned(11)
+        _by, denies, role, named = row.binary(32), row.uint(), row.uint(), row.binary(0, 32)
+        operations, prefix, register = [row.uint() for _ in range(row.array())], row.text(), row.binary(0, 4)
+        amount, from_ms, until_ms = row.uint(), row.uint(), row.uint()
+        if operation not in operations or not asset_class.startswith(prefix) or register not in (b"", asset[12:]):
+            continue
+        applies = named in (b"", actor, party) and _ROLES[role] in roles and from_ms <= time_ms <= (until_ms or time_ms)
+        if not denies:
+            allowed.append((amount or UINT64_MAX) if applies else 0)
+        elif applies and not (is_customer and amount and kind != _SECURITY and not register):
+            most = min(most, amount)
+    return most if is_customer else min(most, max(allowed, default=most))
 
 
 def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: bytes) -> tuple[int, int]:
@@ -83,7 +142,8 @@ def _bound(tables: Tables, time_ms: int, venue: bytes, account: bytes, asset: by
     position = _position(tables, time_ms, venue, account, asset)
     if not is_authorised and position is None:
         return _NOT_AUTHORISED, 0
-    if account_row.uint() & _ORDERED_OR_EXPELLED or asset_flags & _RESTRICTING:
+    flags = account_row.uint()
+    if flags & _EXPELLED or asset_flags & _RESTRICTING or (flags & _ORDERED and _is_ordered(tables, account, asset)):
         return _RESTRICTED, 0
 
     is_capped, most = position or (False, 0)

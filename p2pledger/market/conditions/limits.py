@@ -1,7 +1,8 @@
 """Limits on an account's obligations in open trades, and on the amount of an issuer's asset that it accepts.
 
 A limit moves no units. It is a counter with a ceiling: an agreed trade raises it, and the trade's end lowers it
-(``settlement/credit/usage.py``). The row outlives the limit, because open trades still release their usage.
+(``settlement/credit/usage.py`` for instructions, ``count_usage`` for other business). The row outlives the limit,
+because open trades still release their usage.
 
 The first byte of a CREDIT key is the row kind: 0 to 3 are limits, 4 and 5 belong to ``credit/commitments.py``, 6 to
 ``credit/usage.py``. The core reads the same rows (``native/market/credit.c``).
@@ -9,14 +10,20 @@ The first byte of a CREDIT key is the row kind: 0 to 3 are limits, 4 and 5 belon
 
 from __future__ import annotations
 
+from collections import Counter
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import ClassVar, Final
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, Table, TableRow
+from p2pledger.engine.ledger.tables import NOBODY, AccountFlag, PartRow, Table, TableRow
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.offers import TakeOffer
 from p2pledger.primitives.market.programs import CallProgram, DeployProgram, WakeProgram
@@ -50,6 +57,20 @@ class LimitRow(TableRow):
     freed: int = 0
 
 
+@dataclass(frozen=True, slots=True)
+class LimitUsage(PartRow):
+    """The amount that a forward or a repo counts against the limit with the key ``limit``.
+
+    The key is the record's identifier and a serial number (1 byte).
+    """
+
+    table: ClassVar[Table] = Table.SHARED
+    kind: ClassVar[int] = 164
+
+    limit: bytes
+    amount: int
+
+
 def limit_prefix(kind: LimitKind, account: bytes) -> bytes:
     """Return the key prefix of an account's limits of one kind."""
     return bytes((kind,)) + account
@@ -58,6 +79,55 @@ def limit_prefix(kind: LimitKind, account: bytes) -> bytes:
 def limit_key(kind: LimitKind, account: bytes, asset: bytes, grantor: bytes) -> bytes:
     """Return a limit's key. It omits the grantor of a credit line or trust limit: each holding has only one."""
     return limit_prefix(kind, account) + asset + (NOBODY if kind in _ONE_PER_HOLDING else grantor)
+
+
+def leg_limit_key(kind: LimitKind, deliverer: bytes, receiver: bytes, asset: bytes, venue: bytes = NOBODY) -> bytes:
+    """Return the key of the limit of one kind against which a delivery counts."""
+    account = receiver if kind is LimitKind.TRUST else deliverer
+    return limit_key(kind, account, asset, venue if kind is LimitKind.VENUE else receiver)
+
+
+def active_limits(
+    books: Books, legs: Iterable[tuple[bytes, bytes, bytes, int]]
+) -> Iterator[tuple[bytes, LimitRow, int]]:
+    """Yield (key, row, amount) for each active limit against which the legs of a trade without a venue count."""
+    amounts = Counter[bytes]()
+    for deliverer, receiver, asset, amount in () if books.is_empty(Table.CREDIT) else legs:
+        for kind in LimitKind.CREDIT, LimitKind.COUNTERPARTY, LimitKind.TRUST:
+            amounts[leg_limit_key(kind, deliverer, receiver, asset)] += amount
+    for key, amount in amounts.items():
+        if amount and (row := books.row(LimitRow, key)) is not None and row.is_active:
+            yield key, row, amount
+
+
+def count_usage(
+    books: Books, place: BlockContext, record: bytes, legs: Iterable[tuple[bytes, bytes, bytes, int]]
+) -> None:
+    """Count a record's open legs against their limits, in place of its earlier ones. It never refuses."""
+    if not place.has(Gate.TRADES_CHECKED_ALIKE):
+        return
+    for key, usage in list(books.rows(LimitUsage, LimitUsage.prefix(record))):
+        _set_usage(books, key, usage, 0, freed=usage.amount)
+    for number, (limit, _, amount) in enumerate(active_limits(books, legs)):
+        _set_usage(books, LimitUsage.key(record, bytes((number,))), LimitUsage(limit, 0), amount)
+
+
+def rescale_usage(books: Books, record: bytes, asset: bytes, ratio: Fraction) -> None:
+    """Restate a record's usage in an asset after a reorganisation, which leaves ``ratio`` units for each old one."""
+    for key, usage in list(books.rows(LimitUsage, LimitUsage.prefix(record))):
+        if usage.limit[33:49] == asset:
+            _set_usage(books, key, usage, int(usage.amount * ratio))
+
+
+def _set_usage(books: Books, key: bytes, usage: LimitUsage, amount: int, freed: int = 0) -> None:
+    row = books.row(LimitRow, usage.limit)
+    assert row is not None, "the state is broken: a trade uses a limit that is not there"
+    others = row.used - usage.amount
+    used = min(others + amount, U64_MAX)
+    books.put(
+        LimitRow, usage.limit, replace(row, used=used, peak=max(row.peak, used), freed=min(row.freed + freed, U64_MAX))
+    )
+    books.put(LimitUsage, key, LimitUsage(usage.limit, used - others) if used > others else None)
 
 
 def available_under(books: Books, key: bytes, row: LimitRow) -> int:

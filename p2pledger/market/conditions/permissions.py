@@ -34,7 +34,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import NOBODY, Asset, AssetFlag, PartRow, Party, Table, TableRow, register_of
 from p2pledger.market.conditions.instruments import class_of, holds_until
 from p2pledger.market.conditions.membership import acting_for
-from p2pledger.market.conditions.parties import has_role, party_of, roles_in_force
+from p2pledger.market.conditions.parties import customer_of, has_role, party_of, roles_in_force
 from p2pledger.market.conditions.rulebook import Article, article_of, as_voted
 from p2pledger.market.holdings.due import DueKind, schedule
 from p2pledger.market.holdings.flags import set_asset_flag
@@ -44,6 +44,7 @@ from p2pledger.primitives.chain.transactions import OPERATIONS
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.market.parties import Effect, Role, RoleNumber, SetPermission
+from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.reasons import Reason
 
 __all__ = [
@@ -223,6 +224,46 @@ def require(
     return decision.rule
 
 
+def require_side(
+    books: Books,
+    place: BlockContext,
+    side: bytes,
+    operation: int,
+    asset: bytes,
+    amount: int,
+    *,
+    is_customer: bool = False,
+) -> None:
+    """Refuse with ``not_permitted`` unless a side that agrees by this operation may deliver or receive an amount.
+
+    A maximum counts for money only if its permission names the register: any other was written for quantities. An
+    omnibus customer acts through her broker, so she needs no allowing permission. Her refusal does not name the
+    permission, whose row would identify her.
+    """
+    rows = books.encoded_rows(Table.PERMISSIONS, MOST_PERMISSIONS)
+    if not rows or not (scope := _in_scope(rows, operation, class_of(books, asset), register_of(asset))):
+        return
+    party, is_money = party_of(books, side), require_asset(books, asset).kind is AssetKind.MONEY
+    entry = None if party is None else books.row(Party, party)
+    roles, closing, is_allowed = () if entry is None else entry.roles, "", is_customer
+    for name, each in scope:
+        applies = not each.weigh(side, party, roles, 0 if is_money and not each.register else amount, place.time_ms)
+        if each.effect is Effect.ALLOW:
+            closing, is_allowed = closing or name, is_allowed or applies
+        elif applies:
+            raise Refused(Reason.NOT_PERMITTED, "a permission bars the customer" if is_customer else name)
+    if closing and not is_allowed:
+        raise Refused(Reason.NOT_PERMITTED, closing)
+
+
+def require_customer(
+    books: Books, place: BlockContext, account: bytes, operation: int, asset: bytes, amount: int
+) -> None:
+    """Refuse if an account belongs to an omnibus customer whom a permission bars."""
+    if owner := customer_of(books, account):
+        require_side(books, place, owner, operation, asset, amount, is_customer=True)
+
+
 def explain(
     books: Books,
     place: BlockContext,
@@ -328,6 +369,7 @@ class PermissionGuard:
     def leaving(self, books: Books, place: BlockContext, movement: Movement) -> None:
         if movement.operation in PLAIN and movement.source is not None:
             require(books, place, movement.source, movement.operation, asset=movement.asset, amount=movement.amount)
+            require_customer(books, place, movement.source, movement.operation, movement.asset, movement.amount)
 
     def entering(self, books: Books, place: BlockContext, movement: Movement) -> None:
         if movement.operation in PLAIN and movement.cause is Cause.CREATION:

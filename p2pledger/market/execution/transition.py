@@ -72,6 +72,7 @@ from p2pledger.market.containment import (
 )
 from p2pledger.market.execution.closed_registers import require_registers_open
 from p2pledger.market.execution.due_budget import DueBudget
+from p2pledger.market.execution.plain_trades import conclude_plain_trade
 from p2pledger.market.execution.protective import is_protective
 from p2pledger.market.execution.restarts import execute_restart
 from p2pledger.market.execution.surcharges import Surcharges
@@ -515,6 +516,10 @@ def _execute_operations(
             require_registers_open(books, place, operation, is_protective=protects)
         except Refused as refusal:
             return _refusal_at(index, refusal, place)
+    try:
+        conclude_plain_trade(books, place, signed.transaction.operations)
+    except Refused as refusal:
+        return _refusal_at(len(signed.transaction.operations) - 1, refusal, place)
     books.encode_rows()
     return Reason.OK, 0, ""
 

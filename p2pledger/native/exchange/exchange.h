@@ -17,6 +17,7 @@ struct p2l_listing {
     struct p2l_book_terms terms;
     int is_known;
     int is_judged;   /* the core can move both assets */
+    int is_ex_dividend; /* a fill brings a market claim */
     int is_watched;  /* an asset has a flag under which even refusals are for Python */
     int is_tradable; /* also, the venue is enabled and not expelled */
 };

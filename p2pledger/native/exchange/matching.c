@@ -8,6 +8,7 @@
 #include "generated/reasons.h"
 #include "market/concerns.h"
 #include "market/credit.h"
+#include "market/trade_checks.h"
 
 int p2l_book_is_usual(const struct p2l_book *book, const struct p2l_order *order)
 {
@@ -37,6 +38,7 @@ const struct p2l_listing *p2l_listing_find(struct p2l_exchange *exchange, const 
     if (!listing->is_known)
         return NULL;
     listing->is_judged = is_judged_asset(dealings, terms->security) && is_judged_asset(dealings, terms->money);
+    listing->is_ex_dividend = p2l_is_ex_dividend(dealings, terms->security) || p2l_is_ex_dividend(dealings, terms->money);
     listing->is_watched = (p2l_asset_find(dealings->assets, state, terms->security)->flags & P2L_ASSET_WATCHED) ||
                           (p2l_asset_find(dealings->assets, state, terms->money)->flags & P2L_ASSET_WATCHED);
     listing->is_tradable = listing->is_judged && p2l_holder_of(state, terms->venue, &party) &&
@@ -268,6 +270,13 @@ int p2l_book_finish(struct p2l_book *book, struct p2l_order *order, uint64_t sta
 
 /* Matching ------------------------------------------------------------------------------------------------------ */
 
+static int is_unbarred(const struct p2l_book *book, const struct p2l_order *order)
+{
+    const uint64_t value = p2l_book_value(book->terms, order->quantity, order->price); /* 0 on overflow */
+    return p2l_may_trade(book->dealings, ENTER_TRADING_ORDER, order->account, book->terms->security, order->quantity) &&
+           p2l_may_trade(book->dealings, ENTER_TRADING_ORDER, order->account, book->terms->money, value != 0 ? value : UINT64_MAX);
+}
+
 /* The checks of require_may_fill that do not depend on the fill: price limits, membership and permissions. */
 static int may_trade(const struct p2l_book *book, const struct p2l_order *order, struct p2l_rule *rule)
 {
@@ -286,7 +295,8 @@ static int may_trade(const struct p2l_book *book, const struct p2l_order *order,
             return 0;
     }
     return p2l_permission_check(book->dealings->conditions, ENTER_TRADING_ORDER, order->account, terms->security,
-                                order->quantity, rule) == P2L_REASON_OK;
+                                order->quantity, rule) == P2L_REASON_OK &&
+           (!p2l_has_bars(book->dealings) || is_unbarred(book, order));
 }
 
 int p2l_book_may_fill(const struct p2l_book *book, const struct p2l_order *order, uint64_t bought_before)
@@ -336,7 +346,7 @@ static int fill(struct p2l_book *book, struct p2l_order *bid, struct p2l_order *
     const uint64_t value = p2l_book_value(terms, quantity, price), reserved = p2l_book_value(terms, quantity, bid->price);
     struct p2l_dealings *dealings = book->dealings;
     struct p2l_ticker *ticker = &book->ticker;
-    if (value == 0 || reserved < value || !reserve_notes(book, 2 * P2L_MOVE_NOTES + 1) ||
+    if (book->listing->is_ex_dividend || value == 0 || reserved < value || !reserve_notes(book, 2 * P2L_MOVE_NOTES + 1) ||
         !p2l_move(dealings, terms->security, ask->account, spot_of(ask), bid->account, quantity, ENTER_TRADING_ORDER) ||
         !p2l_move(dealings, terms->money, bid->account, spot_of(bid), ask->account, value, ENTER_TRADING_ORDER) ||
         (reserved > value &&

@@ -116,7 +116,9 @@ static int may_sign_for(const struct p2l_book *book, const struct p2l_order_oper
     struct p2l_credit position;
     return memcmp(by, book->terms->venue, 32) == 0 && p2l_affirmation_read(state, by, account, &said) == 1 && said.affirmed &&
            p2l_credit_read(state, COMMITMENT, account, p2l_reserved_asset(book->terms, operation->side), by, &position) >= 0 &&
-           !(position.binds && book->dealings->time_ms < position.ends_ms);
+           !(book->dealings->time_ms < position.ends_ms &&
+             (position.binds ||
+              (book->dealings->rules_version >= GATE_RESERVATIONS_SERVE_BOOKS && p2l_credit_available(&position) > 0)));
 }
 
 static uint64_t lot_of(const struct p2l_book_terms *terms, uint64_t side)

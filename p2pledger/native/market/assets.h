@@ -17,6 +17,7 @@ struct p2l_asset {
     uint64_t flags, kind, decimals;
     struct p2l_span row;
     int rules_read; /* 1; -1 if they cannot be */
+    int is_ex_dividend, is_partly_recorded; /* 1, or -1 for no; 0 before trade_checks.c has asked */
     struct p2l_holder_rules rules;
 };
 

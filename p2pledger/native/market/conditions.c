@@ -26,6 +26,7 @@ struct p2l_conditions {
     int permissions_read; /* 1; -1 if they cannot be */
     size_t permission_count;
     struct permission *permissions;
+    unsigned operations; /* those that any permission lists */
     /* Who was found to fulfil the conditions of which asset: a block is mostly about the same ones. */
     struct {
         int known;
@@ -405,8 +406,9 @@ static int read_permissions(struct p2l_conditions *conditions)
     p2l_cursor_open(&cursor, conditions->state, PERMISSIONS, NULL, 0, NULL);
     while (read < count && p2l_cursor_next(&cursor, &key, &row)) {
         conditions->permissions[read].name = key.data;
-        if (!read_permission(row, &conditions->permissions[read++]))
+        if (!read_permission(row, &conditions->permissions[read]))
             return 0;
+        conditions->operations |= conditions->permissions[read++].operations;
     }
     conditions->permission_count = read;
     return read == count;
@@ -499,20 +501,20 @@ static int refuse_by_permission(struct p2l_rule *rule, const struct permission *
     return P2L_REASON_NOT_PERMITTED;
 }
 
-int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
-                         uint64_t amount, struct p2l_rule *rule)
+/* `is_money`: the amount counts only for permissions that name a register. `is_allowed`: only denials count. */
+static int check_permissions(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                             uint64_t amount, int is_money, int is_allowed, struct p2l_rule *rule)
 {
     const struct permission *closing = NULL; /* the first that allows the operation to anybody */
     const uint8_t *party;
     struct p2l_span instrument_class = {(const uint8_t *)"", 0};
     struct p2l_reader reader;
-    int is_allowed = 0;
     uint8_t roles[ROLES_KEPT] = {0};
     if (conditions->permissions_read == 0)
         conditions->permissions_read = read_permissions(conditions) ? 1 : -1;
     if (conditions->permissions_read < 0)
         return P2L_UNDECIDED;
-    if (conditions->permission_count == 0)
+    if (!(conditions->operations & operation_bit(operation)))
         return P2L_REASON_OK;
     if (!read_party(conditions, account, &party) ||
         (asset != NULL && find_instrument(conditions, asset, &reader, &instrument_class) < 0))
@@ -525,7 +527,7 @@ int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, 
              memcmp(permission->instrument_class, instrument_class.data, permission->class_size) != 0) ||
             (permission->keeper != NULL && (asset == NULL || memcmp(permission->keeper, asset + 12, 4) != 0)))
             continue;
-        does = concerns(conditions, permission, account, party, amount, roles);
+        does = concerns(conditions, permission, account, party, is_money && permission->keeper == NULL ? 0 : amount, roles);
         if (does < 0)
             return P2L_UNDECIDED;
         if (does && permission->denies)
@@ -535,4 +537,27 @@ int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, 
         is_allowed |= does; /* a permission that denies and concerns has answered above */
     }
     return is_allowed || closing == NULL ? P2L_REASON_OK : refuse_by_permission(rule, closing);
+}
+
+int p2l_permission_check(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                         uint64_t amount, struct p2l_rule *rule)
+{
+    return check_permissions(conditions, operation, account, asset, amount, 0, 0, rule);
+}
+
+int p2l_customer_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *customer,
+                              const uint8_t *asset, uint64_t amount, int is_money)
+{
+    return check_permissions(conditions, operation, customer, asset, amount, is_money, 1, NULL) == P2L_REASON_OK;
+}
+
+int p2l_side_is_permitted(struct p2l_conditions *conditions, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                          uint64_t amount, int is_money)
+{
+    const uint8_t *customer;
+    if (conditions->permissions_read > 0 && !(conditions->operations & operation_bit(operation)))
+        return 1;
+    return check_permissions(conditions, operation, account, asset, amount, is_money, 0, NULL) == P2L_REASON_OK &&
+           ((customer = p2l_customer_of(conditions->state, account)) == NULL ||
+            p2l_customer_is_permitted(conditions, operation, customer, asset, amount, is_money));
 }

@@ -5,6 +5,7 @@
 #include "market/crossings.h"
 
 #include "market/omnibus.h"
+#include "market/trade_checks.h"
 
 int p2l_crossing_read(struct p2l_reader *reader, struct p2l_crossing *operation)
 {
@@ -153,7 +154,7 @@ static int check_link(struct p2l_dealings *dealings, const struct side *here, co
         return refuse_by_link(dealings, P2L_REASON_NO_LINK, link);
     if (here->kind != there->kind || here->decimals != there->decimals || !is_original(state, here->name) ||
         !is_original(state, there->name) || p2l_same_party(state, here->issuer, there->issuer) != 1 ||
-        !read_link(state, there->name, here->name, &back))
+        p2l_is_partly_recorded(dealings, here->name) || !read_link(state, there->name, here->name, &back))
         return P2L_UNDECIDED;
     if (link->crossed > UINT64_MAX - amount ||
         (link->crossed + amount > link->limit && link->crossed + amount - link->limit > back.crossed))

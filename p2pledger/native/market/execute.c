@@ -34,6 +34,7 @@
 #include "market/surcharges.h"
 #include "market/omnibus.h"
 #include "market/trades.h"
+#include "market/trade_checks.h"
 #include "generated/reasons.h"
 
 #include <stdlib.h>
@@ -99,6 +100,7 @@ struct execution {
     struct p2l_exchange exchange;
     struct p2l_trading *trading;
     struct p2l_calls *calls; /* or NULL */
+    int has_ruled_asset;     /* the transaction at hand has moved one with permissions or corporate actions */
 };
 
 /* Windows ------------------------------------------------------------------------------------------------------- */
@@ -473,6 +475,10 @@ static int check_guards(struct execution *execution, struct p2l_asset *asset, co
     int reason = P2L_REASON_OK;
     if (asset->flags & ASSET_PERMISSIONED)
         reason = p2l_permission_check(execution->conditions, operation->number, operation->account, operation->asset, amount, rule);
+    if (reason == P2L_REASON_OK && (asset->flags & ASSET_PERMISSIONED) &&
+        !p2l_may_trade(&execution->dealings, operation->number, operation->account, operation->asset, amount))
+        return UNDECIDED; /* The account's customer is barred. */
+    execution->has_ruled_asset |= (asset->flags & (ASSET_PERMISSIONED | ASSET_CLAIMS)) != 0;
     if (reason == P2L_REASON_OK && (flags & ACCOUNT_OMNIBUS))
         reason = p2l_shares_check(execution->state, operation->asset, operation->account, free_units - amount, rule);
     if (reason == P2L_REASON_OK && is_concerned)
@@ -510,7 +516,9 @@ static int place_offer(struct execution *execution, const struct operation *oper
          !p2l_holder_of(execution->state, offer->by, &maker) ||
          !p2l_holder_of(execution->state, offer->taker, &taker) || memcmp(maker, taker, 32) == 0))
         return UNDECIDED;
-    if (!p2l_is_permitted(execution->conditions, PLACE_OFFER, offer->by, offer->gives, operation->amount))
+    if (!p2l_is_permitted(execution->conditions, PLACE_OFFER, offer->by, offer->gives, operation->amount) ||
+        !p2l_may_trade(&execution->dealings, PLACE_OFFER, offer->by, offer->gives, operation->amount) ||
+        !p2l_may_trade(&execution->dealings, PLACE_OFFER, offer->by, offer->takes, offer->takes_amount * offer->lots))
         return UNDECIDED;
     source = p2l_books_read(books, operation->source);
     if (source == NULL)
@@ -633,6 +641,28 @@ static int apply(struct execution *execution, const struct operation *operation)
     if (operation->number == LOCK)
         source->amounts[1] += amount;
     return P2L_REASON_OK;
+}
+
+static int changes_owner(const struct p2l_state *state, const struct operation *transfer)
+{
+    return p2l_same_party(state, transfer->account, transfer->other) != 1;
+}
+
+/* Whether transfers make a plain trade that is barred or brings a market claim, as in execution/plain_trades.py. */
+static int is_unusual_trade(const struct execution *execution, const struct operation *operations, uint32_t count)
+{
+    const struct p2l_dealings *dealings = &execution->dealings;
+    for (const struct operation *leg = operations; leg < operations + count && count > 1; leg++) {
+        if (leg->number != TRANSFER ||
+            (!p2l_is_ex_dividend(dealings, leg->asset) && p2l_may_trade(dealings, TRANSFER, leg->other, leg->asset, leg->amount)) ||
+            !changes_owner(execution->state, leg))
+            continue;
+        for (const struct operation *price = operations; price < operations + count; price++)
+            if (price->number == TRANSFER && memcmp(price->asset, leg->asset, 16) != 0 &&
+                p2l_same_holder(execution->state, price->account, leg->other) && changes_owner(execution->state, price))
+                return 1;
+    }
+    return 0;
 }
 
 static void decide(uint8_t code[4], int reason, unsigned operation)
@@ -813,7 +843,7 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
     moved = execution->dealings.moved->size;
     p2l_rule_clear(rule);
     execution->dealings.has_pool_leg = execution->dealings.has_met_new_flags = 0;
-    exchange->has_begun_work = 0;
+    exchange->has_begun_work = execution->has_ruled_asset = 0;
     execution->dealings.is_surchargeable = execution->dealings.has_surcharges && guarding == RULED;
     /* A transaction that is not simple bears a surcharge for any further match. */
     exchange->effort_left = !execution->dealings.has_surcharges ? UINT64_MAX : guarding == RULED ? MAX_EFFORT_MATCHES : 0;
@@ -825,6 +855,8 @@ static int execute_one(struct execution *execution, size_t start, size_t index, 
         if (reason != P2L_REASON_OK)
             break;
     }
+    if (reason == P2L_REASON_OK && execution->has_ruled_asset && is_unusual_trade(execution, operations, row->operation_count))
+        reason = UNDECIDED;
     if (execution->dealings.has_pool_leg && was_for_python(execution, step, row->operation_count))
         reason = UNDECIDED;
     if (reason == P2L_REASON_OK) {

@@ -2,6 +2,7 @@
 
 #include "market/offers.h"
 #include "market/trades.h"
+#include "market/trade_checks.h"
 
 enum { OFFER_MAX = 2 + 34 + 18 + 9 + 18 + 9 + 9 + 9 + 34 + 9 + 9 };
 
@@ -121,6 +122,13 @@ static int is_as_expected(const struct p2l_take *take, const struct standing *of
            memcmp(take->gets, offer->gives, 16) == 0 && take->gets_amount == given;
 }
 
+static int is_plain_leg(const struct p2l_dealings *dealings, const struct p2l_take *take, const struct standing *offer,
+                        const uint8_t *asset, uint64_t amount)
+{
+    return p2l_may_trade(dealings, TAKE_OFFER, take->by, asset, amount) &&
+           p2l_may_trade(dealings, PLACE_OFFER, offer->by, asset, amount) && !p2l_is_ex_dividend(dealings, asset);
+}
+
 int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation)
 {
     const struct p2l_state *state = dealings->journal.state;
@@ -137,6 +145,8 @@ int p2l_take(struct p2l_dealings *dealings, const struct p2l_take *operation)
     given = p2l_multiply_add(offer.gives_amount, operation->lots, 0, &given_over);
     return price_over == 0 && given_over == 0 && given <= set_aside && is_as_expected(operation, &offer, price, given) &&
            p2l_is_permitted(dealings->conditions, TAKE_OFFER, operation->by, offer.takes, price) &&
+           is_plain_leg(dealings, operation, &offer, offer.gives, given) &&
+           is_plain_leg(dealings, operation, &offer, offer.takes, price) &&
            p2l_books_reserve_notes(dealings->books, 2 * P2L_MOVE_NOTES) &&
            p2l_move(dealings, offer.takes, operation->by, free_units, offer.by, price, TAKE_OFFER) &&
            p2l_move(dealings, offer.gives, offer.by, escrowed, operation->by, given, TAKE_OFFER) &&

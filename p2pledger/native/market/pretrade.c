@@ -1,5 +1,6 @@
 /* Pre-trade checks in columns: how much an account can deliver at a venue. The reference is _reference/pretrade.py. */
 
+#include "market/concerns.h"
 #include "market/credit.h"
 
 enum {
@@ -66,7 +67,8 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
         return is_on < 0 ? UNREADABLE : VERDICT_VENUE_OFF;
     if (!is_authorised && !is_open)
         return VERDICT_NOT_AUTHORISED;
-    if ((account_flags & (ACCOUNT_ORDERED | ACCOUNT_EXPELLED)) || (flags_and_kind[0] & RESTRICTING))
+    if ((account_flags & ACCOUNT_EXPELLED) || (flags_and_kind[0] & RESTRICTING) ||
+        p2l_is_concerned(state, account_flags & ACCOUNT_ORDERED, asset, account, account))
         return VERDICT_RESTRICTED;
 
     if (is_authorised && !(is_open && position.binds)) {
@@ -88,6 +90,24 @@ static int find_bound(const struct p2l_state *state, const struct p2l_conditions
     return VERDICT_VENUE_LIMIT;
 }
 
+/* The greatest amount up to `most` that the permissions let a venue's instruction take from an account. */
+static uint64_t find_permitted(const struct p2l_state *state, struct p2l_conditions *conditions, const uint8_t *venue,
+                               const uint8_t *account, const uint8_t *asset, uint64_t most)
+{
+    uint64_t least = 0, flags_and_kind[2];
+    if (p2l_state_count(state, PERMISSIONS) == 0 || read_numbers(state, ASSETS, asset, 8, flags_and_kind, 2) != 1)
+        return most;
+    /* A permission that refuses an amount refuses all greater ones, so bisection finds the bound. */
+    for (uint64_t amount = most; least < most; amount = least == 0 ? 1 : most - (most - least) / 2) {
+        if (p2l_is_permitted(conditions, INSTRUCT, venue, asset, amount) && p2l_is_permitted(conditions, AFFIRM, account, asset, amount) &&
+            p2l_side_is_permitted(conditions, AFFIRM, account, asset, amount, flags_and_kind[1] != KIND_SECURITY))
+            least = amount;
+        else
+            most = amount - 1;
+    }
+    return most;
+}
+
 int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint8_t *venue, size_t count,
                      const uint8_t *accounts, const uint8_t *assets, const uint8_t *amounts, uint8_t *verdicts,
                      uint8_t *available)
@@ -99,10 +119,14 @@ int p2l_check_trades(const struct p2l_state *state, uint64_t time_ms, const uint
         p2l_state_width(state, CREDIT) != P2L_CREDIT_KEY || (conditions = p2l_conditions_open(state, time_ms)) == NULL)
         return 0;
     for (i = 0; i < count; i++) {
-        uint64_t most;
+        uint64_t most, permitted;
         int bound = find_bound(state, conditions, time_ms, venue, accounts + 32 * i, assets + 16 * i, &most);
         if (bound == UNREADABLE)
             break;
+        if ((permitted = find_permitted(state, conditions, venue, accounts + 32 * i, assets + 16 * i, most)) < most) {
+            bound = VERDICT_RESTRICTED;
+            most = permitted;
+        }
         p2l_store64(available + 8 * i, most);
         /* Big-endian numbers compare as their bytes do. */
         verdicts[i] = (uint8_t)(most > 0 && memcmp(amounts + 8 * i, available + 8 * i, 8) <= 0 ? VERDICT_OK : bound);

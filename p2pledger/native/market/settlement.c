@@ -10,6 +10,7 @@
 #include "market/credit.h"
 #include "market/trades.h"
 #include "market/matching.h"
+#include "market/trade_checks.h"
 
 #include <stdlib.h>
 
@@ -81,6 +82,31 @@ static int is_permitted(const struct p2l_dealings *dealings, const uint8_t *cons
     return 1;
 }
 
+/* The operation by which an account has agreed, or else its party, as in describe_instruction; 0 if it has not. */
+static uint64_t consent_of(const struct p2l_state *state, const struct p2l_instruction *row, const struct p2l_leg *legs,
+                           int count, const uint8_t *account)
+{
+    for (int is_by_party = 0; is_by_party < 2; is_by_party++)
+        for (int i = -2; i < count; i++) {
+            const uint8_t *other = i >= 0 ? legs[i].giver : i == -1 && row->counterparty != NULL ? row->counterparty : row->by;
+            if (is_by_party ? p2l_same_holder(state, other, account) : memcmp(other, account, 32) == 0)
+                return i == -2 || (i == -1 && row->has_pair) ? INSTRUCT : AFFIRM;
+        }
+    return 0;
+}
+
+static int may_trade(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct p2l_leg *legs, int count)
+{
+    for (int i = 0; i < 2 * count && p2l_has_bars(dealings); i++) {
+        const struct p2l_leg *leg = &legs[i / 2];
+        const uint8_t *account = i % 2 == 0 ? leg->giver : leg->taker;
+        const uint64_t consent = consent_of(dealings->journal.state, row, legs, count, account);
+        if (consent != 0 && !p2l_may_trade(dealings, consent, account, leg->asset, leg->amount))
+            return 0;
+    }
+    return 1;
+}
+
 /* Whether a venue that made the instruction is still on for all securities that it moves. */
 static int venue_is_on(const struct p2l_dealings *dealings, const struct p2l_instruction *row, const struct gift *gifts,
                        int count)
@@ -147,7 +173,8 @@ int p2l_may_settle(const struct p2l_dealings *dealings, const struct p2l_calenda
         return 0;
     makers[0] = row->by;
     makers[1] = row->has_pair ? follower.by : row->by;
-    return is_permitted(dealings, makers, gifts, gift_count) && venue_is_on(dealings, row, gifts, gift_count);
+    return is_permitted(dealings, makers, gifts, gift_count) && may_trade(dealings, row, legs, count) &&
+           venue_is_on(dealings, row, gifts, gift_count);
 }
 
 void p2l_set_settled(const struct p2l_dealings *dealings, const struct p2l_calendar *calendar,
@@ -187,7 +214,7 @@ int p2l_settle_one(struct p2l_dealings *dealings, const uint8_t *id, uint8_t ope
     gift_count = leg_count > 0 ? add_up(legs, leg_count, gifts) : -1;
     makers[0] = row.by;
     makers[1] = row.has_pair ? follower.by : row.by;
-    if (gift_count < 0 || !is_permitted(dealings, makers, gifts, gift_count) ||
+    if (gift_count < 0 || !is_permitted(dealings, makers, gifts, gift_count) || !may_trade(dealings, &row, legs, leg_count) ||
         !venue_is_on(dealings, &row, gifts, gift_count) || p2l_may_bring_claim(dealings, &row, legs, leg_count) ||
         !p2l_free_credit(dealings, &row, legs, leg_count, operation) ||
         !move_all(dealings, id, legs, leg_count, gifts, gift_count, operation))

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow
-from p2pledger.market.conditions.limits import LimitRow, limit_key
+from p2pledger.market.conditions.limits import LimitRow, LimitUsage, limit_key
+from p2pledger.market.features.contracts.rows import ContractRow
+from p2pledger.market.features.repo.rows import RepoRow, RepoStatus
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position
 from p2pledger.market.features.settlement.credit.usage import UseRow
 from p2pledger.market.features.settlement.rows import LegRow, require_instruction
@@ -64,6 +66,10 @@ def recount_credit(books: Books) -> None:
         sides = ((giver, b""), (giver, venue), (giver, taker), (taker, b""))
         for kind, (holder, grantor) in zip(LimitKind, sides, strict=True):
             used[limit_key(kind, holder, leg.asset, grantor)] += use.limits[kind]
+    for key, usage in books.rows(LimitUsage):
+        repo, forward = (books.row(kind, kind.key(key[1:33])) for kind in (RepoRow, ContractRow))
+        assert repo.status is RepoStatus.PENDING if repo else not forward.ended_ms, "it has ended, and uses credit"
+        used[usage.limit] += usage.amount
     for _, row in books.rows(CrossTradeRow):
         for units in row.units if row.is_open else ():  # A finished trade keeps them as a record of what moved.
             used[limit_key(LimitKind.TRUST, row.legs[units.leg].receiver, units.asset, b"")] += units.trusted

@@ -36,6 +36,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import party_of
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.retired import remember
+from p2pledger.market.conditions.trades import Trade, TradeLeg, check_trade
 from p2pledger.market.feature import Retention
 from p2pledger.market.features.cross_ledger.light_client import accept_header, proved_row, require_live
 from p2pledger.market.features.cross_ledger.packing import VOTE_ROWS
@@ -144,6 +145,8 @@ def _set_aside(
     if changes := changes_since(books, asset, operation.as_of_ms):
         # The other side may have earmarked the price of the old units.
         raise Refused(Reason.BAD_TRADE, f"the terms precede the {changes[0].title}")
+    consents = dict.fromkeys((deliverer, receiver), code)  # The receiver agrees on the other ledger.
+    check_trade(books, place, Trade([TradeLeg(deliverer, receiver, asset, amount)], consents))
     spot = spot_of(trade, number)
     move(books, place, Movement(asset, deliverer, FREE_SPOT, deliverer, spot, amount, Cause.OWNER, code))
     ask_guards(books, place, Movement(asset, deliverer, spot, receiver, FREE_SPOT, amount, Cause.OWNER, code), receiver)

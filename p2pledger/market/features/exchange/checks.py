@@ -2,8 +2,6 @@
 
 from __future__ import annotations
 
-from typing import Final
-
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.engine.ledger.tables import AssetFlag
@@ -11,6 +9,7 @@ from p2pledger.market.conditions import instruments, permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.money import require_usable
 from p2pledger.market.conditions.parties import has_role, holder_of
+from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Trade, check_trade, sale_legs
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.exchange.rows import BookRow, Trader, TradingOrder
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
@@ -21,9 +20,6 @@ from p2pledger.primitives.market.trading import EnterTradingOrder, Side
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.text.prices import price_text
-
-UNKNOWN_COUNTERPARTY: Final = b"\xff" * 32
-"""A placeholder for a counterparty that is not known yet. No account has this identifier."""
 
 
 def require_tradable(books: Books, book: BookRow) -> None:
@@ -55,6 +51,12 @@ def delivery(order_id: bytes, asset: bytes, source: bytes, target: bytes, amount
     return Movement(asset, source, spot, target, FREE_SPOT, amount, Cause.OWNER, EnterTradingOrder.code)
 
 
+def describe_fill(book: BookRow, seller: bytes, buyer: bytes, quantity: int, price: int) -> Trade:
+    """Return the trade of a fill, or of an order whose other side is ``UNKNOWN_COUNTERPARTY``."""
+    legs = sale_legs(seller, buyer, book.security, quantity, book.money, book.value_of(quantity, price))
+    return Trade(legs, {each: EnterTradingOrder.code for each in (seller, buyer) if each != UNKNOWN_COUNTERPARTY})
+
+
 def require_may_fill(
     books: Books,
     place: BlockContext,
@@ -77,6 +79,8 @@ def require_may_fill(
     if book.members_only and books.row(Trader, Trader.key(book.venue, holder_of(books, account))) is None:
         raise Refused(Reason.NOT_PERMITTED, f"book {book.symbol} is for members")
     permissions.require(books, place, account, EnterTradingOrder.code, asset=book.security, amount=order.quantity)
+    sides = (UNKNOWN_COUNTERPARTY, account) if is_bid else (account, UNKNOWN_COUNTERPARTY)
+    check_trade(books, place, describe_fill(book, *sides, order.quantity, order.price))
     units, money = (book.security, quantity + bought_before), (book.money, book.value_of(quantity, price))
     (given, given_amount), (taken, taken_amount) = (money, units) if is_bid else (units, money)
     ask_guards(books, place, delivery(identifier, given, account, counterparty, given_amount), account)

@@ -25,7 +25,8 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overf
 from p2pledger.market.conditions.concerns import RULED_ACCOUNT, RULED_ASSET, account_flags, asset_flags, is_concerned
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.retired import day_key
-from p2pledger.market.features.exchange.checks import delivery, require_may_fill
+from p2pledger.market.conditions.trades import note_ex_claims
+from p2pledger.market.features.exchange.checks import delivery, describe_fill, require_may_fill
 from p2pledger.market.features.exchange.rows import (
     BookRow,
     FinishedOrder,
@@ -190,6 +191,7 @@ class OrderBook:
             )
         move(books, self.place, delivery(ask.id, row.security, seller, buyer, quantity))
         move(books, self.place, delivery(bid.id, row.money, buyer, seller, value))
+        note_ex_claims(books, self.place, describe_fill(row, seller, buyer, quantity, price))
         if bid.order.price > price:
             self._release(bid, row.money, row.value_of(quantity, bid.order.price) - value, EnterTradingOrder.code)
         for identifier, before in bid, ask:

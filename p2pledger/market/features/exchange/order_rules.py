@@ -46,6 +46,7 @@ from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.chain.work import MATCH_WORK
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.market.credit import ReleaseUnits
 from p2pledger.primitives.market.trading import (
     BookPhase,
     CancelTradingOrder,
@@ -99,8 +100,8 @@ def _require_unlocked(book: OrderBook, order: TradingOrder) -> None:
 class EnterTradingOrderRule:
     """Enters a bid or an ask, reserves its money or units, and matches it.
 
-    who may     any account owner, or the book's venue for an account that has authorised it, unless that has committed
-                units of the asset to deliver; in a book for members, only these
+    who may     any account owner, or the book's venue for an account that has authorised it or, from rules version 7
+                on, whose position at the venue covers the order; in a book for members, only these
     signed by   by
     needs       an open book; an unused salt; whole lots and ticks within the price limits; enough free money or units;
                 that the account may receive all that it asks for; in a call, a price and no fill-or-kill
@@ -119,8 +120,7 @@ class EnterTradingOrderRule:
         book, identifier = OrderBook(books, place, operation.book), operation.id
         row, account = book.row, operation.account or operation.by
         book.note_flags(account, operation.side)
-        if account != operation.by:
-            _require_may_sign_for(books, place, operation, row)
+        position = None if account == operation.by else _require_may_sign_for(books, place, operation, row)
         if row.is_halted or row.phase in (BookPhase.CLOSED, BookPhase.DELISTED):
             raise Refused(Reason.BOOK_CLOSED, "halted" if row.is_halted else row.phase.name.lower())
         if row.is_past_close(place.time_ms):
@@ -140,8 +140,12 @@ class EnterTradingOrderRule:
             *(account != operation.by, operation.reference, operation.replaces),
         )
         book.store_ticker(replace(ticker, sequence=order.sequence))
+        released = 0
         if operation.replaces:
-            order = _replace(book, _require_open(books, place, operation.replaces), order)
+            old = _require_open(books, place, operation.replaces)
+            order, released = _replace(book, old, order), row.reserve_for(old.order)[1] * old.order.is_by_venue
+        if position is not None:
+            _draw_position(books, place, position, row.reserve_for(order)[1], released)
         book.add(identifier, order)
         require_may_fill(books, place, row, identifier, order, order.remaining, order.price)
         if row.phase is BookPhase.CONTINUOUS:
@@ -153,18 +157,34 @@ class EnterTradingOrderRule:
             schedule(books, place.time_ms, DueKind.UNCROSS_BOOK, book.id)
 
 
-def _require_may_sign_for(books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow) -> None:
-    """Refuse unless the book's venue may enter this order for the account.
-
-    It may not if the account has committed units of the needed asset to the venue. The venue may then use only those
-    units, but an order would reserve free ones.
-    """
-    if operation.by != row.venue or not has_authorised(books, row.venue, operation.account):
+def _require_may_sign_for(
+    books: Books, place: BlockContext, operation: EnterTradingOrder, row: BookRow
+) -> Position | None:
+    """Refuse unless the book's venue may enter orders for the account. Return the position that the order draws on."""
+    position = Position(operation.account, row.money if operation.side is Side.BUY else row.security, row.venue)
+    commitment, is_venue = position.read(books), operation.by == row.venue
+    if commitment is not None and place.time_ms >= commitment.ends_ms:
+        commitment = None
+    if is_venue and commitment is not None and place.has(Gate.RESERVATIONS_SERVE_BOOKS):
+        if commitment.is_capped or position.available(books, commitment):
+            place.effort.is_unusual = True
+            return position
+    if not is_venue or not has_authorised(books, row.venue, operation.account):
         raise Refused(Reason.NOT_PERMITTED, "only the book's venue signs for an account, with its authority")
-    asset = row.money if operation.side is Side.BUY else row.security
-    commitment = Position(operation.account, asset, row.venue).read(books)
-    if commitment is not None and commitment.is_capped and place.time_ms < commitment.ends_ms:
-        raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(asset)}")
+    if commitment is not None and commitment.is_capped:
+        raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(position.asset)}")
+    return None
+
+
+def _draw_position(books: Books, place: BlockContext, position: Position, needed: int, released: int) -> None:
+    """Free a position's units for an order's reserve. ``released`` come from the venue's order that it replaces."""
+    row, is_authorised = position.read(books), has_authorised(books, position.venue, position.account)
+    assert row is not None, "the position was read before"
+    if is_authorised or row.is_capped:
+        needed = max(0, needed - released)
+    row, part = position.draw(books, row, needed, is_whole=not is_authorised)
+    position.write(books, replace(row, freed=min(row.freed + part, U64_MAX)))
+    position.give_back(books, place, row, part, ReleaseUnits.code)
 
 
 def _limit_of(operation: EnterTradingOrder, row: BookRow) -> int:

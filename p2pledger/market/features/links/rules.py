@@ -35,6 +35,7 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.conditions.shared_payments import require_may_cross
 from p2pledger.market.features.accounts.conservation import Finding
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
@@ -223,6 +224,7 @@ class CrossRule:
             raise Refused(Reason.NO_LINK, "the registers name different issuers")
         if is_mirror(books, asset) or is_mirror(books, target):
             raise Refused(Reason.IS_MIRROR, f"a mirror of {asset[:12].decode('ascii', 'replace')}")
+        require_may_cross(books, place, asset)
         back = books.row(Link, link_key(target_register, source_register, instrument))
         came_back = 0 if back is None else back.used
         if link.crossed + amount > U64_MAX or link.used + amount > link.limit + came_back:

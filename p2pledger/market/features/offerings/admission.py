@@ -21,13 +21,14 @@ from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.money import require_usable
 from p2pledger.market.conditions.orders import attached_to, name_of
 from p2pledger.market.conditions.parties import Owner, has_role, holder_of, require_party, same_party
+from p2pledger.market.conditions.trades import Trade, check_trade, sale_legs
 from p2pledger.market.features.offerings.pricing import cost, price_at
-from p2pledger.market.features.offerings.rows import spot_of
+from p2pledger.market.features.offerings.rows import Subscription, campaign_of, spot_of
 from p2pledger.market.holdings.buckets import FREE_SPOT
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import ask_guards
 from p2pledger.primitives.market.allotment import RATE_TICK, bidder_cap
-from p2pledger.primitives.market.offerings import Method, OpenCampaign, OpenOffering
+from p2pledger.primitives.market.offerings import BidRate, Method, OpenCampaign, OpenOffering, Subscribe
 from p2pledger.primitives.market.parties import Role
 from p2pledger.primitives.names import AssetKind, asset_text
 from p2pledger.primitives.reasons import Reason
@@ -147,14 +148,20 @@ def require_issuer_can_deliver(books: Books, place: BlockContext, identifier: by
 
 
 def require_eligible(
-    books: Books, place: BlockContext, identifier: bytes, terms: OpenOffering, account: bytes, quantity: int
+    books: Books, place: BlockContext, identifier: bytes, terms: OpenOffering, subscription: Subscription, quantity: int
 ) -> None:
     """Refuse an investor, whose money is set aside, unless it could receive this quantity and pay for it now."""
+    account = subscription.account
     require_unexpelled(books, [account])
     for topic in terms.required:
         if claim_of(books, place, holder_of(books, account), topic) is None:
             raise Refused(Reason.INELIGIBLE, rule=f"offering: {topic}")
     _require_unordered(books, place, identifier, terms.money, account)
+    has_rate = terms.method.is_by_rate and any(rank for rank, _ in subscription.bids)
+    opened_by = OpenOffering if campaign_of(books, identifier) is None else OpenCampaign
+    consents = {account: (BidRate if has_rate else Subscribe).code, terms.by: opened_by.code}
+    # The amounts were checked with each bid, which binds the investor.
+    check_trade(books, place, Trade(sale_legs(terms.by, account, terms.security, 0, terms.money, 0), consents))
     delivery = Movement(terms.security, terms.by, spot_of(identifier), account, FREE_SPOT, quantity, Cause.OWNER, 0)
     for side in (terms.by, account):
         ask_guards(books, place, delivery, side)

@@ -100,7 +100,7 @@ def _screen(books: Books, place: BlockContext, identifier: bytes, row: OfferingR
     terms, page = row.terms, list(islice(subscriptions(books, identifier, row.cursor), PAGE))
     for number, each in page:
         try:
-            admission.require_eligible(books, place, identifier, terms, each.account, each.quantity)
+            admission.require_eligible(books, place, identifier, terms, each, each.quantity)
             is_new = is_newcomer(books, terms.security, holder_of(books, each.account), row.newcomers)
         except Refused as refusal:
             take_out(books, place, identifier, terms.money, each)
@@ -263,7 +263,7 @@ def _exchange(
     """
     account, quantity, spot = subscription.account, subscription.awarded, spot_of(identifier)
     admission.require_issuer_can_deliver(books, place, identifier, terms)
-    admission.require_eligible(books, place, identifier, terms, account, quantity)
+    admission.require_eligible(books, place, identifier, terms, subscription, quantity)
     securities_to = money_to = FREE_SPOT
     if (campaign := campaign_of(books, identifier)) is not None:
         is_locked = is_lead(books, campaign, account)

@@ -29,6 +29,14 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.membership import require_unexpelled
 from p2pledger.market.conditions.parties import same_party
 from p2pledger.market.conditions.postings import delete_posting, fill_quote
+from p2pledger.market.conditions.trades import (
+    UNKNOWN_COUNTERPARTY,
+    Trade,
+    TradeLeg,
+    check_trade,
+    note_ex_claims,
+    sale_legs,
+)
 from p2pledger.market.features.offers.ended import EndedOffer, remember_terms, require_same_terms
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -115,6 +123,8 @@ def place_offer(
             raise Refused(Reason.SELF_TRADE)
     if place.time_ms > operation.expires_ms:
         raise Refused(Reason.LATE, "expiry of the offer")
+    legs = _legs_of(operation, UNKNOWN_COUNTERPARTY, operation.lots)
+    check_trade(books, place, Trade(legs, {operation.by: operation.code}))
     spot = Spot(Bucket.ESCROWED, identifier)
     move(
         books,
@@ -136,6 +146,10 @@ def place_offer(
     )
     books.put(OfferRow, identifier, row)
     schedule(books, _expiry_ms(row), DueKind.OFFER_EXPIRY, identifier)
+
+
+def _legs_of(offer: PlaceOffer | OfferRow, taker: bytes, lots: int) -> tuple[TradeLeg, ...]:
+    return sale_legs(offer.by, taker, offer.gives, offer.gives_amount * lots, offer.takes, offer.takes_amount * lots)
 
 
 def _expiry_ms(row: OfferRow) -> int:
@@ -192,10 +206,14 @@ class TakeOfferRule:
         if operation.lots > row.lots:
             raise Refused(Reason.INSUFFICIENT_ENCUMBERED, f"{row.lots} lots are left")
         _require_expected(operation, row)
+        consents = {operation.by: operation.code, row.by: PlaceOffer.code}
+        trade = Trade(_legs_of(row, operation.by, operation.lots), consents)
+        check_trade(books, place, trade)
         given = row.gives_amount * operation.lots
         spot, code = Spot(Bucket.ESCROWED, operation.offer), operation.code
         move(books, place, Movement(row.takes, operation.by, FREE_SPOT, row.by, FREE_SPOT, price, Cause.OWNER, code))
         move(books, place, Movement(row.gives, row.by, spot, operation.by, FREE_SPOT, given, Cause.OWNER, code))
+        note_ex_claims(books, place, trade)
         if row.is_quote:
             fill_quote(books, operation.offer, operation.lots)
         if operation.lots < row.lots:

@@ -19,15 +19,18 @@ from p2pledger.market.conditions.orders import OrderRow, name_of, orders_over
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.conditions.retired import require_not_retired
+from p2pledger.market.conditions.trades import Funding, Trade, check_trade, sale_legs
 from p2pledger.market.features.repo.cover import Pledge, Prices, pledges_of
 from p2pledger.market.features.repo.rows import (
     AgreementRow,
     RepoRow,
+    opening_legs,
     repos_under,
     require_agreement,
 )
 from p2pledger.primitives.market.repos import (
     AgreeRepoTerms,
+    OpenRepo,
 )
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
@@ -111,3 +114,13 @@ def require_unordered_side(books: Books, place: BlockContext, terms: AgreeRepoTe
     if require_account(books, account).flags & AccountFlag.ORDERED:
         pledges = pledges_of(books, terms, repos_under(books, terms.id))
         require_unordered(books, place, [each for each in pledges if each.account == account])
+
+
+def check_repo(books: Books, place: BlockContext, row: RepoRow, before: RepoRow | None = None) -> None:
+    """Check a new repo as a trade, or a repo's new terms. Only their increase over ``before`` must fit the limits."""
+    consents = dict.fromkeys((row.seller, row.buyer), OpenRepo.code)
+    legs = sale_legs(row.seller, row.buyer, row.asset, row.units, row.money, row.cash)
+    check_trade(books, place, Trade(legs, consents))
+    earlier = {leg.asset: leg.amount for leg in opening_legs(before)} if before else {}
+    added = [leg._replace(amount=max(0, leg.amount - earlier.get(leg.asset, 0))) for leg in opening_legs(row)]
+    check_trade(books, place, Trade(added, {}, Funding.PREFUNDED if row.is_running else Funding.ON_CREDIT))

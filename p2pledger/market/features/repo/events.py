@@ -18,6 +18,7 @@ from p2pledger.market.conditions import holders, permissions
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.features.repo.checks import (
+    check_repo,
     require,
     require_covered,
     require_day,
@@ -169,6 +170,7 @@ class SubstituteRepoRule:
         row, prices = _open_repo(books, place, operation.repo, operation.code)
         after = _with_collateral(prices, place, row, operation.asset, operation.units)
         permissions.require(books, place, row.seller, operation.code, asset=after.asset, amount=after.units)
+        check_repo(books, place, after, row)
         if row.passes_title:  # Either side may owe more afterwards.
             for side in (row.seller, row.buyer):
                 require_unordered_side(books, place, prices.terms, side)
@@ -225,6 +227,7 @@ class RollRepoRule:
         require(0 < row.end_day < day, "the new end is not after the old one")
         require(not row.rate_day, "a change of rate is agreed: roll the new repo")
         require_unordered_side(books, place, prices.terms, row.seller)
+        check_repo(books, place, row, row)
         put_repo(books, place, replace(row, roll_to=day, delay=ON_TIME))
 
 

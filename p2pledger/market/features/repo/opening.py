@@ -20,6 +20,7 @@ from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.valuation import is_haircut
 from p2pledger.market.features.repo.checks import (
+    check_repo,
     require,
     require_covered,
     require_day,
@@ -129,7 +130,7 @@ class OpenRepoRule:
                 title passes
     changes     a repo for each piece, with its share of the cash; their start is scheduled
     refuses     unknown_repo, bad_repo, identifier_used, zero_amount, ineligible, holder_limit, stale_price, overflow,
-                margin_short, not_permitted, order_stops
+                margin_short, not_permitted, order_stops, over_limit
     """
 
     def must_sign(self, books: Books, operation: OpenRepo) -> Iterator[bytes]:
@@ -169,6 +170,8 @@ class OpenRepoRule:
                 owed=share, owed_day=start_day, package=operation.id, pledged_under=identifier,
                 noted_ms=place.time_ms if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS) else 0,
             )  # fmt: skip
+            if not number:
+                check_repo(books, place, replace(row, units=units, cash=cash))
             put_repo(books, place, row)
 
 

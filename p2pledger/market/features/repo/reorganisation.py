@@ -15,6 +15,7 @@ from typing import Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext
 from p2pledger.market.conditions.claims import HolderRules
+from p2pledger.market.conditions.limits import rescale_usage
 from p2pledger.market.conditions.reorganisations import Change
 from p2pledger.market.conditions.restrictions import is_restricted
 from p2pledger.market.conditions.valuation import owed_for, with_outturns
@@ -64,6 +65,7 @@ def _follow_repos(books: Books, place: BlockContext, change: Change, key: bytes,
         change.skip(books, RepoRow, RepoRow.key(each.id))
         if each.is_open:
             books.put(RepoRow, RepoRow.key(each.id), each)
+            rescale_usage(books, each.id, change.asset, change.kept)
         else:
             put_repo(books, place, each)
 

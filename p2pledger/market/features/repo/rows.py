@@ -17,7 +17,9 @@ from p2pledger.engine.ledger.rule import (
 )
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import CalendarRow, require_calendar
+from p2pledger.market.conditions.limits import count_usage
 from p2pledger.market.conditions.retired import is_retired, missing
+from p2pledger.market.conditions.trades import TradeLeg, sale_legs
 from p2pledger.market.features.contracts.lateness import outage_ms
 from p2pledger.market.features.contracts.terms import RETRY_MS
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
@@ -396,6 +398,16 @@ def put_debt(books: Books, row: DebtRow, next_ms: int) -> None:
     books.put(DebtRow, DebtRow.key(row.id), replace(row, next_ms=next_ms) if next_ms else None)
 
 
+def opening_legs(row: RepoRow) -> tuple[TradeLeg, ...]:
+    """Return the deliveries of a repo's start. Pledged collateral stays with the seller, and a pledge lends no cash."""
+    units, cash = row.units * row.passes_title, 0 if row.repo_kind is RepoKind.PLEDGE else row.cash
+    return sale_legs(row.seller, row.buyer, row.asset, units, row.money, cash)
+
+
+def _pending_legs(row: RepoRow | None) -> tuple[TradeLeg, ...]:
+    return opening_legs(row) if row is not None and row.status is RepoStatus.PENDING else ()
+
+
 def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int = 0) -> None:
     """Write a repo and schedule its next step. Update its agreement's count, and schedule a new valuation."""
     agreement, before = require_agreement(books, row.agreement), books.row(RepoRow, RepoRow.key(row.id))
@@ -408,6 +420,8 @@ def put_repo(books: Books, place: BlockContext, row: RepoRow, not_before_ms: int
         next_ms = max(due_ms, place.time_ms, not_before_ms)
     _requeue(books, DueKind.REPO, row.id, before.next_ms if before else 0, next_ms)
     books.put(RepoRow, RepoRow.key(row.id), replace(row, next_ms=next_ms))
+    if (legs := _pending_legs(row)) != _pending_legs(before):
+        count_usage(books, place, row.id, legs)
     opened = row.is_open - (before is not None and before.is_open)
     if opened:
         books.put(RepoUnder, RepoUnder.key(row.agreement, row.id), RepoUnder() if row.is_open else None)

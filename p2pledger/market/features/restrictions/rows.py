@@ -19,6 +19,7 @@ from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset, r
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.retired import missing
+from p2pledger.market.conditions.trades import UNKNOWN_COUNTERPARTY, Funding, Trade, check_trade, sale_legs
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
 from p2pledger.market.holdings.due import DueKind, schedule, unschedule
 from p2pledger.market.holdings.movement import Cause, Movement, Purpose
@@ -262,8 +263,12 @@ def join(books: Books, place: BlockContext, row: SaleRow, participant: Participa
     if participant_of(books, reference) is not None:
         raise Refused(Reason.NO_SUCH_RIGHT, "the holder already takes part")
     asset, amount = row.asset, participant.quantity
+    price = value_of(books, row, amount, rounds_up=True)
+    sides = (UNKNOWN_COUNTERPARTY, account) if side is Side.BUY else (account, UNKNOWN_COUNTERPARTY)
+    legs = sale_legs(*sides, asset, amount, row.money, price)
+    check_trade(books, place, Trade(legs, {account: operation}, Funding.PREFUNDED))
     if side is Side.BUY:
-        asset, amount = row.money, value_of(books, row, amount, rounds_up=True)
+        asset, amount = row.money, price
         require_no_overflow(0, amount)
     if amount:
         route, purpose = (account, FREE_SPOT, account, spot_of(reference)), Purpose(row, participant.sale)

@@ -121,6 +121,8 @@ def take_legs(books: Books, place: BlockContext, identifier: bytes, row: Instruc
         )
     row = replace(row, legs_there=row.legs_there + len(legs), legs_digest=legs_digest(legs, row.legs_digest))
     if row.legs_there == row.leg_count:
+        if from_venue and len(legs) < row.leg_count and place.has(Gate.REVOKED_AUTHORITY_ENDS):
+            row = _without_authority(books, identifier, row, only_revoked=True)
         _enter(books, place, identifier, row)
     else:
         put_instruction(books, identifier, row)
@@ -294,15 +296,16 @@ def _join_waiting(
     return True
 
 
-def _without_authority(books: Books, identifier: bytes, row: InstructionRow) -> InstructionRow:
-    """Withdraw the automatic affirmations of a venue's instruction that moves only money, and return its row.
+def _without_authority(
+    books: Books, identifier: bytes, row: InstructionRow, *, only_revoked: bool = False
+) -> InstructionRow:
+    """Withdraw the automatic affirmations of a venue's instruction, and return its row.
 
-    Each payer must affirm it, whatever it has authorised the venue to do. Depositories enable and disable venues only
-    for securities. Without this rule, a venue that was disabled for every security could still take all of an account's
-    money.
+    All are withdrawn if it moves only money. Depositories enable and disable venues only for securities, so a venue
+    that was disabled for every security could otherwise still take all of an account's money.
     """
     for account, said in list(participants_of(books, identifier)):
-        if said.affirmed and account != row.by:
+        if said.affirmed and account != row.by and not (only_revoked and has_authorised(books, row.by, account)):
             books.put(AffirmationRow, affirmation_key(identifier, account), replace(said, affirmed=False))
             row = replace(row, affirmed=row.affirmed - 1)
     return row

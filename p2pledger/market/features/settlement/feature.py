@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import Final
 
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH, Table
-from p2pledger.market.conditions.limits import LimitRow
+from p2pledger.market.conditions.limits import LimitRow, LimitUsage
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
@@ -66,7 +66,7 @@ SETTLEMENT: Final = Feature(
     name="settlement",
     rows=(
         *(InstructionRow, LegRow, AffirmationRow, Statement, Search, MarketClaim, LateLeg, FormerLeg, UnmatchedReview),
-        *(LimitRow, CommitmentRow, Position, UseRow),
+        *(LimitRow, LimitUsage, CommitmentRow, Position, UseRow),
         *(FailRulesRow, CategoryRow, PartialConsent, Pieces, Penalty, Mandate, Debt, Waiting, Outages, Watch),
     ),
     rules={**instruction_rules.RULES, **settling.RULES, **fail_rules.RULES, **credit_rules.RULES},

@@ -336,7 +336,8 @@ class AuthoriseVenueRule:
     who may     any account owner
     signed by   account
     needs       a party with the role of venue
-    changes     the authority, for later instructions
+    changes     the authority, for later instructions; from rules version 7 on, a revocation
+                also for incomplete ones
     refuses     not_permitted, unknown_account
     """
 

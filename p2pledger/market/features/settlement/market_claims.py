@@ -42,6 +42,7 @@ from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.valuation import owed_since
 from p2pledger.market.features.obligations.income import assign_unpaid, issuer_debt_id
 from p2pledger.market.features.obligations.rows import DebtCause, obligation, owe
+from p2pledger.market.features.settlement.description import describe_instruction
 from p2pledger.market.features.settlement.former_legs import FormerLeg, forget_former_legs, former_legs
 from p2pledger.market.features.settlement.rows import EXPIRY_BUSINESS_DAYS, InstructionRow, LegRow
 from p2pledger.market.holdings.buckets import FREE_SPOT
@@ -94,6 +95,7 @@ def note_claims(
     books: Books, place: BlockContext, instruction: bytes, row: InstructionRow, legs: Sequence[LegRow]
 ) -> None:
     """Record the market claims that arise between the sides of a trade that settles now."""
+    trade = describe_instruction(row, legs)
     agreed = cache(partial(agreed_parties, books, row, legs))
     former = former_legs(books, instruction, row)
     forget_former_legs(books, instruction, row)
@@ -105,15 +107,15 @@ def note_claims(
             continue
         identifiers = open_actions_of(books, leg.asset)
         past = books.row(ClosedActions, ClosedActions.key(leg.asset))
-        if past is not None and (row.settle_day < past.due_before or row.trade_day < past.made_before):
-            days = row.trade_day, row.settle_day
+        if past is not None and (row.settle_day < past.due_before or trade.trade_day < past.made_before):
+            days = trade.trade_day, row.settle_day
             late = LateLeg(leg.giver, leg.taker, leg.amount, leg.asset, *days, place.time_ms, tuple(identifiers))
             late = replace(late, from_ms=each.from_ms, until_ms=each.until_ms)
             books.put(LateLeg, LateLeg.key(instruction, index.to_bytes(4, "big")), late)
             schedule(books, place.time_ms, DueKind.PAY_CLAIMS, instruction)
         for identifier in identifiers:
             action = require_action(books, identifier)
-            if not _is_in(action, *period) or not brings_claim(action, row.trade_day, row.settle_day, place.time_ms):
+            if not _is_in(action, *period) or not brings_claim(action, trade.trade_day, row.settle_day, place.time_ms):
                 continue
             is_bought_without = not action.is_recorded_by(place.time_ms)
             if is_bought_without and place.has(Gate.CLAIMS_NEVER_LAPSE) and holder_of(books, leg.taker) not in agreed():
@@ -164,7 +166,7 @@ def _pass_on_unpaid(books: Books, place: BlockContext, leg: LegRow, redemption: 
 
 def agreed_parties(books: Books, row: InstructionRow, legs: Sequence[LegRow]) -> set[bytes]:
     """Return the parties of the accounts that have agreed to a fully affirmed instruction."""
-    return {holder_of(books, each) for each in (row.by, row.counterparty, *(leg.giver for leg in legs)) if each}
+    return {holder_of(books, each) for each in describe_instruction(row, legs).consents}
 
 
 def claims_end_ms(books: Books, row: ActionRow) -> int:

@@ -44,10 +44,12 @@ from p2pledger.market.conditions.corporate_actions import ActionStatus, require_
 from p2pledger.market.conditions.money import require_not_held
 from p2pledger.market.conditions.parties import has_role, holder_of
 from p2pledger.market.conditions.reorganisations import Closure, Involved
+from p2pledger.market.conditions.trades import check_trade
 from p2pledger.market.conditions.venues import require_on
 from p2pledger.market.features.settlement.agreement import close
 from p2pledger.market.features.settlement.closures import is_postponed, moved_on
 from p2pledger.market.features.settlement.credit.usage import draw_commitments, free_credit
+from p2pledger.market.features.settlement.description import describe_instruction
 from p2pledger.market.features.settlement.fails.outages import (
     as_of_cut_off,
     extended,
@@ -177,6 +179,7 @@ def _judged(books: Books, place: BlockContext, identifier: bytes, row: Instructi
     for (giver, asset), amount in given.items():
         if giver not in makers:
             permissions.require(books, place, giver, Affirm.code, asset=asset, amount=amount)
+    check_trade(books, place, describe_instruction(row, agreed))
     if place.has(Gate.CLAIMS_NEVER_LAPSE):  # The flag may stay for good, and no guard has it.
         flags &= ~AssetFlag.CLAIMS.value
     return flags != 0

@@ -243,6 +243,7 @@ class Auditor:
             or (place.rules_version >= 6 and any(Books(after).rows(Postponed)))
             or bool(begun)
             or self._stops.covers(place.time_ms),
+            transactions=[each.transaction for each in movements],
             task_movements=sum(each.transaction is None for each in movements),
             cancelled={each.terms.asset for each in begun if is_mandatory(each.terms)},
             converted=[each.claims.outturns for each in self._reorganisations.ended if each.claims],

@@ -17,7 +17,7 @@ from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.tables import AssetFlag, Holding
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus, MarketClaim, OpenAction
 from p2pledger.market.conditions.cross_ledger import CrossTradeRow, TradeStatus
-from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.conditions.parties import holder_of, same_party
 from p2pledger.market.conditions.reorganisations import Reorganised
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.features.contracts.rows import ContractRow
@@ -28,7 +28,11 @@ from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, LegRow, Settlement
 from p2pledger.market.holdings.due import DueKind
 from p2pledger.market.holdings.movement import Cause
+from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, Rounding
+from p2pledger.primitives.market.money import PayAcross
+from p2pledger.primitives.market.offers import TakeOffer
+from p2pledger.primitives.market.trading import EnterTradingOrder
 from p2pledger.primitives.names import AssetKind
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import DAY_MS
@@ -235,6 +239,11 @@ class Income:
                     for leg in next(x for ms, x in former if action.row.record_ms <= ms) if is_former else legs:
                         is_bound = block.rules_version < 5 or holder_of(block.after, leg.taker) in agreed
                         _trade(action, row, leg, block.time_ms, is_bound)
+        for action in self.actions.values() if block.rules_version >= 7 else ():
+            if action.holders is None and action.row.ex_ms <= block.time_ms < action.row.record_ms:
+                claims = list(_spot_purchases(block, action.row.terms.asset))
+                self.counts["spot trades without the dividend"] += len(claims)
+                action.claims += claims
         for _, _, row in block.changed(CrossTradeRow):
             for action in self.actions.values() if row and row.status is TradeStatus.SETTLED else ():
                 if claims := action.earmarked.pop(row.id, None):
@@ -250,6 +259,19 @@ class Income:
             elif not action.unsettled_ms:
                 self.counts["corporate actions reconciled"] += 1
                 self.counts["corporate actions reconciled with market claims"] += bool(action.claims and action.holders)
+
+
+def _spot_purchases(block: Block, asset: bytes) -> Iterator[tuple[bytes, bytes, int]]:
+    """Yield (buyer, seller, units) for the fills, the taken offers, and the transfers against another asset."""
+    books, moved = block.after, list(zip(block.transactions, block.movements, strict=True))
+    passed = [(at, x) for at, x in moved if x.cause is Cause.OWNER and not same_party(books, x.source, x.target)]
+    prices = [(at, x) for at, x in passed if x.operation == Transfer.code]
+    prices += [(at, x) for at, x in moved if x.operation == PayAcross.code and x.cause is Cause.DESTRUCTION]
+    payers = {(at, holder_of(books, x.source)) for at, x in prices if x.asset != asset}
+    for at, each in passed:
+        is_paid = each.operation == Transfer.code and (at, holder_of(books, each.target)) in payers
+        if each.asset == asset and (is_paid or each.operation in (TakeOffer.code, EnterTradingOrder.code)):
+            yield each.target, each.source, each.amount
 
 
 def _trade(action: Distribution, trade: InstructionRow, leg: LegRow, time_ms: int, is_receiver_bound: bool) -> None:

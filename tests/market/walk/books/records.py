@@ -92,6 +92,8 @@ class Block:
     """Whether a market-wide stop may move a deadline."""
     deferred: Sequence[Transaction] = ()
     """The transactions that got ``block_full``."""
+    transactions: Sequence[int | None] = ()
+    """The index of each movement's transaction."""
 
     def changes_holders(self, asset: bytes) -> bool:
         """Return whether a transaction moved an asset between holders, other than by an order or an option."""

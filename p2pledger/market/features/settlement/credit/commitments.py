@@ -18,7 +18,7 @@ from __future__ import annotations
 from typing import ClassVar
 
 from p2pledger.engine.ledger.books import Books
-from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.rule import BlockContext, Refused
 from p2pledger.engine.ledger.tables import PartRow, Table
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.holdings.buckets import FREE_SPOT, Bucket, Spot, amount_in
@@ -32,6 +32,8 @@ from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
 from p2pledger.primitives.market.credit import CommitUnits
 from p2pledger.primitives.market.orders import Order
+from p2pledger.primitives.names import asset_text
+from p2pledger.primitives.reasons import Reason
 
 __all__ = ["CommitmentRow", "Position", "end_for_order", "open_position", "return_due", "return_unused"]
 
@@ -91,6 +93,18 @@ class Position(PartRow):
 
     def unused(self, books: Books, row: CommitmentRow) -> int:
         return max(0, self.available(books, row) - row.reserved)
+
+    def draw(
+        self, books: Books, row: CommitmentRow, amount: int, *, is_whole: bool = False
+    ) -> tuple[CommitmentRow, int]:
+        """Return the row after a new trade has used its reservation, and the part of the amount that is covered.
+
+        Refuse with ``over_limit`` if a part is uncovered although the position is capped, or ``is_whole`` is set.
+        """
+        part = min(amount, self.available(books, row))
+        if part < amount and (row.is_capped or is_whole):
+            raise Refused(Reason.OVER_LIMIT, f"committed position in {asset_text(self.asset)}")
+        return replace(row, reserved=max(0, row.reserved - part)), part
 
     def set_aside(self, books: Books, place: BlockContext, row: CommitmentRow, amount: int, operation: int) -> None:
         """Move free units into the position. It refuses as ``move`` does."""

@@ -25,7 +25,7 @@ from typing import Annotated, ClassVar, Final, TypeVar
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_no_overflow
 from p2pledger.engine.ledger.tables import PartRow, Table
-from p2pledger.market.conditions.limits import LimitRow, limit_key, require_within
+from p2pledger.market.conditions.limits import LimitRow, leg_limit_key, require_within
 from p2pledger.market.features.settlement.credit.commitments import CommitmentRow, Position, new_position
 from p2pledger.market.features.settlement.rows import (
     AffirmationRow,
@@ -45,8 +45,6 @@ from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.credit import LimitKind
 from p2pledger.primitives.market.instructions import Origin
-from p2pledger.primitives.names import asset_text
-from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import since
 
 __all__ = ["UseRow", "committed_to", "draw_commitments", "free_credit", "pass_credit", "use_commitments", "use_limits"]
@@ -105,8 +103,7 @@ def _uses(books: Books, identifier: bytes) -> list[tuple[int, LegRow, UseRow]]:
 
 def _key_for(kind: LimitKind, row: InstructionRow, leg: LegRow, use: UseRow = _NO_USE) -> bytes:
     giver, taker, venue = use.sides(row, leg)
-    account = taker if kind is LimitKind.TRUST else giver
-    return limit_key(kind, account, leg.asset, venue if kind is LimitKind.VENUE else taker)
+    return leg_limit_key(kind, giver, taker, leg.asset, venue)
 
 
 def _position_for(books: Books, row: InstructionRow, leg: LegRow, use: UseRow) -> tuple[Position, CommitmentRow]:
@@ -140,11 +137,12 @@ def use_commitments(books: Books, place: BlockContext, identifier: bytes, row: I
         position, part = Position(leg.giver, leg.asset, row.by), 0
         commitment = position.read(books)
         if commitment is not None and place.time_ms < commitment.ends_ms:
-            part = min(leg.amount, position.available(books, commitment))
-            if commitment.is_capped and part < leg.amount:
-                raise Refused(Reason.OVER_LIMIT, f"leg {index}: committed position in {asset_text(leg.asset)}")
+            try:
+                commitment, part = position.draw(books, commitment, leg.amount)
+            except Refused as refusal:
+                raise Refused(refusal.reason, f"leg {index}: {refusal.rule}") from None
             if part:
-                position.write(books, replace(_used(commitment, part), reserved=max(0, commitment.reserved - part)))
+                position.write(books, _used(commitment, part))
                 _put_use(books, identifier, index, UseRow(part))
         is_covered[leg.giver] = is_covered.get(leg.giver, True) and part == leg.amount
     for giver, covered in is_covered.items():

@@ -1,0 +1,158 @@
+"""The description of a trade, and the checks that are the same on every route.
+
+Each route (instruction, offer, order book, forward, repo, subscription and so on) describes its business as a ``Trade``
+and passes it to ``check_trade``. An exchange of free units that no rule describes counts as a plain trade
+(``execution/plain_trades.py``).
+
+    rule           applies to                                       function
+    permissions    each side that agreed, in every asset it moves   check_trade
+    limits         trades that settle later (``Funding``)           check_trade, ``limits.count_usage``
+    the ex-date    each buyer that agreed                           note_ex_claims
+
+A receiver that has not agreed is no side. Anybody can deliver to any account, so such a delivery needs no permission of
+the receiver and puts no debt on it. Rules about *holding* an asset are guards, which ``move`` asks.
+
+The core applies the same rules (``native/market/trade_checks.c``): keep both in sync.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from enum import Enum, auto
+from itertools import count
+from typing import Final, NamedTuple
+
+from p2pledger.engine.ledger.books import Books
+from p2pledger.engine.ledger.rule import BlockContext
+from p2pledger.engine.ledger.tables import AccountFlag, AssetFlag, Table
+from p2pledger.market.conditions import permissions
+from p2pledger.market.conditions.concerns import account_flags, asset_flags
+from p2pledger.market.conditions.corporate_actions import (
+    ActionRow,
+    ActionStatus,
+    ClaimDays,
+    MarketClaim,
+    open_actions_of,
+    require_action,
+)
+from p2pledger.market.conditions.limits import active_limits, require_within
+from p2pledger.market.conditions.parties import holder_of
+from p2pledger.market.holdings.due import DueKind, schedule
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.hashing import OBJECT_TAG, tagged_hash
+from p2pledger.primitives.market.credit import LimitKind
+from p2pledger.primitives.text.dates import DAY_MS
+
+UNKNOWN_COUNTERPARTY: Final = b"\xff" * 32
+"""A placeholder for a counterparty that is not known yet. No account has this identifier."""
+_SEGREGATED: Final = int(AccountFlag.PROGRAM | AccountFlag.POOL)
+
+
+class TradeLeg(NamedTuple):
+    """One delivery between two accounts. The amount is 0 if it is not known yet."""
+
+    deliverer: bytes
+    receiver: bytes
+    asset: bytes
+    amount: int
+
+
+class Funding(Enum):
+    """When a trade's units are provided, which decides the limits that it must fit."""
+
+    IMMEDIATE = auto()
+    """The units move now and meet ``TrustGuard``, or the trade has met its limits before."""
+    PREFUNDED = auto()
+    """Each side sets its units aside on agreeing. That takes no credit, so only trust limits apply."""
+    ON_CREDIT = auto()
+    """The units are due later. All limits apply, and the caller counts the trade with ``limits.count_usage``."""
+
+
+@dataclass(frozen=True, slots=True)
+class Trade:
+    """A trade, whatever its route.
+
+    ``consents`` maps each account that authorises it to the code of the operation by which it does. A consent covers
+    all accounts of that party. ``trade_day`` is 0 for a trade that is made now.
+    """
+
+    legs: Sequence[TradeLeg]
+    consents: Mapping[bytes, int]
+    funding: Funding = Funding.IMMEDIATE
+    trade_day: int = 0
+
+    def sides(self, books: Books) -> dict[bytes, int]:
+        """Return the accounts in the legs whose parties have agreed, each with the operation by which it has."""
+        by_party = {holder_of(books, account): code for account, code in reversed([*self.consents.items()])}
+        accounts = dict.fromkeys(account for leg in self.legs for account in (leg.deliverer, leg.receiver))
+        codes = ((each, self.consents.get(each) or by_party.get(holder_of(books, each))) for each in accounts)
+        return {account: code for account, code in codes if code}
+
+
+def sale_legs(seller: bytes, buyer: bytes, asset: bytes, units: int, money: bytes, price: int) -> tuple[TradeLeg, ...]:
+    """Return the two legs of a delivery against payment."""
+    return TradeLeg(seller, buyer, asset, units), TradeLeg(buyer, seller, money, price)
+
+
+def check_trade(books: Books, place: BlockContext, trade: Trade) -> None:
+    """Refuse a trade with ``not_permitted`` or ``over_limit``. Nothing is written."""
+    if not place.has(Gate.TRADES_CHECKED_ALIKE):
+        return
+    if not books.is_empty(Table.PERMISSIONS):
+        _require_permitted(books, place, trade)
+    if trade.funding is not Funding.IMMEDIATE:
+        for key, row, amount in active_limits(books, trade.legs):
+            if trade.funding is Funding.ON_CREDIT or key[0] == LimitKind.TRUST:
+                require_within(books, key, row, amount)
+
+
+def _require_permitted(books: Books, place: BlockContext, trade: Trade) -> None:
+    sides, largest = trade.sides(books), Counter[tuple[bytes, bytes]]()
+    for leg in trade.legs:
+        for account in leg.deliverer, leg.receiver:
+            if account in sides:
+                largest[account, leg.asset] = max(largest[account, leg.asset], min(leg.amount, U64_MAX))
+    for (account, asset), amount in largest.items():
+        permissions.require_side(books, place, account, sides[account], asset, amount)
+        permissions.require_customer(books, place, account, sides[account], asset, amount)
+
+
+def ex_actions(books: Books, place: BlockContext, asset: bytes) -> Iterator[tuple[bytes, ActionRow]]:
+    """Yield (identifier, row) for each dividend of an asset whose ex-date has begun, and record date has not ended."""
+    if not place.has(Gate.EX_DATE_ON_EVERY_ROUTE) or not asset_flags(books, asset) & AssetFlag.CLAIMS.value:
+        return
+    days = books.row(ClaimDays, ClaimDays.key(asset))
+    if days is None or days.made_from > place.time_ms // DAY_MS + 1:  # No time zone is a whole day ahead.
+        return
+    for identifier in open_actions_of(books, asset):
+        row = require_action(books, identifier)
+        if row.status is ActionStatus.ANNOUNCED and row.ex_ms <= place.time_ms < row.record_ms:
+            yield identifier, row
+
+
+def note_ex_claims(books: Books, place: BlockContext, trade: Trade) -> None:
+    """Make each buyer of a trade that is made and settled now owe its seller the dividends that have gone ex."""
+    actions = {asset: [*ex_actions(books, place, asset)] for asset in {leg.asset for leg in trade.legs}}
+    sides = trade.sides(books) if any(actions.values()) else {}
+    for seller, buyer, asset, units in trade.legs:
+        # Programs and pools hold units for others, and have no debts.
+        if buyer in sides and not account_flags(books, seller, buyer) & _SEGREGATED:
+            for identifier, action in actions[asset]:
+                place.effort.is_unusual = True
+                _add_claim(books, place, identifier, action, MarketClaim(buyer, seller, units))
+
+
+def _add_claim(books: Books, place: BlockContext, identifier: bytes, action: ActionRow, claim: MarketClaim) -> None:
+    """Add to the claim that a block's trades between two accounts have given rise to."""
+    named = b"\0ex" + place.height.to_bytes(8, "big") + claim.debtor + claim.creditor + identifier
+    reference = tagged_hash(OBJECT_TAG, named)
+    for number in count():
+        key = MarketClaim.key(reference, number.to_bytes(4, "big"), identifier)
+        earlier = books.row(MarketClaim, key)
+        if (units := claim.units + (earlier.units if earlier else 0)) <= U64_MAX:
+            books.put(MarketClaim, key, MarketClaim(claim.debtor, claim.creditor, units))
+            break
+    schedule(books, action.pay_ms, DueKind.PAY_CLAIMS, reference)

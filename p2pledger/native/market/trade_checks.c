@@ -1,0 +1,115 @@
+/* Bars, the ex-date and payments in several registers; see trade_checks.h. */
+
+#include "market/trade_checks.h"
+
+#include "messagepack.h"
+
+enum { ACTION_KEY = 81, MS_PER_DAY = 86400000, ACTIONS_MAX = 256, INSTRUMENT_SIZE = 12 };
+
+struct action {
+    const uint8_t *asset;
+    uint64_t kind, record_day, payment_day, record_ms, ex_ms, status;
+};
+
+int p2l_may_trade(const struct p2l_dealings *dealings, uint64_t operation, const uint8_t *account, const uint8_t *asset,
+                  uint64_t amount)
+{
+    return !p2l_has_bars(dealings) ||
+           p2l_side_is_permitted(dealings->conditions, operation, account, asset, amount,
+                                 p2l_asset_find(dealings->assets, dealings->journal.state, asset)->kind != KIND_SECURITY);
+}
+
+static int skip(struct p2l_reader *reader, uint64_t count)
+{
+    while (count-- > 0)
+        if (!p2l_skip_value(reader, 2))
+            return 0;
+    return 1;
+}
+
+static int read_action(const struct p2l_state *state, const uint8_t *id, struct action *action)
+{
+    uint8_t key[ACTION_KEY] = {ACTIONS_ACTION};
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t count;
+    memcpy(key + 1, id, 32);
+    if (!p2l_state_get(state, CORPORATE_ACTIONS, key, &row))
+        return 0;
+    reader = p2l_reader_over(row);
+    return p2l_read_array(&reader, &count) && skip(&reader, 1) /* version */ && p2l_read_array(&reader, &count) && count >= 9 &&
+           skip(&reader, 2) /* by, salt */ && p2l_read_uint(&reader, &action->kind) &&
+           p2l_read_bytes(&reader, 16, &action->asset) && skip(&reader, 3) /* per, money, amount */ &&
+           p2l_read_uint(&reader, &action->record_day) && p2l_read_uint(&reader, &action->payment_day) &&
+           skip(&reader, count - 9) && p2l_read_uint(&reader, &action->record_ms) && skip(&reader, 1) /* pay_ms */ &&
+           p2l_read_uint(&reader, &action->ex_ms) && p2l_read_uint(&reader, &action->status);
+}
+
+/* Reads the open actions of the assets that begin with `size` bytes of this one. Returns their number, or -1. */
+static int read_open_actions(const struct p2l_state *state, const uint8_t *asset, size_t size, struct action actions[ACTIONS_MAX])
+{
+    uint8_t prefix[1 + 16] = {ACTIONS_OPEN};
+    struct p2l_cursor cursor;
+    struct p2l_span key, row;
+    int count = 0;
+    memcpy(prefix + 1, asset, size);
+    p2l_cursor_open(&cursor, state, CORPORATE_ACTIONS, prefix, 1 + size, NULL);
+    while (p2l_cursor_next(&cursor, &key, &row))
+        if (count == ACTIONS_MAX || !read_action(state, key.data + sizeof prefix, &actions[count++]))
+            return -1;
+    return count;
+}
+
+static int find_ex_dividend(const struct p2l_state *state, const uint8_t *asset, uint64_t time_ms)
+{
+    uint8_t key[ACTION_KEY] = {CLAIM_DAYS};
+    struct action actions[ACTIONS_MAX];
+    struct p2l_span row;
+    struct p2l_reader reader;
+    uint64_t made_from;
+    int count;
+    memcpy(key + 1, asset, 16);
+    if (p2l_state_width(state, CORPORATE_ACTIONS) != sizeof key || !p2l_state_get(state, CORPORATE_ACTIONS, key, &row))
+        return 1;
+    reader = p2l_reader_over(row);
+    if (!p2l_read_versioned(&reader, 4) || !skip(&reader, 2) || !p2l_read_uint(&reader, &made_from))
+        return 1;
+    count = made_from > time_ms / MS_PER_DAY + 1 ? 0 : read_open_actions(state, asset, 16, actions);
+    for (int i = 0; i < count; i++)
+        if (actions[i].status == ACTION_ANNOUNCED && actions[i].ex_ms <= time_ms && time_ms < actions[i].record_ms)
+            return 1;
+    return count < 0;
+}
+
+int p2l_is_ex_dividend(const struct p2l_dealings *dealings, const uint8_t *name)
+{
+    struct p2l_asset *asset = p2l_asset_find(dealings->assets, dealings->journal.state, name);
+    if (!(asset->flags & ASSET_CLAIMS) || dealings->rules_version < GATE_EX_DATE_ON_EVERY_ROUTE)
+        return 0;
+    if (asset->is_ex_dividend == 0)
+        asset->is_ex_dividend = find_ex_dividend(dealings->journal.state, name, dealings->time_ms) ? 1 : -1;
+    return asset->is_ex_dividend > 0;
+}
+
+static int find_partly_recorded(const struct p2l_state *state, const uint8_t *asset)
+{
+    struct action actions[ACTIONS_MAX];
+    const int count = read_open_actions(state, asset, INSTRUMENT_SIZE, actions);
+    for (int i = 0; i < count; i++)
+        for (int k = 0; k < count && actions[i].status == ACTION_ANNOUNCED; k++)
+            if (actions[k].status != ACTION_ANNOUNCED && actions[k].kind == actions[i].kind &&
+                (actions[k].record_day == actions[i].record_day || actions[k].payment_day == actions[i].payment_day) &&
+                memcmp(actions[k].asset, actions[i].asset, 16) != 0)
+                return 1;
+    return count < 0;
+}
+
+int p2l_is_partly_recorded(const struct p2l_dealings *dealings, const uint8_t *name)
+{
+    struct p2l_asset *asset = p2l_asset_find(dealings->assets, dealings->journal.state, name);
+    if (dealings->rules_version < GATE_INCOME_ONCE_ACROSS_REGISTERS)
+        return 0;
+    if (asset->is_partly_recorded == 0)
+        asset->is_partly_recorded = find_partly_recorded(dealings->journal.state, name) ? 1 : -1;
+    return asset->is_partly_recorded > 0;
+}
