@@ -1120,6 +1120,15 @@ SCHEMAS: dict[int, tuple[tuple[int, int, tuple[Shape, ...]], ...]] = {
             ("text", 1, 48),
         )),
     ),
+    152: (  # correct_value
+        (7, 0, (
+            ("bytes", 32, 32),
+            ("text", 1, 64),
+            ("number", 0, 4294967295),
+            ("text", 1, 44),
+            ("text", 1, 140),
+        )),
+    ),
     161: (  # set_book
         (5, 0, (
             ("bytes", 32, 32),

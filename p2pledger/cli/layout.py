@@ -133,6 +133,7 @@ _MARKET: Final = _group(
         "List, pay, set off and write off debts.",
         _moved("list", "List a party's payables and receivables.", "trading.obligations:obligations", "obligations"),
     ),
+    Entry("values", "List a publisher's prices and rates, with corrections.", "trading.values:values"),
 )
 
 _PARTY: Final = _group(

@@ -45,7 +45,7 @@ from p2pledger.primitives.text.parsers import parse_json
 VYPER_VERSION: Final = "0.4.3"
 COMPILER: Final = f"vyper {VYPER_VERSION}"
 TEMPLATES: Final = ("blank", "escrow", "autocallable", "revenue_share")
-SUPERSEDED_TEMPLATES: Final = ("autocallable_1",)
+SUPERSEDED_TEMPLATES: Final = ("autocallable_1", "autocallable_2")
 """Templates of earlier releases. They stay compiled, so that a copy can be deployed and verified without a compiler."""
 TEMPLATE_FOLDER: Final = Path(__file__).with_name("templates")
 _TIMEOUT_S: Final = 120

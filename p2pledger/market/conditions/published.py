@@ -1,4 +1,4 @@
-"""Published prices and rates. A publisher can give only one value for a name and day.
+"""Published prices and rates. A publisher has one value for a name and day, which it may correct.
 
 A name that is an asset's, or a pair such as ``US0378331005@CSDC/CNY@ICBC``, is a price of that day's units: old ones up
 to the record date of a reorganisation, new ones afterwards. A price is never applied to other units as it stands.
@@ -6,6 +6,9 @@ to the record date of a reorganisation, new ones afterwards. A price is never ap
     an old price, for new units    is divided by the ratio of a split or stock dividend, and holds after a partial call;
                                    after any other reorganisation it is void
     a new price, for old units     is void until the conversion has ended. Then an old unit is worth all its outturns
+
+A *fixing* turns values into an amount for good. It reads them as they stood when it was due, so neither a delay of its
+task nor a later correction changes it (``Published.fix``). ``quotes.py`` deals with currencies.
 """
 
 from __future__ import annotations
@@ -13,8 +16,10 @@ from __future__ import annotations
 import hashlib
 import re
 from collections import defaultdict
+from collections.abc import Callable, Sequence
+from dataclasses import field
 from fractions import Fraction
-from typing import ClassVar, Final
+from typing import Annotated, ClassVar, Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import require_asset
@@ -28,14 +33,30 @@ from p2pledger.market.contracts.observed import Observed, UnnamedValue
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
+from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.reorganisations import ReorganisationKind
 from p2pledger.primitives.names import asset_id, asset_text
+from p2pledger.primitives.schema.forms import SchemaRecord, since
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 
 __all__ = ["Published", "PublishedValue", "first_voiding", "published_key"]
 
 ASSET_NAME: Final = re.compile(r"[A-Z0-9]{1,12}@[A-Z0-9]{1,4}")
 _LAST_DAY: Final = 2**32 - 1
+_MAX_SKIPPED_DAYS: Final = 32
+"""The most days of one series that a fixing skips because they were published after its time."""
+_MAX_ATTEMPTS: Final = 8
+"""The most past attempts that a fixing repeats. After these it reads the current values."""
+T = TypeVar("T")
+
+
+@dataclass(frozen=True, slots=True)
+class Superseded(SchemaRecord):
+    """A value that was corrected, with the time of its publication and the reason for the correction."""
+
+    value: str
+    published_ms: int
+    reason: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -51,6 +72,31 @@ class PublishedValue(PartRow):
     name: str
     day: int
     value: str
+    published_ms: Annotated[int, since(7)] = 0
+    """The time at which ``value`` was published or corrected."""
+    currency: Annotated[str, since(7)] = ""
+    """The currency of a price whose name has no money, if it was unambiguous at publication."""
+    superseded: Annotated[tuple[Superseded, ...], since(7)] = ()
+
+
+@dataclass(slots=True)
+class CutOff:
+    """Hides the publications from a time on. ``hidden_ms`` is the earliest that it has hidden so far."""
+
+    time_ms: int
+    hidden_ms: int = U64_MAX
+    seen: dict[tuple[bytes, PublishedValue], None] = field(default_factory=dict)
+    """The publishers and fresh values that were read, in order, for audit trails."""
+
+    def apply(self, row: PublishedValue) -> PublishedValue | None:
+        """Return a row as it was before the cut-off; None if it had not been published."""
+        while row.published_ms >= self.time_ms:
+            self.hidden_ms = min(self.hidden_ms, row.published_ms)
+            if not row.superseded:
+                return None
+            last = row.superseded[-1]
+            row = replace(row, value=last.value, published_ms=last.published_ms, superseded=row.superseded[:-1])
+        return row
 
 
 def published_key(publisher: bytes, name: str, day: int) -> bytes:
@@ -111,6 +157,22 @@ class Published(Observed):
     """The name of the money in which prices of assets are quoted."""
     until_ms: int = U64_MAX
     """The time in ms from which reorganisations are ignored when prices are adjusted."""
+    cut_off: CutOff | None = None
+
+    def fix(self, compute: Callable[[Published], T], due_ms: int, now_ms: int, retry_ms: Callable[[int], int]) -> T:
+        """Return the result that ``compute`` would have given to a punctual task, first due at ``due_ms``.
+
+        If it raised InvalidInput then, that task would have retried. ``retry_ms`` gives the time of its first attempt
+        after a publication. Raise the error if no attempt up to ``now_ms`` succeeds.
+        """
+        for _ in range(_MAX_ATTEMPTS):
+            cut_off = CutOff(max(1, due_ms))
+            try:
+                return compute(replace(self, cut_off=cut_off))
+            except InvalidInput:
+                if cut_off.hidden_ms == U64_MAX or (due_ms := retry_ms(cut_off.hidden_ms)) > now_ms:
+                    raise
+        return compute(replace(self, cut_off=CutOff(U64_MAX)))
 
     def value(self, code: str, moment: int, term: str) -> int:
         """Return the newest value up to a moment's day. Raise InvalidInput ``not_observed`` if none is recent."""
@@ -124,11 +186,11 @@ class Published(Observed):
                 return int(self._worth(basket, assets[1:], day, term))
             below = self._worth(basket, assets[:1], day, term, is_inverse=True)  # The price is counted in the asset.
             return int(ONE * ONE / below) if below else 0
-        return int(self._quote(assets, day, term, self.basis_ms))
+        return int(self.quote(assets, day, term, self.basis_ms))
 
     def price(self, asset: bytes, day: int, *, is_historic: bool = False) -> Fraction:
         """Return an asset's newest price up to a day, per current unit or (``is_historic``) per unit of that day."""
-        return self._quote([asset], day, "collateral", int(is_historic))
+        return self.quote([asset], day, "collateral", int(is_historic))
 
     def newest(self, name: str, day: int) -> PublishedValue | None:
         """Return the newest published row up to a day, not adjusted for reorganisations; None if none is recent."""
@@ -144,7 +206,7 @@ class Published(Observed):
         """
         try:
             if assets := assets_named(name):
-                return self._quote(assets, day, "a program", 0)
+                return self.quote(assets, day, "a program", 0)
             return Fraction(number_of(self._newest(name, day, "a program").value))
         except InvalidInput:
             return None
@@ -177,22 +239,24 @@ class Published(Observed):
             if asset_text(asset).partition("@")[0] == money.partition("@")[0]:  # The same currency counts at par.
                 worth += units * ONE
             elif not is_inverse:
-                worth += units * self._quote([asset, *other], day, term, self.basis_ms)
-            elif quote := self._quote([*other, asset], day, term, self.basis_ms):
+                worth += units * self.quote([asset, *other], day, term, self.basis_ms)
+            elif quote := self.quote([*other, asset], day, term, self.basis_ms):
                 worth += units * ONE * ONE / quote
         return worth
 
-    def _quote(self, assets: list[bytes], day: int, term: str, basis_ms: int) -> Fraction:
+    def quote(self, assets: list[bytes], day: int, term: str, basis_ms: int) -> Fraction:
         """Return the newest price of an asset or pair.
 
         The price is per current unit or, if ``basis_ms`` is not 0, per unit as it was on ``day``.
         """
-        books, code = self._books, "/".join(map(asset_text, assets))
-        row = self._newest(code, day, term)
-        value = Fraction(number_of(row.value))
+        return self.adjust(self._newest("/".join(map(asset_text, assets)), day, term), assets, day, term, basis_ms)
+
+    def adjust(self, row: PublishedValue, assets: Sequence[bytes], day: int, term: str, basis_ms: int) -> Fraction:
+        """Restate a row's price of these assets in the units of ``quote``. Raise ``not_observed`` if it is void."""
+        books, code, value = self._books, row.name, Fraction(number_of(row.value))
         for asset, power in zip(assets, (-1, 1), strict=False):
             if _is_premature(books, asset, row.day):
-                raise _not_observed(code, day, term)
+                raise not_observed(code, day, term)
             for record_ms, change in timed_changes(books, asset, row.day * DAY_MS):
                 record_day = change.terms.record_day
                 if (
@@ -204,23 +268,39 @@ class Published(Observed):
                 if change.is_rescaling:
                     value *= change.kept**power
                 elif _voids(change):
-                    raise _not_observed(code, day, term)
+                    raise not_observed(code, day, term)
         return value
 
     def _newest(self, code: str, day: int, term: str) -> PublishedValue:
         for publisher in self.publishers:
             if not isinstance(code, str):
                 raise UnnamedValue(term)
-            series = series_of(publisher, code)
-            if 0 <= day < first_kept_day(self._books, series):
+            if self.has_retired(publisher, code, day):
                 break  # This publisher may have had a value, so the next one must not answer.
-            row = newest_value(self._books, series, day)
-            if row is not None and row.day + self.greatest_age >= day:
+            if (row := self.fresh(publisher, code, day)) is not None:
                 return row
-        raise _not_observed(code, day, term)
+        raise not_observed(code, day, term)
+
+    def has_retired(self, publisher: bytes, name: str, day: int) -> bool:
+        return 0 <= day < first_kept_day(self._books, series_of(publisher, name))
+
+    def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
+        """Return one publisher's newest row up to a day and before the cut-off; None if none is recent."""
+        series, last_day = series_of(publisher, name), day
+        for _ in range(_MAX_SKIPPED_DAYS + 1):
+            row = newest_value(self._books, series, last_day)
+            if row is None or row.day + self.greatest_age < day:
+                break
+            if self.cut_off is None:
+                return row
+            if (visible := self.cut_off.apply(row)) is not None:
+                self.cut_off.seen[publisher, visible] = None
+                return visible
+            last_day = row.day - 1
+        return None
 
 
-def _not_observed(code: str, day: int, term: str) -> InvalidInput:
+def not_observed(code: str, day: int, term: str) -> InvalidInput:
     return InvalidInput(f"{code} of {day_text(day)}", why=f"{term} names it", code="not_observed")
 
 

@@ -1,6 +1,6 @@
-"""Collateral valuation: units at a published price, in the smallest unit of a money.
+"""The valuation that all rules use: units at a published price, in the smallest unit of a money.
 
-A price is published under the asset's name, such as ``CND100000017@CSDC``, as money per unit, both in display units.
+``quotes.py`` finds the price. Before rules version 7 it is the number under the asset's name, whatever its currency.
 All rounding is against the collateral provider.
 """
 
@@ -22,10 +22,11 @@ from p2pledger.market.conditions import claims
 from p2pledger.market.conditions.corporate_actions import ActionStatus, open_actions_of, require_action
 from p2pledger.market.conditions.parties import holder_of
 from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.quotes import Quotes, currency_of
 from p2pledger.market.conditions.reorganisations import Change, changes_since, outturn_since
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.contracts.observed import Observed
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.actions import ActionKind
 from p2pledger.primitives.market.contracts import Eligible
@@ -67,7 +68,7 @@ def with_outturns(
 class Valuation:
     """Values assets in one money at the published prices of one day.
 
-    Every method raises InvalidInput ``not_observed`` if it needs a price and none is recent enough.
+    A method raises InvalidInput ``not_observed`` if it needs a price and none is recent enough.
     """
 
     books: Books
@@ -81,6 +82,10 @@ class Valuation:
     """
     is_historic: bool = False
     """Whether prices are per unit as it was on ``day``, before any later reorganisation."""
+    rules_version: int = NEWEST_RULES
+    """The rules version of the block."""
+    assumed_currency: str = ""
+    """See ``Quotes``."""
 
     def price(self, asset: bytes, haircut: int = NO_RATE) -> Fraction:
         """Return the price of an asset's smallest unit in the money's smallest units, less a
@@ -93,10 +98,22 @@ class Valuation:
         assert isinstance(self.told, Published), "collateral is valued at the prices of the ledger"
         if asset[:12] == self.money[:12] and any(each.asset == asset for each in self.received):
             published = Fraction(ONE)
+        elif Gate.PRICES_HAVE_CURRENCIES.applies(self.rules_version):
+            quotes = Quotes(self.books, self.told, self.money, self.day, int(self.is_historic), self.assumed_currency)
+            published = max(Fraction(0), quotes.best(asset).value * ONE)
         else:
             published = max(Fraction(0), self.told.price(asset, self.day, is_historic=self.is_historic))
         above, below = (10 ** require_asset(self.books, each).decimals for each in (self.money, asset))
         return published * Fraction(above * (BILLION + NO_RATE - haircut), ONE * below * BILLION)
+
+    def price_or_par(self, asset: bytes) -> Fraction | None:
+        """Return the published price; else par for another bank's money in the same currency; else None."""
+        try:
+            return self.price(asset)
+        except InvalidInput:
+            if asset[:12] != self.money[:12]:
+                return None
+            return Fraction(*(10 ** require_asset(self.books, each).decimals for each in (self.money, asset)))
 
     def _redeemed_at(self, asset: bytes) -> Fraction | None:
         """Return the redemption money per unit of a bond that is being redeemed in ``money``; otherwise None."""
@@ -135,7 +152,7 @@ def owed_for(
         return change.outturn(units)
     exercise = Change(books, terms, change.circulating, 1)
     if terms.price:
-        price = _price_of_right(books, exercise, publishers)
+        price = _price_of_right(books, place, exercise, publishers)
         asset, amount = (terms.asset, units) if price is None else (terms.money, int(units * price))
         return {asset: amount} if amount else {}
     try:
@@ -146,7 +163,9 @@ def owed_for(
     return exercise.outturn(units)
 
 
-def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...]) -> Fraction | None:
+def _price_of_right(
+    books: Books, place: BlockContext, exercise: Change, publishers: tuple[bytes, ...]
+) -> Fraction | None:
     """Return a right's last price in the subscription money, or else the gain from exercising it; None if unknown."""
     terms, [share] = exercise.terms, exercise.parts
     for asset, ratio, cost in ((terms.asset, Fraction(1), Fraction(0)), (share.asset, share.ratio, exercise.price)):
@@ -154,7 +173,15 @@ def _price_of_right(books: Books, exercise: Change, publishers: tuple[bytes, ...
         assert register is not None, "the state is broken: an asset without a register"
         told = Published(books=books, publishers=(register.depository, *publishers), greatest_age=_LAPSE_PRICE_DAYS)
         with suppress(InvalidInput):
-            price = Valuation(books, told, terms.money, terms.record_day, is_historic=True).price(asset)
+            price = Valuation(
+                books,
+                told,
+                terms.money,
+                terms.record_day,
+                is_historic=True,
+                rules_version=place.rules_version,
+                assumed_currency=currency_of(terms.money),
+            ).price(asset)
             return ratio * max(price - cost, Fraction(0))
     return None
 

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from copy import copy
 from dataclasses import dataclass, fields, replace
 from itertools import groupby, islice
 from operator import attrgetter, itemgetter
@@ -265,6 +266,12 @@ class Contract:
         if terms.terminationDate is not None:
             del self.agenda[self._first("TD", len(self.agenda)) + 1 :]
         self._bought = 0 if terms.purchaseDate is None else self._first("PRD", 0)
+
+    def observing(self, observed: Observed) -> Contract:
+        """Return a copy with the same agenda that reads its prices and rates from another source."""
+        other = copy(self)
+        other.observed, other.parts = observed, tuple([part.observing(observed) for part in self.parts])
+        return other
 
     def has(self, gate: Gate) -> bool:
         """Return whether a version gate (a change of the rules) applies under this contract's rules version."""

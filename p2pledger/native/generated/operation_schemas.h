@@ -1333,6 +1333,16 @@ static const struct field FIELDS_142_0[] = {
 };
 static const struct schema SCHEMAS_142[] = {{FIELDS_142_0, 6, 2, 0}, {NULL, 0, 0, 0}};
 
+/* correct_value */
+static const struct field FIELDS_152_0[] = {
+    {FIELD_BYTES, 0, 32, 32},
+    {FIELD_TEXT, 0, 1, 64},
+    {FIELD_NUMBER, 0, 0, 4294967295u},
+    {FIELD_TEXT, 0, 1, 44},
+    {FIELD_TEXT, 0, 1, 140},
+};
+static const struct schema SCHEMAS_152[] = {{FIELDS_152_0, 7, 5, 0}, {NULL, 0, 0, 0}};
+
 /* set_book */
 static const struct field FIELDS_161_0[] = {
     {FIELD_BYTES, 0, 32, 32},
@@ -2565,6 +2575,7 @@ static const struct schema *const SCHEMAS[] = {
     [140] = SCHEMAS_140,
     [141] = SCHEMAS_141,
     [142] = SCHEMAS_142,
+    [152] = SCHEMAS_152,
     [161] = SCHEMAS_161,
     [162] = SCHEMAS_162,
     [163] = SCHEMAS_163,

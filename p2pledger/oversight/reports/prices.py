@@ -10,9 +10,8 @@ from itertools import islice
 from typing import Final
 
 from p2pledger.engine.ledger.tables import Asset
-from p2pledger.market.conditions.instruments import instrument_of
 from p2pledger.market.conditions.published import Published, assets_named
-from p2pledger.market.contracts.decimals import ONE
+from p2pledger.market.conditions.quotes import PAR, Quote, Quotes
 from p2pledger.market.features.exchange.rows import BookOfSecurity, BookRow, Ticker
 from p2pledger.market.reading.access import Reading
 from p2pledger.market.reading.days import calendar_of
@@ -40,16 +39,6 @@ class Price:
     status: str
     price: Decimal | None
     source: str
-
-
-@dataclass(frozen=True, slots=True)
-class _Quote:
-    value: Fraction
-    fault: str = ""
-    sources: tuple[str, ...] = ()
-
-    def times(self, other: _Quote) -> _Quote:
-        return _Quote(self.value * other.value, self.fault or other.fault, self.sources + other.sources)
 
 
 class Prices:
@@ -83,63 +72,44 @@ class Prices:
         return self._found[asset][1]
 
     def _look_up(self, asset: bytes) -> tuple[Price, Fraction | None]:
-        quote = _best(self._quotes(asset))
-        if quote is None:
-            name = f"{asset_text(asset)}/{asset_text(self.money)}"
-            why = f"no usable value of {name}" if self._publishers else "no publisher was named"
-            return Price(asset, "missing", None, why), None
-        source = "; ".join(quote.sources) or "the same currency"
-        if quote.fault:
-            return Price(asset, quote.fault, None, source), None
+        unusable = None
+        for quote in self._quotes(asset):
+            price = self._describe(asset, quote)
+            if price.price is not None:
+                return price, quote.value
+            unusable = unusable or price
+        name = f"{asset_text(asset)}/{asset_text(self.money)}"
+        why = f"no usable value of {name}" if self._publishers else "no publisher was named"
+        return unusable or Price(asset, "missing", None, why), None
+
+    def _quotes(self, asset: bytes) -> Iterator[Quote]:
+        """Yield the fresh quotes, then par for a money of the same currency, and then the stale quotes."""
+        books = self._read.books
+        for age in (self._max_age_days, _ANY_AGE):
+            if asset != self.money:
+                published = Published(books=books, publishers=tuple(self._publishers), greatest_age=age)
+                quotes = Quotes(books, published, self.money, self._day, monies=tuple(self._monies))
+                yield from (each for each in quotes.of(asset) if each.value >= 0)
+            if asset[:12] == self.money[:12]:
+                yield PAR
+
+    def _describe(self, asset: bytes, quote: Quote) -> Price:
+        texts, fault = [], ""
+        for each in quote.sources:
+            row, publisher = each.row, party_text(self._read.known, each.publisher)
+            texts.append(f"{row.name} {row.value} of {day_text(row.day)} by {publisher}")
+            if book := self._misquoted_book(row.name, each.publisher, each.value):
+                fault = "misquoted"
+                texts[-1] += f", whose book {book.symbol} quotes per {book.quoted_per:,}; publish one unit's price"
+            elif row.day + self._max_age_days < self._day:
+                fault = fault or "stale"
+            if row.superseded:
+                texts[-1] += f" (corrected from {row.superseded[-1].value})"
+        source = "; ".join(texts) or "the same currency"
+        if fault:
+            return Price(asset, fault, None, source)
         shown = Decimal(f"{round(quote.value * 10**_DECIMALS)}e-{_DECIMALS}").normalize()
-        return Price(asset, "current" if quote.sources else "par", shown, source), quote.value
-
-    def _quotes(self, asset: bytes) -> Iterator[_Quote]:
-        """Yield the possible quotes for an asset's price, the most direct first."""
-        if asset in self._monies:
-            yield from self._rates(asset)
-            return
-        for money in sorted(self._monies, key=lambda each: (each != self.money, each[:12] != self.money[:12])):
-            yield from self._converted(f"{asset_text(asset)}/{asset_text(money)}", money)
-        # A name without a money is in the instrument's currency. Guessing among several would give a wrong value.
-        described = instrument_of(self._read.books, asset)
-        monies = [each for each in self._monies if not described or _currency(each) == described.currency]
-        if len({_currency(each) for each in monies}) == 1:
-            yield from self._converted(asset_text(asset), self.money if self.money in monies else monies[0])
-
-    def _converted(self, name: str, money: bytes) -> Iterator[_Quote]:
-        for quote in self._published(name):
-            if (rate := _best(self._rates(money))) is not None:
-                yield quote.times(rate)
-
-    def _rates(self, money: bytes) -> Iterator[_Quote]:
-        """Yield exchange rates. Another bank's money in the same currency is at par, unless that pair is published."""
-        if money != self.money:
-            yield from self._pair(money, self.money)
-        if money[:12] == self.money[:12]:
-            yield _Quote(Fraction(1))
-            return
-        for one in (each for each in self._monies if each[:12] == money[:12]):
-            for other in (each for each in self._monies if each[:12] == self.money[:12]):
-                yield from self._pair(one, other)
-
-    def _pair(self, one: bytes, other: bytes) -> Iterator[_Quote]:
-        yield from self._published(f"{asset_text(one)}/{asset_text(other)}")
-        for each in self._published(f"{asset_text(other)}/{asset_text(one)}"):
-            if each.value:
-                yield _Quote(1 / each.value, each.fault, each.sources)
-
-    def _published(self, name: str) -> Iterator[_Quote]:
-        for publisher in self._publishers:
-            told = Published(books=self._read.books, publishers=(publisher,), greatest_age=_ANY_AGE)
-            row, value = told.newest(name, self._day), told.restated(name, self._day)
-            if row is not None and value is not None and value >= 0:
-                source = f"{name} {row.value} of {day_text(row.day)} by {party_text(self._read.known, publisher)}"
-                fault = "stale" if row.day + self._max_age_days < self._day else ""
-                if book := self._misquoted_book(name, publisher, value / ONE):
-                    fault = "misquoted"
-                    source += f", whose book {book.symbol} quotes per {book.quoted_per:,}; publish one unit's price"
-                yield _Quote(value / ONE, fault, (source,))
+        return Price(asset, "current" if texts else "par", shown, source)
 
     def _misquoted_book(self, name: str, publisher: bytes, value: Fraction) -> BookRow | None:
         """Return the publisher's book if a value looks like that book's quote for many units, rather than a unit price.
@@ -156,17 +126,3 @@ class Prices:
             if quote and value**2 * book.quoted_per > quote**2:  # Above the geometric mean of the two.
                 return book
         return None
-
-
-def _currency(money: bytes) -> str:
-    return asset_text(money).partition("@")[0]
-
-
-def _best(quotes: Iterator[_Quote]) -> _Quote | None:
-    """Return the first current quote, or else the first unusable one."""
-    unusable = None
-    for quote in quotes:
-        if not quote.fault:
-            return quote
-        unusable = unusable or quote
-    return unusable

@@ -31,6 +31,7 @@ LEDGER_FUNCTIONS: Final[Mapping[str, Gate | None]] = {
         "outturn(bytes16,uint256,uint256,bytes16)", "wake_at(uint256)", "outage()", "finish(address)",
     )),
     "final_price(address,string,uint256,uint256)": Gate.FINAL_PRICES,
+    "fixing(address,string,uint256,uint256,uint256)": Gate.FIXINGS_KEEP_THEIR_TIME,
 }  # fmt: skip
 """The signatures of the system functions that programs can call, each with the gate that added it, or None."""
 

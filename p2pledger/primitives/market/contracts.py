@@ -141,11 +141,37 @@ class PublishValue(Operation):
     by: Account
     """The publisher."""
     name: Annotated[str, within(1, 64)]
-    """The name that contracts use, such as ``SHIBOR-3M``, or an asset's name for its price."""
+    """The name that contracts use, such as ``SHIBOR-3M``, or ``ASSET/MONEY`` for a price or an exchange rate. An
+    asset's name alone gives its price in its own currency (see 'p2pledger docs prices').
+    """
     day: Day
     """The date for which the value holds."""
     value: Annotated[str, within(1, 44)]
     """A plain number such as ``0.018``, in its shortest form. A price is that of one unit, never per 100."""
+
+
+@dataclass(frozen=True, slots=True)
+class CorrectValue(Operation):
+    """Corrects a published price or rate. The earlier value stays visible, and nothing final is undone."""
+
+    code: ClassVar[int] = 152
+    rules_version: ClassVar[int] = 7
+    article = _CONTRACTS_ARTICLE
+    command = Command("market correct-value", "Correct a published price or rate.", after="publish-value")
+    work = Work(1_500)
+    runs_in_stop = True
+    winds_down = True
+
+    by: Account
+    """The publisher."""
+    name: Annotated[str, within(1, 64)]
+    """The name under which the value was published."""
+    day: Day
+    """The date for which the value was published."""
+    value: Annotated[str, within(1, 44)]
+    """The right value, as a plain number in its shortest form."""
+    reason: Annotated[str, within(1, 140)]
+    """Why the value is corrected. Its readers see this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -189,5 +215,6 @@ CONTRACT_OPERATIONS: Final = (
     EndContract,
     PublishValue,
     AgreeMargin,
+    CorrectValue,
 )
-"""The operations of contracts, with codes 88 to 93 and 95."""
+"""The operations of contracts, with codes 88 to 93, 95 and 152."""

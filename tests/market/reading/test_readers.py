@@ -217,6 +217,7 @@ def test_no_view_tells_a_stranger_of_trades_orders_and_holdings(closed: World) -
         "look_through_page": (account("carol"), ALICE, BOND, b""),
         "tasks_page": (ALICE, b""),
         "income_page": (ALICE, b""),
+        "published_values": (ALICE, "", b""),
         "contracts_page": (ALICE, b""),
         "investor": (account("carol"), ALICE),
         "investor_page": (account("carol"), ALICE, b""),

@@ -15,7 +15,14 @@ from p2pledger.primitives.chain.transactions import Define, Issue, Lock, Release
 from p2pledger.primitives.market import fails, repos
 from p2pledger.primitives.market.actions import ActionKind, AnnounceAction, FundAction, Rounding
 from p2pledger.primitives.market.calendars import CloseDay, ReopenDay
-from p2pledger.primitives.market.contracts import AgreeContract, AgreeMargin, Eligible, PublishValue, SecureContract
+from p2pledger.primitives.market.contracts import (
+    AgreeContract,
+    AgreeMargin,
+    CorrectValue,
+    Eligible,
+    PublishValue,
+    SecureContract,
+)
 from p2pledger.primitives.market.escrow import FulfilEscrow, OpenEscrow, ReturnEscrow
 from p2pledger.primitives.market.instructions import Affirm, Instruct, Leg, Origin
 from p2pledger.primitives.market.money import Quarantine
@@ -30,6 +37,7 @@ from p2pledger.primitives.text.rates import read_rate
 from tests.market.market_world import CASH, DAY_MS, HOUR_MS, account
 from tests.market.trading import calendar
 from tests.market.walk import contract_terms, reorganisations
+from tests.market.walk.books.prices import FOREIGN
 from tests.market.walk.room import MINUTE_MS, PEOPLE, Room
 from tests.market.walk.stage import crowd, opened
 
@@ -80,7 +88,16 @@ class Episode:
         return agreed
 
     def publish(self, time_ms: int, days: int, price: str) -> None:
-        self.send(time_ms, PublishValue(PUBLISHER, asset_text(self.asset), self.day + days, price))
+        """From version 7 on, half of the securities are quoted in another currency, at first wrongly."""
+        name, day, cash = asset_text(self.asset), self.day + days, asset_text(CASH)
+        if self.room.stage.rules_version < 7:
+            self.send(time_ms, PublishValue(PUBLISHER, name, day, price))
+        elif self.asset[11] % 2:
+            self.send(time_ms, PublishValue(PUBLISHER, f"{name}/{cash}", day, price))
+        else:
+            value = PUBLISHER, f"{name}/{FOREIGN}", day
+            self.send(time_ms, PublishValue(PUBLISHER, f"{cash}/{FOREIGN}", day, "2"))
+            self.send(time_ms, PublishValue(*value, "999"), CorrectValue(*value, f"{2 * float(price):g}", "typo"))
 
     def run_short(self, who: bytes, start_ms: int, end_ms: int) -> None:
         room = self.room

@@ -33,6 +33,7 @@ from p2pledger.market.conditions.claims import Claim, Trusted
 from p2pledger.market.conditions.corporate_actions import ActionRow, ActionStatus
 from p2pledger.market.conditions.instruments import InstrumentRow
 from p2pledger.market.conditions.orders import NativeFreeze, OrderRow, OrderStatus
+from p2pledger.market.conditions.published import PublishedValue, series_of
 from p2pledger.market.contracts.terms import Terms
 from p2pledger.market.features.contracts.execution import ContractRow, pledges_of
 from p2pledger.market.features.escrow.rules import EscrowRow, EscrowStatus
@@ -1287,6 +1288,11 @@ class Room:
         who = self.pick(("auditor", "auditor", "auditor", "alice"))
         value = self.pick(("9.5", "10.25", "12", "12.0" if self.one_in(4) else "11"))
         return contracts.PublishValue(account(who), PRICE, self.today + self.pick((0, 0, 1, -1)), value)
+
+    def correct_value(self) -> Operation:
+        who = account("auditor")
+        days = [row.day for _, row in self.books.rows(PublishedValue, PublishedValue.prefix(series_of(who, PRICE)))]
+        return contracts.CorrectValue(who, PRICE, self.pick(days[:2] or [self.today]), self.pick(("9", "13")), "typo")
 
     # Time
 

@@ -489,6 +489,16 @@ class Operations(Generic[_T]):
         once: str = "", timeout_s: float = 60.0,
     ) -> _T:
         """Consents to a drag-along with all free shares of an account, which are reserved until it is decided."""
+    def correct_value(
+        self, /, *,
+        by: str | bytes,
+        name: _Number,
+        day: _Number,
+        value: _Number,
+        reason: _Number,
+        once: str = "", timeout_s: float = 60.0,
+    ) -> _T:
+        """Corrects a published price or rate. The earlier value stays visible, and nothing final is undone."""
     def cross(
         self, /, *,
         account: str | bytes,

@@ -15,6 +15,7 @@ from p2pledger.client.api.views.repos import RepoViews
 from p2pledger.client.api.views.restrictions import RestrictionViews
 from p2pledger.client.api.views.settlement import SettlementViews
 from p2pledger.client.api.views.trading import TradingViews
+from p2pledger.client.api.views.values import ValueViews
 
 
 class FeatureViews(
@@ -32,4 +33,5 @@ class FeatureViews(
     RestrictionViews,
     SettlementViews,
     TradingViews,
+    ValueViews,
 ): ...

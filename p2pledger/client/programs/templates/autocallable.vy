@@ -9,6 +9,7 @@
         After the last date it repays the notional, or below the barrier the notional times price over strike.
         The issuer gets the rest.
         Without a price for the date, the first one of the next five days counts, and then the last one before.
+        A correction counts if it is made by the end of the observed day, or for a late price before it is used.
         After an outage of the network, the publisher first gets a day to supply a missing price.
         If the underlying is named after an asset, a split or a stock dividend adjusts the strike.
         A merger or a spin-off ends the note after the observations up to its record date. It repays as at maturity,
@@ -123,7 +124,8 @@ def __init__(
     self.last_price, self.last_day = self._price(block.timestamp)
     assert self.last_price > 0, "no price of the underlying is published"
     assert self.last_day + (GRACE_DAYS + 1) * DAY > block.timestamp, "the latest price is stale"
-    self.strike = self.last_price
+    self.strike = self._corrected(self.last_price, self.last_day, 0)
+    assert self.strike > 0, "no price of the underlying is published"
     extcall Ledger(LEDGER).pay(money_, investor_, 0)  # It moves nothing, but fails if there is no such account.
     extcall Ledger(LEDGER).take(money_, coupon_ * len(dates))
     self._wake_tomorrow()
@@ -166,10 +168,10 @@ def wake():
                 if self.record_date != 0:
                     extcall Ledger(LEDGER).wake_at(block.timestamp + 1)
                     return
-            self._end("reorganised", self._redemption(self.last_price))
+            self._end("reorganised", self._redemption(self._corrected(self.last_price, self.last_day, 0)))
         elif self.record_date != 0 and self.record_date < self.dates[self.observations]:
             if block.timestamp >= max(self.record_date + DAY, self.waits_until):
-                self._end("reorganised", self._redemption(self.last_price))
+                self._end("reorganised", self._redemption(self._corrected(self.last_price, self.last_day, 0)))
         elif self._observe() and not self.has_ended:
             self._try_owed()
             extcall Ledger(LEDGER).wake_at(block.timestamp + 1)  # After a delay, the next date may be due too.
@@ -225,6 +227,27 @@ def _final_price(time: uint256, since: uint256) -> (int256, uint256, uint256):
 
 
 @internal
+@view
+def _corrected(price: uint256, day: uint256, cut_off: uint256) -> uint256:
+    """Return a day's price as corrected before a time, or until now if it came later. Older rules correct nothing."""
+    selector: Bytes[4] = method_id("fixing(address,string,uint256,uint256,uint256)")
+    for as_of: uint256 in [cut_off, 0]:
+        data: Bytes[260] = concat(selector, abi_encode(publisher, underlying, day, as_of, self.record_date))
+        is_answered: bool = False
+        answer: Bytes[64] = b""
+        is_answered, answer = raw_call(LEDGER, data, max_outsize=64, is_static_call=True, revert_on_failure=False)
+        if not is_answered:
+            assert len(answer) > 0, "out of gas"
+            break
+        found: int256 = 0
+        found_day: uint256 = 0
+        found, found_day = abi_decode(answer, (int256, uint256))
+        if found_day == day:
+            return convert(max(0, min(found, MAX_PRICE)), uint256)
+    return price
+
+
+@internal
 def _follow_price() -> bool:
     """
     The ledger restates old prices after a split, and voids them after a merger or a spin-off. So a change in a price
@@ -251,6 +274,7 @@ def _observe() -> bool:
     """Apply the next observation, if its day has ended and its price is known."""
     date: uint256 = self.dates[self.observations]
     price: uint256 = self.last_price
+    price_day: uint256 = self.last_day
     for delay: uint256 in range(GRACE_DAYS + 1):
         if block.timestamp < date + (delay + 1) * DAY:
             return False
@@ -259,6 +283,7 @@ def _observe() -> bool:
         found, day = self._price(date + delay * DAY)
         if day != 0:
             price = found
+            price_day = day
         if day >= date:
             break
         if block.timestamp < self.waits_until:
@@ -266,6 +291,7 @@ def _observe() -> bool:
         if date + delay * DAY == self.record_date:
             break
 
+    price = self._corrected(price, price_day, max(date, price_day) + DAY)
     self.observations += 1
     earned: uint256 = 0
     if price * ONE >= self.strike * barrier:

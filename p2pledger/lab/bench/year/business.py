@@ -240,7 +240,8 @@ class Business:
     def _morning(self, day: int) -> Orders:
         depository, today = _ACCOUNTS[_DEPOSITORY], self._dates[day]
         notices: list[Operation] = [
-            PublishValue(depository, asset_text(each), today, str(_price(day, each) // 100)) for each in _SECURITIES
+            PublishValue(depository, f"{asset_text(each)}/{asset_text(MONEY)}", today, str(_price(day, each) // 100))
+            for each in _SECURITIES
         ]
         if day == _CLOSURE_ANNOUNCED:
             notices += [CloseDay(depository, name, self._scheduled[day + 1], "typhoon") for name in (GROSS, NETTED)]

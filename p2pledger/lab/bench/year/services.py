@@ -275,7 +275,9 @@ class FeatureWorkload:
     def _split(self, day: int) -> _Steps:
         """Generate the listed share's daily price and its splits, which alternate between 2 for 1 and 1 for 2."""
         today = self._business.date_of(day)
-        operations: list[Operation] = [PublishValue(_DEPOSITORY, asset_text(_LISTED), today, str(_CENTS // 100))]
+        operations: list[Operation] = [
+            PublishValue(_DEPOSITORY, f"{asset_text(_LISTED)}/{asset_text(_CASH)}", today, str(_CENTS // 100))
+        ]
         if day % _SPLIT_EVERY == 0:
             new, old = (2, 1) if day // _SPLIT_EVERY % 2 else (1, 2)
             terms = ReorganisationKind.SPLIT, _LISTED, today, (Outturn(_LISTED, new * PRICE_SCALE, old),)

@@ -10,13 +10,18 @@ and an exercise amount that is fixed. Under a margin agreement with a mark, the 
     4. The rest is an obligation, whichever side owes it.
 
 An exchange that fails, such as a forward, lent nothing, and collecting one leg would expose the other side's principal.
-Its defaulter owes the other side's loss at the published price. Without a price it only forfeits collateral.
+Its defaulter owes the other side's loss at the published price. Without a price both legs stay owed, and the other
+side's falls due only after the defaulter's has ended. Before rules version 7 the defaulter only forfeits collateral.
+
+A derivative's defaulter also owes the other side's loss of the remaining payments. These are projected at today's
+published values and not discounted, so the sum is what performing would cost if prices stayed as they are.
 """
 
 from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Mapping
+from dataclasses import field
 from fractions import Fraction
 from math import ceil
 
@@ -26,6 +31,7 @@ from p2pledger.market.conditions.reorganisations import changes_since
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.contracts.decimals import ONE, times
 from p2pledger.market.contracts.moments import DAY
+from p2pledger.market.contracts.observed import NOTHING, Observed, UnnamedValue
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.features.contracts.proceeds import with_proceeds
 from p2pledger.market.features.contracts.rows import (
@@ -43,6 +49,8 @@ from p2pledger.market.features.contracts.terms import (
     unit_of,
 )
 from p2pledger.market.features.obligations.rows import DebtCause, owe
+from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.contracts import AgreeMargin
@@ -149,21 +157,27 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
     balance, _, _ = with_proceeds(books, place, row, balance)
     pledged = Counter({(account, asset): amount for account, asset, amount in pledges_of(books, identifier)})
     taken, debts = Counter[tuple[bytes, bytes]](), Counter[tuple[bytes, bytes]]()
-    for each in row.owing(place, balance).owed:
+    owed, counts_all = row.owing(place, balance).owed, place.has(Gate.DEFAULT_BRINGS_NO_GAIN)
+    # If debts in both directions remain, the other side pays second.
+    second = row.other(defaulter) if counts_all and any(each.payer == defaulter for each in owed) else b""
+    for each in owed:
         key = each.payer, each.asset
-        taken[key] = min(each.total, pledged[key])
+        taken[key] = 0 if each.payer == second else min(each.total, pledged[key])
         debts[key] = each.total - taken[key]
     left = {asset: amount for (account, asset), amount in (pledged - taken).items() if account == defaulter}
-    if money := margin.terms.money if margin else _money_among(books, balance):
-        valuation = Valuation(books, contract.observed, money, today, margin.received if margin else ())
+    monies, received = ([margin.terms.money], margin.received) if margin else (_monies_among(books, place, balance), ())
+    for money in monies:
+        valuation = Valuation(books, contract.observed, money, today, received, rules_version=place.rules_version)
         eligible = [each.asset for each in margin.eligible] if margin else []
         for asset in (*(each for each in eligible if each in left), *(each for each in left if each not in eligible)):
             if (debt := debts[defaulter, money]) <= 0:
                 break
-            if price := valuation.price(asset) if asset in eligible else _price(valuation, asset):
-                units = min(left.pop(asset), ceil(debt / price))
+            if price := valuation.price(asset) if asset in eligible else valuation.price_or_par(asset):
+                units = min(left[asset], ceil(debt / price))
+                left[asset] = left[asset] - units if counts_all else 0  # The rest may cover another debt.
                 taken[defaulter, asset] += units
                 debts[defaulter, money] -= int(units * price)
+    left = {asset: amount for asset, amount in left.items() if amount}
     unpaid = tuple([asset for (debtor, asset), amount in debts.items() if debtor == defaulter and amount > 0])
     if unpaid:
         taken.update({(defaulter, asset): amount for asset, amount in left.items()})
@@ -181,7 +195,8 @@ def wind_up(books: Books, place: BlockContext, row: ContractRow, contract: Contr
             owe(books, place, row.other(debtor), debtor, asset, -amount, DebtCause.CONTRACT, identifier)
         elif not is_forfeit:
             claim = debtor, row.other(debtor), asset, amount, DebtCause.CONTRACT, identifier
-            owe(books, place, *claim, is_outturn=row.is_outturn(books, place, asset))
+            awaited = unpaid if debtor == second else ()
+            owe(books, place, *claim, secures=awaited, is_outturn=row.is_outturn(books, place, asset))
     for asset, amount in left.items() if unpaid and not is_forfeit else ():
         claim = row.other(defaulter), defaulter, asset, amount, DebtCause.COLLATERAL, identifier
         owe(books, place, *claim, secures=unpaid, is_outturn=asset in outturns)
@@ -200,6 +215,8 @@ def _balance(
     """Return the balance by asset, signed for the side ``by``, and whether it is a claim to collateral only."""
     if margin is not None:
         return {margin.terms.money: value_of(books, place, row, margin.terms, contract, today)}, False
+    if place.has(Gate.DEFAULT_BRINGS_NO_GAIN) and contract.terms.contractType not in LOANS:
+        return _derivative_balance(books, place, row, contract, defaulter, today), False
     state, balance = State.decode(row.state), row.owed_to_by()
     if not _has_begun(row, contract, state):
         return {}, False
@@ -210,29 +227,90 @@ def _balance(
     if not defaulter:
         return {}, False
     sign = 1 if defaulter == row.terms.other else -1
-    if money := _money_among(books, balance):
-        valuation = Valuation(books, contract.observed, money, today)
-        prices = {asset: price for asset in balance if (price := _price(valuation, asset)) is not None}
-        if len(prices) == len(balance):
-            loss = sign * int(sum(amount * prices[asset] for asset, amount in balance.items()))
-            return {money: sign * max(0, loss)}, False
+    if (net := _net(books, place, contract, balance, today)) is not None:
+        return {money: sign * max(0, sign * amount) for money, amount in net.items()}, False
     return {asset: amount for asset, amount in balance.items() if sign * amount > 0}, True
 
 
-def _money_among(books: Books, balance: Mapping[bytes, int]) -> bytes:
-    """Return the money asset in which a close-out reads prices: the only money among the assets of ``balance``.
+def _derivative_balance(
+    books: Books, place: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes, today: int
+) -> Mapping[bytes, int]:
+    """Return what has accrued, plus the rest of the contract unless that is worth something to the defaulter."""
 
-    Return b"" if the balance has no money, or several.
+    def net(amounts: Mapping[bytes, int]) -> Mapping[bytes, int]:
+        amounts = {asset: amount for asset, amount in sorted(amounts.items()) if amount}
+        return (_net(books, place, contract, amounts, today) if _is_exchange(amounts) else None) or amounts
+
+    state, accrued, rest = State.decode(row.state), Counter[bytes](), row.owed_to_by()
+    outstanding = _outstanding(books, place, row, contract, today, state.time // DAY)
+    if _has_begun(row, contract, state) and (_loans_of(contract, state) or not _is_exchange(rest)):
+        accrued.update(rest)
+        accrued.update(outstanding)
+    remaining = _remaining(books, place, row, contract, defaulter, today)
+    rest.update(outstanding if remaining is None else remaining)
+    rest.subtract(accrued)
+    loss, sign = net(rest), 1 if defaulter == row.terms.other else -1
+    # If both sides have failed, neither has to perform first, so only a net amount can be owed.
+    if any(sign * amount > 0 for amount in loss.values()) if defaulter else not _is_exchange(loss):
+        accrued.update(loss)
+    return net(accrued) if defaulter else accrued
+
+
+def _is_exchange(amounts: Mapping[bytes, int]) -> bool:
+    return min(amounts.values(), default=0) < 0 < max(amounts.values(), default=0)
+
+
+@dataclass(frozen=True, slots=True)
+class _Flat(Observed):
+    """Observed values that stay as they are on ``today``."""
+
+    source: Observed = NOTHING
+    today: int = 0
+    known: dict[tuple[str, int, str], int] = field(default_factory=dict)
+
+    def value(self, code: str, moment: int, term: str) -> int:
+        key = code, min(moment // DAY, self.today) * DAY, term
+        if key not in self.known:
+            self.known[key] = self.source.value(*key)
+        return self.known[key]
+
+
+def _remaining(
+    books: Books, place: BlockContext, row: ContractRow, contract: Contract, defaulter: bytes, today: int
+) -> Counter[bytes] | None:
+    """Return the sum of the future payments at today's values, signed for the side ``by``.
+
+    Return None if they cannot be computed, or can only favour the defaulter: no price is awaited for those.
     """
-    monies = [asset for asset in balance if require_asset(books, asset).kind is AssetKind.MONEY]
-    return monies[0] if len(monies) == 1 else b""
-
-
-def _price(valuation: Valuation, asset: bytes) -> Fraction | None:
-    """Return the published price; else par for another bank's money in the same currency; else None."""
+    terms, exact = contract.terms, Counter[bytes]()
+    buyer = row.terms.by if contract.sign > 0 else row.terms.other
+    if terms.contractType in ("OPTNS", "CAPFL") and defaulter == buyer and terms.terminationDate is None:
+        return None
     try:
-        return valuation.price(asset)
-    except InvalidInput:
-        books, money = valuation.books, valuation.money
-        is_same_currency = asset[:12] == money[:12] and require_asset(books, asset).kind is AssetKind.MONEY
-        return Fraction(unit_of(books, asset), unit_of(books, money)) if is_same_currency else None
+        for event in contract.observing(_Flat(source=contract.observed, today=today)).project(State.decode(row.state)):
+            if event.payoff:
+                exact[asset_id(event.currency)] += event.payoff
+    except InvalidInput as error:
+        if error.code == "not_observed" and not isinstance(error, UnnamedValue):
+            raise
+        return None
+    amounts = {asset: round(Fraction(amount, unit_of(books, asset))) for asset, amount in sorted(exact.items())}
+    return row.in_present_units(books, amounts, place)
+
+
+def _net(
+    books: Books, place: BlockContext, contract: Contract, amounts: Mapping[bytes, int], today: int
+) -> dict[bytes, int] | None:
+    """Return the net value of these amounts in the first of their monies in which all have a price; else None."""
+    for money in _monies_among(books, place, amounts):
+        valuation = Valuation(books, contract.observed, money, today, rules_version=place.rules_version)
+        prices = {asset: price for asset in amounts if (price := valuation.price_or_par(asset)) is not None}
+        if len(prices) == len(amounts):
+            return {money: int(sum(amount * prices[asset] for asset, amount in amounts.items()))}
+    return None
+
+
+def _monies_among(books: Books, place: BlockContext, balance: Mapping[bytes, int]) -> list[bytes]:
+    """Return the monies of a balance in which a close-out reads prices. Prices without a currency allow only one."""
+    monies = [asset for asset in balance if require_asset(books, asset).kind is AssetKind.MONEY]
+    return sorted(monies) if len(monies) == 1 or place.has(Gate.PRICES_HAVE_CURRENCIES) else []

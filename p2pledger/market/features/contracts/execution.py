@@ -64,10 +64,12 @@ from p2pledger.market.features.contracts.terms import (
     calendar_of,
     cost_of,
     faults_of_terms,
+    fix_next,
     named_assets,
     next_ms,
     recorded_progress,
     recorded_rules,
+    recorded_time,
     unit_of,
 )
 from p2pledger.market.holdings.buckets import FREE_SPOT, Spot, amount_in
@@ -101,7 +103,12 @@ __all__ = [
 
 def begin(books: Books, agreed: AgreeContract, contract: Contract, place: BlockContext) -> None:
     """Write a new contract, and schedule its first event."""
-    row = ContractRow(agreed, contract.beginning().encode(), rules_version=recorded_rules(place))
+    row = ContractRow(
+        agreed,
+        contract.beginning().encode(),
+        rules_version=recorded_rules(place),
+        signed_ms=recorded_time(place, agreed),
+    )
     existing = [asset for asset in named_assets(contract.terms) if books.asset(asset)]  # None may be converting.
     if any(changes_since(books, asset) for asset in existing):
         row = replace(row, basis_ms=place.time_ms)
@@ -164,7 +171,7 @@ def execute_contract(books: Books, place: BlockContext, reference: bytes) -> int
 def _stepped(books: Books, place: BlockContext, row: ContractRow, contract: Contract, asked_ms: int) -> ContractRow:
     """Return a contract's row after its next events, with their payments open. These are payable from ``asked_ms``."""
     before = State.decode(row.state)
-    events, state = contract.step(before)
+    events, state = fix_next(place, contract, before, row.signed_ms, Contract.step)
     books.report_entries.append(Note(row.terms.id, events))
     if place.has(Gate.EVENTS_HAPPEN_ONCE):
         row = replace(row, is_continued=before.rank >= 0 and before.time == state.time)

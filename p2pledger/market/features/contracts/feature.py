@@ -6,6 +6,7 @@ from typing import Final
 
 from p2pledger.engine.ledger.tables import Table
 from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.conditions.quotes import PublishedPairs
 from p2pledger.market.feature import (
     Encumbrancer,
     Feature,
@@ -16,6 +17,7 @@ from p2pledger.market.features.contracts import indexes, margin, reports, rules,
 from p2pledger.market.features.contracts.causes import CAUSES
 from p2pledger.market.features.contracts.execution import execute_contract
 from p2pledger.market.features.contracts.invariants import check_contracts
+from p2pledger.market.features.contracts.publishing import published_values
 from p2pledger.market.features.contracts.reorganisation import FOLLOWERS
 from p2pledger.market.features.contracts.retention import RETENTIONS
 from p2pledger.market.features.contracts.rows import (
@@ -31,11 +33,12 @@ from p2pledger.primitives.market.buckets import Bucket
 from p2pledger.primitives.schema.fields import (
     Account,
     Reference,
+    Text,
 )
 
 CONTRACTS: Final = Feature(
     name="contracts",
-    rows=(ContractRow, ContractOf, Pledged, PublishedValue, MarginRow),
+    rows=(ContractRow, ContractOf, Pledged, PublishedValue, MarginRow, PublishedPairs),
     rules={**rules.RULES, **margin.RULES},
     scheduled_tasks={DueKind.CONTRACT: execute_contract, DueKind.MARGIN: margin.call_margin},
     views=(
@@ -44,6 +47,7 @@ CONTRACTS: Final = Feature(
         View("contract", views.contract, (Reference("contract"),), Tells.OWN),
         View("contracts_with_progress", views.contracts_with_progress, (Account("party"),), Tells.OWN),
         View("contract_with_progress", views.contract_with_progress, (Reference("contract"),), Tells.OWN),
+        View("published_values", published_values, (Account("publisher"), Text("name", 0, 64), CURSOR), Tells.OWN),
     ),
     indexes=(indexes.OPEN_CONTRACTS, indexes.WAITING_MARGINS, *indexes.BY_ASSET),
     invariants=(check_contracts,),

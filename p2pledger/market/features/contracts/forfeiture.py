@@ -97,7 +97,7 @@ def close_out(
     are not enough, it also gets all other collateral.
     """
     identifier, today = margin.contract, calendar_of(books, contract.terms).day_of(place.time_ms)
-    valuation = Valuation(books, contract.observed, margin.money, today)
+    valuation = Valuation(books, contract.observed, margin.money, today, rules_version=place.rules_version)
     claim = exposure_of(books, row, margin, contract, today) * (1 if debtor == row.terms.other else -1)
     pledged = {asset: amount for account, asset, amount in pledges_of(books, identifier) if account == debtor}
     for asset in (margin.money, *(each.asset for each in margin.eligible)):

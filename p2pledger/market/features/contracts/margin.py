@@ -133,7 +133,9 @@ def _adjust(books: Books, place: BlockContext, row: ContractRow, margin: MarginR
     if not calendar.is_business_day(today):
         _wake(books, margin, next_day_ms)
         return
-    valuation = Valuation(books, contract.observed, terms.money, today, margin.received)
+    valuation = Valuation(
+        books, contract.observed, terms.money, today, margin.received, rules_version=place.rules_version
+    )
     keeps_debts = place.has(Gate.CONTRACT_DEBTS_SURVIVE)
     if keeps_debts:
         exposure = value_of(books, place, row, terms, contract, today)

@@ -131,6 +131,8 @@ class ContractRow(PartRow):
     """The securities among the open payments, in the units that the terms count. Market claims use them
     (``income.py``).
     """
+    signed_ms: Annotated[int, since(7)] = 0
+    """The time of the agreement or the exercise, before which no fixing is due."""
 
     def contract(self, books: Books, place: BlockContext) -> Contract:
         """Return the contract's terms and pending events under today's calendar.

@@ -1,4 +1,4 @@
-"""The rules that agree, collateralise, exercise and end contracts, and publish prices and rates."""
+"""The rules that agree, collateralise, exercise and end contracts."""
 
 from __future__ import annotations
 
@@ -9,15 +9,12 @@ from typing import Any, Final
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, Rule, require_account, require_amount
 from p2pledger.market.conditions import holders, permissions
-from p2pledger.market.conditions.membership import acting_for
-from p2pledger.market.conditions.needed import first_kept_day
 from p2pledger.market.conditions.parties import holder_of
-from p2pledger.market.conditions.published import PublishedValue, published_key, series_of
 from p2pledger.market.conditions.retired import require_not_retired
-from p2pledger.market.contracts.decimals import number_of, number_text
 from p2pledger.market.contracts.moments import DAY
 from p2pledger.market.contracts.running import Contract, State
 from p2pledger.market.contracts.terms import Terms
+from p2pledger.market.features.contracts import publishing
 from p2pledger.market.features.contracts.execution import begin
 from p2pledger.market.features.contracts.proceeds import has_matured
 from p2pledger.market.features.contracts.rows import (
@@ -33,6 +30,7 @@ from p2pledger.market.features.contracts.terms import (
     calendar_of,
     judging_terms,
     named_assets,
+    recorded_time,
     require_few_events,
     require_runs,
     running,
@@ -47,14 +45,12 @@ from p2pledger.primitives.market.contracts import (
     AgreeContract,
     EndContract,
     ExerciseContract,
-    PublishValue,
     ReleaseCollateral,
     SecureContract,
 )
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Operation
-from p2pledger.primitives.text.dates import day_text
 
 __all__ = ["RULES"]
 
@@ -217,7 +213,8 @@ class ExerciseContractRule:
         exercised = max(day * DAY, State.decode(row.state).time + 1)
         if exercised <= ((terms.purchaseDate if is_option else terms.initialExchangeDate) or 0):
             raise _refused("nothing was lent or bought yet")
-        wake(books, operation.contract, replace(row, exercised=exercised), place.time_ms)
+        row = replace(row, exercised=exercised, signed_ms=recorded_time(place, row.terms))
+        wake(books, operation.contract, row, place.time_ms)
 
 
 class EndContractRule:
@@ -242,37 +239,6 @@ class EndContractRule:
         end(books, place, operation.contract, row, ContractStatus.DISSOLVED, operation.code)
 
 
-class PublishValueRule:
-    """Publishes a price or rate for a day.
-
-    who may     any account, or its successor on its behalf; the value applies to contracts that name the publisher
-    signed by   by
-    needs       a number in its shortest form; no other value published for that day
-    changes     the published value
-    refuses     not_permitted, bad_contract, identifier_used (naming the earlier value), retired
-    """
-
-    def must_sign(self, books: Books, operation: PublishValue) -> Iterator[bytes]:
-        yield acting_for(books, operation.by)
-
-    def execute(self, books: Books, operation: PublishValue, place: BlockContext) -> None:
-        permissions.require(books, place, acting_for(books, operation.by), operation.code)
-        value = operation.value
-        try:
-            is_shortest = value.isascii() and number_text(number_of(value)) == value
-        except ValueError:
-            is_shortest = False
-        if not is_shortest:
-            raise _refused("the value is no number in its shortest form, such as 0.018")
-        if operation.day < (first_day := first_kept_day(books, series_of(operation.by, operation.name))):
-            raise Refused(Reason.RETIRED, f"the values before {day_text(first_day)}")
-        key = published_key(operation.by, operation.name, operation.day)
-        said = books.row(PublishedValue, key)
-        if said is not None:
-            raise Refused(Reason.IDENTIFIER_USED, rule=f"for that day {said.value} was published")
-        books.put(PublishedValue, key, PublishedValue(operation.name, operation.day, value))
-
-
 RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
     {
         AgreeContract: AgreeContractRule(),
@@ -280,6 +246,6 @@ RULES: Final[Mapping[type[Operation], Rule[Any]]] = MappingProxyType(
         ReleaseCollateral: ReleaseCollateralRule(),
         ExerciseContract: ExerciseContractRule(),
         EndContract: EndContractRule(),
-        PublishValue: PublishValueRule(),
+        **publishing.RULES,
     }
 )

@@ -7,13 +7,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 from p2pledger.engine.ledger.books import Books
 from p2pledger.engine.ledger.rule import BlockContext, Refused, require_asset
 from p2pledger.market.conditions.calendars import NO_CALENDAR, CalendarRow, require_calendar
 from p2pledger.market.conditions.needed import Need, needed
 from p2pledger.market.conditions.published import ASSET_NAME, Published
+from p2pledger.market.conditions.quotes import ConvertedPrices
 from p2pledger.market.conditions.restrictions import require_unrestricted
 from p2pledger.market.contracts.applicability import idle_terms
 from p2pledger.market.contracts.day_counts import BY_ACCRUAL_DATES
@@ -73,6 +74,7 @@ _MAX_MOVED_DAYS: Final = 31
 
 Published values are retained that much longer.
 """
+T = TypeVar("T")
 
 
 def calendar_of(books: Books, terms: Terms) -> CalendarRow:
@@ -119,7 +121,8 @@ def running(
     terms = Terms.decode(agreed.terms, rules_version)
     calendar = calendar_of(books, terms)
     events = (Unplanned(exercised, "XD"),) if exercised else ()
-    told = Published(
+    source = ConvertedPrices if Gate.PRICES_HAVE_CURRENCIES.applies(rules_version) else Published
+    told = source(
         events=events,
         books=books,
         publishers=agreed.publishers,
@@ -207,6 +210,30 @@ def next_ms(books: Books, contract: Contract, state: State) -> int | None:
     if second in (0, DAY - 1):
         return calendar.settlement_ms(day)
     return calendar.time_ms(day, second // 60) + second % 60 * 1_000
+
+
+def recorded_time(place: BlockContext, agreed: AgreeContract | ServiceBond) -> int:
+    """Return the ``signed_ms`` to store in a contract or bond; 0 if no fixing depends on it."""
+    return place.time_ms if agreed.publishers and place.has(Gate.FIXINGS_KEEP_THEIR_TIME) else 0
+
+
+def fix_next(
+    place: BlockContext, contract: Contract, state: State, signed_ms: int, step: Callable[[Contract, State], T]
+) -> T:
+    """Apply ``step`` with the values as published when the next event was due, or at its first hourly retry with all.
+
+    An event that was already past when a transaction brought it about is due just after that time, ``signed_ms``.
+    """
+    published = contract.observed
+    assert isinstance(published, Published), "the contract is on the ledger"
+    if published.books is None or not published.publishers or not place.has(Gate.FIXINGS_KEEP_THEIR_TIME):
+        return step(contract, state)
+    due_ms = max(next_ms(published.books, contract, state) or 0, signed_ms + 1)
+
+    def retry_ms(published_ms: int) -> int:
+        return published_ms + RETRY_MS - (published_ms - due_ms) % RETRY_MS
+
+    return published.fix(lambda fixed: step(contract.observing(fixed), state), due_ms, place.time_ms, retry_ms)
 
 
 def needs_of_terms(

@@ -47,10 +47,12 @@ from p2pledger.market.features.contracts.terms import (
     calendar_of,
     cost_of,
     faults_of_terms,
+    fix_next,
     judging_terms,
     next_ms,
     recorded_progress,
     recorded_rules,
+    recorded_time,
     require_few_events,
     require_runs,
     resumed,
@@ -110,6 +112,8 @@ class BondRow(PartRow):
 
     It is 0 if there is none.
     """
+    signed_ms: Annotated[int, since(7)] = 0
+    """The time at which the terms were signed, before which no fixing is due."""
 
 
 class ServiceBondRule:
@@ -143,7 +147,7 @@ class ServiceBondRule:
             progress = recorded_progress(resumed(books, place, operation, first, b"", place.rules_version), first)
         servicing.withdraw_drawn(books, place, asset, operation.code)
         before = books.row(BondRow, BondRow.key(asset)) or BondRow(operation, state)
-        before = replace(before, divisor=0)
+        before = replace(before, divisor=0, signed_ms=recorded_time(place, operation))
         _wake(
             books,
             place,
@@ -283,7 +287,7 @@ def _go_on(books: Books, place: BlockContext, row: BondRow, contract: Contract) 
     ):
         # The bond is called. It waits, since the call can still be withdrawn.
         from_ms = max(from_ms, calendar.next_settlement_ms(0, place.time_ms + 1))
-    if from_ms <= place.time_ms and (done := next_event(contract, state)):
+    if from_ms <= place.time_ms and (done := fix_next(place, contract, state, row.signed_ms, next_event)):
         event, state, is_payment = done
         row = replace(row, state=state.encode(), progress=recorded_progress(contract, state))
         if is_payment:

@@ -6,7 +6,7 @@ old and without a haircut: a close cannot wait for a publisher.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from fractions import Fraction
 from math import ceil
@@ -28,7 +28,7 @@ from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.holdings.buckets import FREE_SPOT, amount_in
 from p2pledger.market.holdings.movement import Cause, Movement
 from p2pledger.market.move import move
-from p2pledger.primitives.chain.versions import Gate
+from p2pledger.primitives.chain.versions import NEWEST_RULES, Gate
 from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
@@ -142,40 +142,59 @@ def order_on_cover(books: Books, place: BlockContext, market: MarketRow, account
 class Prices:
     """Prices in the money of a market, on the day of a time."""
 
-    def __init__(self, books: Books, market: MarketRow, time_ms: int) -> None:
-        self._books, self._market = books, market
+    def __init__(self, books: Books, market: MarketRow, time_ms: int, rules_version: int = NEWEST_RULES) -> None:
+        self._books, self._market, self._time_ms, self._rules_version = books, market, time_ms, rules_version
         self._day = require_calendar(books, market.name).day_of(time_ms)
+        self._published = Published(books=books, publishers=market.publishers, greatest_age=market.greatest_age)
         self._newest: dict[bytes, Fraction | None] = {}
 
-    def _price(self, asset: bytes, haircut: int, age: int) -> Fraction | None:
-        told = Published(books=self._books, publishers=self._market.publishers, greatest_age=age)
-        outturn = self._books.row(CoverOutturn, CoverOutturn.key(self._market.id, asset))
+    def _price(self, published: Published, asset: bytes, haircut: int = NO_RATE) -> Fraction:
+        books, market = self._books, self._market
+        outturn = books.row(CoverOutturn, CoverOutturn.key(market.id, asset))
         received = () if outturn is None else (Eligible(asset, outturn.haircut),)
+        valuation = Valuation(books, published, market.money, self._day, received, rules_version=self._rules_version)
+        return valuation.price(asset, haircut)
+
+    def _fix(self, price: Callable[[Published], Fraction]) -> Fraction | None:
+        """Return a price as published by this object's time, so that all steps of a close-out agree.
+
+        If there was none, return the current one, or None.
+        """
         try:
-            return Valuation(self._books, told, self._market.money, self._day, received).price(asset, haircut)
+            return self._published.fix(price, self._time_ms + 1, U64_MAX, lambda _: U64_MAX)
         except InvalidInput:
             return None
 
     def fresh(self, asset: bytes, haircut: int = NO_RATE) -> Fraction | None:
         """Return an asset's price less the haircut, or None if the price is stale."""
-        return self._price(asset, haircut, self._market.greatest_age)
+        try:
+            return self._price(self._published, asset, haircut)
+        except InvalidInput:
+            return None
 
     def newest(self, asset: bytes) -> Fraction | None:
         """Return an asset's latest price, however old, or None if none was ever published."""
+
+        def price(published: Published) -> Fraction:
+            try:
+                return self._price(published, asset)
+            except InvalidInput:
+                return self._price(replace(published, greatest_age=_ANY_AGE), asset)
+
         if asset not in self._newest:
-            fresh = self.fresh(asset)
-            self._newest[asset] = self._price(asset, NO_RATE, _ANY_AGE) if fresh is None else fresh
+            self._newest[asset] = self._fix(price)
         return self._newest[asset]
 
     def before(self, asset: bytes, record_ms: int) -> Fraction | None:
         """Return an asset's newest price in the units from before the reorganisation with this record date, or None."""
         changes = changes_since(self._books, asset, record_ms - 1)
         day = min([self._day, *(each.terms.record_day for each in changes[:1])])
-        told = Published(books=self._books, publishers=self._market.publishers, greatest_age=_ANY_AGE)
-        try:
-            return Valuation(self._books, told, self._market.money, day, is_historic=True).price(asset)
-        except InvalidInput:
-            return None
+
+        def price(published: Published) -> Fraction:
+            prices = self._books, replace(published, greatest_age=_ANY_AGE), self._market.money, day
+            return Valuation(*prices, is_historic=True, rules_version=self._rules_version).price(asset)
+
+        return self._fix(price)
 
     def cover_value(self, account: bytes) -> int:
         """Return the value of an account's cover after haircuts. Units with a stale price count as 0."""

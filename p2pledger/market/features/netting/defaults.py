@@ -112,7 +112,7 @@ def close_out(books: Books, place: BlockContext, market: MarketRow, trade: Trade
     is_priced = True
     # A trade that was made later gives no claim: the member could hand its cover to a friend.
     if trade.row.entry.height <= default.declared.height:
-        prices = Prices(books, market, default.declared.time_ms)
+        prices = Prices(books, market, default.declared.time_ms, place.rules_version)
         if sides := novate_within_caps(books, place, market, trade, prices):
             for side in sides.values():
                 close_out(books, place, market, side)
@@ -153,7 +153,7 @@ def _priced_legs(books: Books, prices: Prices, trade: Trade, debtor: bytes) -> l
 
 def _note_claims(books: Books, place: BlockContext, market: MarketRow, trade: Trade, default: DefaultRow) -> bool:
     """Record the other members' costs of replacing a trade. Return False if a price is missing."""
-    debtor, prices = default.account, Prices(books, market, default.declared.time_ms)
+    debtor, prices = default.account, Prices(books, market, default.declared.time_ms, place.rules_version)
     if (priced := _priced_legs(books, prices, trade, debtor)) is None:
         return False
     worth: dict[bytes, Fraction] = {}
@@ -191,7 +191,9 @@ def advance_default(books: Books, place: BlockContext, market: MarketRow, identi
         recall_claims(books, market, row.account)
     debts = books.rows(Debt, Debt.prefix(market.id, row.account))
     claims = {key[49:]: max(0, debt.loss - debt.unsecured) for key, debt in debts}
-    cost += share_cover(books, place, market, row.account, claims, Prices(books, market, row.declared.time_ms))
+    cost += share_cover(
+        books, place, market, row.account, claims, Prices(books, market, row.declared.time_ms, place.rules_version)
+    )
     is_owing = debts_stay and _carry_balances(books, place, market, row.account)
     end_membership(books, place, market, row.account, 0, keeps_cover=is_owing)
     ended = replace(require_default(books, identifier), ended=Moment(place.height, place.time_ms), cursor=b"")

@@ -70,7 +70,7 @@ def _release_cancelled(books: Books, place: BlockContext, change: Change, key: b
         set_cost(books, market, account, key[49:], None)
         cost = None
         if place.has(Gate.CLAIMS_FOLLOW_OUTTURNS):
-            prices = Prices(books, market, require_action(books, change.id).record_ms - 1)
+            prices = Prices(books, market, require_action(books, change.id).record_ms - 1, place.rules_version)
             cost = replacement_cost(prices, legs_of(books, key[49:]), account)
         if cost := row.cost if cost is None else cost:
             add_debt(books, market, account, market.central_counterparty, cost)

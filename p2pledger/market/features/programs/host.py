@@ -18,7 +18,8 @@ from p2pledger.engine.ledger.tables import Account, AccountFlag, AssetFlag, Tabl
 from p2pledger.market.conditions import permissions
 from p2pledger.market.conditions.held import disposable
 from p2pledger.market.conditions.programs import require_no_program
-from p2pledger.market.conditions.published import Published, assets_named, first_voiding
+from p2pledger.market.conditions.published import CutOff, Published, PublishedValue, assets_named, first_voiding
+from p2pledger.market.conditions.quotes import Quotes, currency_of
 from p2pledger.market.conditions.reorganisations import Involved, lineage, outturn_since
 from p2pledger.market.contracts.decimals import ONE
 from p2pledger.market.features.programs.alarms import outage_of, set_wake_up, waiting_key, wake_up_of
@@ -41,6 +42,8 @@ from p2pledger.market.move import move
 from p2pledger.primitives.chain.transactions import Transfer
 from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.codec import U64_MAX
+from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.frozen_records import replace
 from p2pledger.primitives.market.programs import ADDRESS_BYTES
 from p2pledger.primitives.reasons import Reason
@@ -74,6 +77,38 @@ class ProgramPayment(NamedTuple):
     program: bytes
 
 
+@dataclass(frozen=True, slots=True)
+class _Metered(Published):
+    """Published values that charge gas for each series that is searched."""
+
+    charge: Callable[[PublishedValue | None], None] = lambda found: None
+
+    def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
+        found = Published.fresh(self, publisher, name, day)
+        self.charge(found)
+        return found
+
+
+@dataclass(frozen=True, slots=True)
+class _Uncorrected(Published):
+    """Values as first published. Deployed programs take any change in a price that they have read for a split."""
+
+    def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
+        found = Published.fresh(self, publisher, name, day)
+        return replace(found, value=found.superseded[0].value) if found and found.superseded else found
+
+
+def _series_value(published: Published, found: PublishedValue | None, day: int) -> bytes:
+    """Encode a row's value for today's units, and its day; zeros if it is missing or void."""
+    if found is None:
+        return ZERO + ZERO
+    try:
+        value = published.adjust(found, assets_named(found.name), day, "a program", 0)
+    except InvalidInput:
+        return ZERO + ZERO
+    return _word(int(value * _PRICE_ONE / ONE)) + _word(found.day * DAY_MS // 1_000)
+
+
 class HostError(Exception):
     """Carries an error past the EVM. An error that passed through a core would stop the node (``containment.py``)."""
 
@@ -83,6 +118,38 @@ class HostError(Exception):
 
 class _OutOfGas(Exception):
     """A system function costs more gas than its call frame has left."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Metered(Published):
+    """Published values that charge gas for each series that is searched."""
+
+    charge: Callable[[PublishedValue | None], None] = lambda found: None
+
+    def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
+        found = Published.fresh(self, publisher, name, day)
+        self.charge(found)
+        return found
+
+
+@dataclass(frozen=True, slots=True)
+class _Uncorrected(Published):
+    """Values as first published. Deployed programs take any change in a price that they have read for a split."""
+
+    def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
+        found = Published.fresh(self, publisher, name, day)
+        return replace(found, value=found.superseded[0].value) if found and found.superseded else found
+
+
+def _series_value(published: Published, found: PublishedValue | None, day: int) -> bytes:
+    """Encode a row's value for today's units, and its day; zeros if it is missing or void."""
+    if found is None:
+        return ZERO + ZERO
+    try:
+        value = published.adjust(found, assets_named(found.name), day, "a program", 0)
+    except InvalidInput:
+        return ZERO + ZERO
+    return _word(int(value * _PRICE_ONE / ONE)) + _word(found.day * DAY_MS // 1_000)
 
 
 class Host:
@@ -259,10 +326,7 @@ class Host:
         Return zeros if there was no such event.
         """
         publisher, name, day = self._account(call, 0), _text(call, 1), self._day(call, 2)
-        since_day, assets = self._day(call, 3), [each for each in assets_named(name) if self.books.asset(each)]
-        for asset in assets:
-            self._charge_history(asset, since_day * DAY_MS)
-        if (voiding := first_voiding(self.books, assets, since_day)) is None:
+        if (voiding := self._first_voiding(name, self._day(call, 3))) is None:
             return ZERO * 3
         record_ms, record_day = voiding
         return self._price(publisher, name, min(day, record_day), record_ms) + _word(record_day * DAY_MS // 1_000)
@@ -271,16 +335,49 @@ class Host:
         return min(_number(call, index, MAX_TIME) * 1_000, self._place.time_ms) // DAY_MS
 
     def _price(self, publisher: bytes, name: str, day: int, until_ms: int = U64_MAX) -> bytes:
-        published = Published(books=self.books, publishers=(publisher,), greatest_age=day, until_ms=until_ms)
-        found = published.newest(name, day)
-        for asset in assets_named(name) if found else ():
-            if found is not None and self.books.asset(asset) is not None:
+        prices = _Uncorrected(books=self.books, publishers=(publisher,), greatest_age=day, until_ms=until_ms)
+        if (found := prices.newest(name, day)) is not None:
+            self._charge_restating(found)
+        return _series_value(prices, found, day)
+
+    def fixing(self, call: _Call) -> bytes:
+        """Return a value with the corrections made before a time, and its day. A pair is converted if necessary."""
+        publisher, name, day = self._account(call, 0), _text(call, 1), self._day(call, 2)
+        cut_off, until_ms, assets = CutOff(_number(call, 3, MAX_TIME) * 1_000 or U64_MAX), U64_MAX, assets_named(name)
+        if (since_day := self._day(call, 4)) and (voiding := self._first_voiding(name, since_day)):
+            until_ms, day = voiding[0], min(day, voiding[1])
+        prices = _Metered(
+            books=self.books,
+            publishers=(publisher,),
+            greatest_age=day,
+            until_ms=until_ms,
+            cut_off=cut_off,
+            charge=self._charge_search,
+        )
+        if assets[1:] and currency_of(assets[1]):
+            for quote in Quotes(self.books, prices, assets[1], day).of(assets[0]):
+                oldest_day = min(each.row.day for each in quote.sources)
+                return _word(int(quote.value * _PRICE_ONE)) + _word(oldest_day * DAY_MS // 1_000)
+            return ZERO + ZERO
+        return _series_value(prices, prices.newest(name, day), day)
+
+    def _first_voiding(self, name: str, since_day: int) -> tuple[int, int] | None:
+        assets = [each for each in assets_named(name) if self.books.asset(each)]
+        for asset in assets:
+            self._charge_history(asset, since_day * DAY_MS)
+        return first_voiding(self.books, assets, since_day)
+
+    def _charge_search(self, found: PublishedValue | None) -> None:
+        self._charge(READ_GAS)
+        if found is not None:
+            self._charge_restating(found)
+
+    def _charge_restating(self, found: PublishedValue) -> None:
+        for asset in assets_named(found.name):
+            if self.books.asset(asset) is not None:
                 self._charge_history(asset, found.day * DAY_MS)
                 for _ in self.books.rows(Involved, Involved.prefix(asset)):
                     self._charge(HISTORY_GAS)
-        if found is None or (value := published.restated(name, day)) is None:
-            return ZERO + ZERO
-        return _word(int(value * _PRICE_ONE / ONE)) + _word(found.day * DAY_MS // 1_000)
 
     def outturn(self, call: _Call) -> bytes:
         asset, amount, since_ms = _asset(call, 0), _number(call, 1, 2**128), _number(call, 2, MAX_TIME) * 1_000
@@ -361,6 +458,9 @@ SYSTEM_FUNCTIONS: Final = {
     "decimals(bytes16)": _Function(Host.decimals, 1, READ_GAS, False),
     "price(address,string,uint256)": _Function(Host.price, 3, PRICE_GAS, False),
     "final_price(address,string,uint256,uint256)": _Function(Host.final_price, 4, PRICE_GAS, False, Gate.FINAL_PRICES),
+    "fixing(address,string,uint256,uint256,uint256)": _Function(
+        Host.fixing, 5, 3 * PRICE_GAS, False, Gate.FIXINGS_KEEP_THEIR_TIME
+    ),
     "outturn(bytes16,uint256,uint256,bytes16)": _Function(Host.outturn, 4, PRICE_GAS, False),
     "wake_at(uint256)": _Function(Host.wake_at, 1, SCHEDULE_GAS, True),
     "outage()": _Function(Host.outage, 0, SCHEDULE_GAS, False),

@@ -103,7 +103,7 @@ class CloseOutReposRule:
             end_day = min(each.end_day or prices.day, prices.day)
             put_repo(books, place, replace(each, status=RepoStatus.CLOSED_OUT, end_day=end_day))
         for debt in debts_under(books, identifier):
-            if debt.money == operation.money:
+            if prices.rate_of_debt(debt.money):
                 put_debt(books, debt, 0)
         queued_ms = require_agreement(books, identifier).next_ms
         low, excess = split(net_sum)

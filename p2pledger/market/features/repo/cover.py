@@ -16,6 +16,7 @@ from p2pledger.engine.ledger.rule import (
 )
 from p2pledger.market.conditions.calendars import require_calendar
 from p2pledger.market.conditions.published import Published
+from p2pledger.market.conditions.quotes import currency_of
 from p2pledger.market.conditions.valuation import Valuation
 from p2pledger.market.features.repo.rows import (
     RepoRow,
@@ -43,7 +44,7 @@ class Prices:
         self.day = require_calendar(books, terms.calendar).day_of(place.time_ms)
         told = Published(books=books, publishers=terms.publishers, greatest_age=terms.greatest_age)
         received = received_under(books, terms.id)
-        self._valuation = Valuation(books, told, terms.money, self.day, received)
+        self._valuation = Valuation(books, told, terms.money, self.day, received, rules_version=place.rules_version)
         self._haircuts = {each.asset: each.haircut for each in (*received, *terms.eligible)} if with_haircuts else {}
         self._known: dict[bytes, Fraction] = {}
 
@@ -62,6 +63,14 @@ class Prices:
     def worth_of(self, row: RepoRow) -> int:
         """Return the value of all of a repo's collateral."""
         return sum(self.worth(asset, units) for asset, units in row.collateral.items())
+
+    def rate_of_debt(self, asset: bytes) -> Fraction | None:
+        """Return the rate at which a debt is netted; None if it is in no money with a rate, and so stays apart."""
+        if asset == self.terms.money:
+            return Fraction(1)
+        if not currency_of(asset) or not self.place.has(Gate.DEFAULT_BRINGS_NO_GAIN):
+            return None
+        return self._known.get(asset) or self._valuation.price_or_par(asset) or None
 
     def _look_up(self, asset: bytes) -> Fraction:
         try:
@@ -110,8 +119,8 @@ def net_debt(prices: Prices, repos: Sequence[RepoRow]) -> tuple[bytes, int]:
             owed = row.amount_due(prices.place, prices.day) - (prices.worth_of(row) if row.passes_title else 0)
             net += owed if row.seller == terms.by else -owed
     for debt in debts_under(prices.books, terms.id):
-        if debt.money == terms.money:
-            net += debt.total if debt.payer == terms.by else -debt.total
+        if rate := prices.rate_of_debt(debt.money):
+            net += int(debt.total * rate) * (1 if debt.payer == terms.by else -1)
     amount = abs(net) if prices.place.has(Gate.EXACT_CONTRACT_AMOUNTS) else min(abs(net), U64_MAX)
     return terms.by if net > 0 else terms.other, amount
 

@@ -14,13 +14,13 @@ from typing import Any, Final, cast
 
 from p2pledger.engine.ledger.books import Books, Readable
 from p2pledger.engine.ledger.rule import BlockContext, Refused
-from p2pledger.market.conditions.published import PublishedValue
+from p2pledger.market.conditions.published import Published, PublishedValue
 from p2pledger.market.conditions.reorganisations import Involved, Reorganised, chained_history
 from p2pledger.market.contracts.decimals import number_text
 from p2pledger.market.contracts.moments import moment_text
-from p2pledger.market.contracts.running import Event, State
+from p2pledger.market.contracts.running import Contract, Event, State
 from p2pledger.market.features.contracts.rows import ContractRow
-from p2pledger.market.features.contracts.terms import recorded_progress
+from p2pledger.market.features.contracts.terms import fix_next, recorded_progress
 from p2pledger.oversight.reports.trail.rows import Change, FieldChange, account_text, written_text
 from p2pledger.primitives.chain.blocks import Header
 from p2pledger.primitives.deferred import dataclass
@@ -112,8 +112,9 @@ def executions_of(identifier: bytes, header: Header, before: Readable, after: Bo
             contract, opening = row.contract(Books(inputs), place), _state_text(state)
             if contract.due_after(state) is None:
                 break
-            events, state = contract.step(state)
-            observed = tuple(_observation(after, *each) for each in inputs.found.items())
+            (events, state), seen = fix_next(place, contract, state, row.signed_ms, _step)
+            seen = seen or [(key[1:33], PublishedValue.decode(data)) for key, data in inputs.found.items()]
+            observed = tuple(_observation(after, *each) for each in seen)
             found.append(
                 Execution(contract.terms.hash, opening, observed, tuple(map(_event, events)), _state_text(state))
             )
@@ -121,9 +122,14 @@ def executions_of(identifier: bytes, header: Header, before: Readable, after: Bo
     return tuple(found) if row.state == last.state else ()
 
 
-def _observation(books: Books, key: bytes, data: bytes) -> Observation:
-    row = PublishedValue.decode(data)
-    return Observation(row.name, day_text(row.day), row.value, account_text(books, key[1:33]))
+def _step(contract: Contract, state: State) -> tuple[tuple[list[Event], State], list[tuple[bytes, PublishedValue]]]:
+    """Return a contract's next step and, if it has a cut-off, the publishers and values as it saw them."""
+    result, cut_off = contract.step(state), cast(Published, contract.observed).cut_off
+    return result, list(cut_off.seen) if cut_off else []
+
+
+def _observation(books: Books, publisher: bytes, row: PublishedValue) -> Observation:
+    return Observation(row.name, day_text(row.day), row.value, account_text(books, publisher))
 
 
 def _event(event: Event) -> ContractEvent:
@@ -171,6 +177,6 @@ def readable(change: Change, key: bytes, before: Books, after: Books) -> Change:
                     *(moment_text(int(at)) if at not in ("", "0") else "" for at in (each.before, each.after)),
                 )
             )
-        elif each.field not in ("progress", "rests"):
+        elif each.field not in ("progress", "rests", "signed_ms"):
             shown.append(each)
     return replace(change, fields=tuple(shown))

@@ -66,7 +66,7 @@ def world() -> World:
 
 
 def publish(world: World, day: int, price: str, asset: bytes = GILT) -> None:
-    world.do(PublishValue(account("auditor"), asset_text(asset), MARCH + day, price), "auditor")
+    world.do(PublishValue(account("auditor"), f"{asset_text(asset)}/{asset_text(GBP)}", MARCH + day, price), "auditor")
 
 
 def traded(world: World, **terms: Any) -> bytes:

@@ -28,6 +28,7 @@ STANDING = {
     "confidential": "Pool",
     "cross_ledger": "LedgerLink ForeignSet ForeignHeaders Checkpoint",
     "rscoin": "Scheme",
+    "contracts": "PublishedPairs",
     "repo": "AgreementRow AgreementOf",
     "retention": "Horizon Sweep RetiredRoot Needed FirstKept Survey",
     # An invariant holds their entries equal to the rows in the state.

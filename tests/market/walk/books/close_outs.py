@@ -12,7 +12,8 @@ from p2pledger.engine.ledger.tables import AssetFlag
 from p2pledger.market.features.contracts.rows import ContractRow, ContractStatus, MarginRow, Owed
 from p2pledger.market.features.obligations.rows import DebtCause
 from p2pledger.primitives.names import asset_id, asset_text
-from tests.market.walk.books.records import Task, price_of, published
+from tests.market.walk.books.prices import price_of
+from tests.market.walk.books.records import Task, published
 from tests.market.walk.books.schedules import MAX_SHIFT_DAYS
 
 if TYPE_CHECKING:
@@ -45,7 +46,9 @@ def check_close_out(
     elif books.asset(security := asset_id(deal.terms.currency)).flags & AssetFlag.MATURED:
         return
     elif price(security) is None:
-        if any(owed.values()):
+        if task.rules_version >= 7 and not _is_dissolved(task):
+            yield from _unpriced_forward(deal, paid, owed, today)
+        elif any(owed.values()):
             yield "a forward without a price left an obligation"
         return
     else:
@@ -60,6 +63,18 @@ def check_close_out(
     if not any(least - 2 - len(got) <= value <= most + 2 + len(got) for least, most in ranges):
         wanted = sorted({(round(least), round(most)) for least, most in ranges})
         yield f"a close-out is worth {float(value):.2f} instead of one of {wanted}"
+
+
+def _is_dissolved(task: Task) -> bool:
+    return task.after.row(ContractRow, ContractRow.key(task.reference)).status is ContractStatus.DISSOLVED
+
+
+def _unpriced_forward(deal: Deal, paid: Mapping[bytes, int], owed: Counter[bytes], today: int) -> Iterator[str]:
+    """Both legs are paid or stay owed."""
+    (exchange,) = deal.schedule
+    for asset, amount in exchange.amounts.items():
+        if abs(paid.get(asset, 0) + owed[asset] - amount) > 1 + deal.max_fine(amount, exchange.day, today):
+            yield f"a forward without a price lost its leg in {asset_text(asset)}"
 
 
 def _open(task: Task) -> tuple[Owed, ...]:
@@ -94,13 +109,16 @@ def _loan_balances(deal: Deal, money: bytes, today: int) -> Iterator[Range]:
 
 def _forward_losses(task: Task, deal: Deal, price, short: set[bytes], today: int) -> Iterator[Range]:
     """Yield the loss of the side that did not default, at the published price."""
-    if task.after.row(ContractRow, ContractRow.key(task.reference)).status is ContractStatus.DISSOLVED:
+    if _is_dissolved(task) and task.rules_version < 7:
         yield Fraction(0), Fraction(0)
         return
     (exchange,) = deal.schedule
     worth = sum(amount * price(asset) for asset, amount in exchange.amounts.items())
     fine = deal.max_fine(min(exchange.amounts.values()), exchange.day, today)
     least, most = worth - fine * (deal.agreed.by in deal.late), worth + fine * (deal.agreed.other in deal.late)
+    if _is_dissolved(task):
+        yield least, most
+        return
     for defaulter in short:
         bound = max if defaulter == deal.agreed.other else min
         yield bound(0, least), bound(0, most)

@@ -22,7 +22,8 @@ from p2pledger.market.holdings.due import DueKind
 from p2pledger.primitives.market.repos import AgreeRepoTerms, CloseOutRepos, RepoKind, agreement_id
 from p2pledger.primitives.text.rates import BILLION, NO_RATE
 from tests.market.market_world import DAY_MS, HOUR_MS
-from tests.market.walk.books.records import Task, is_quarantined, may_lack, name, price_of, scale
+from tests.market.walk.books.prices import price_of
+from tests.market.walk.books.records import Task, is_quarantined, may_lack, name, scale
 
 Price = Callable[[bytes], Fraction | None]
 

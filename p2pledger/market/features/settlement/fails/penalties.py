@@ -16,6 +16,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from fractions import Fraction
+from functools import partial
 from typing import Final
 
 from p2pledger.engine.ledger.books import Books
@@ -223,7 +224,7 @@ def _was_late(calendar: CalendarRow, row: InstructionRow, day: int) -> bool:
 def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifier: bytes, penalty: Penalty) -> Penalty:
     """Return the penalty as charged with its amount, or as unpriced if there is no reference price."""
     try:
-        value = penalty.quantity * _price(books, calendar, penalty)
+        value = penalty.quantity * _price(books, place, calendar, penalty)
     except InvalidInput:
         is_overdue = calendar.day_of(place.time_ms) >= calendar.business_days_after(penalty.day, EXPIRY_BUSINESS_DAYS)
         if is_overdue and not place.has(Gate.PENALTIES_NEVER_LAPSE):
@@ -236,7 +237,7 @@ def _charged(books: Books, place: BlockContext, calendar: CalendarRow, identifie
     return replace(penalty, status=PenaltyStatus.CHARGED, value=min(int(value), U64_MAX), amount=min(amount, U64_MAX))
 
 
-def _price(books: Books, calendar: CalendarRow, penalty: Penalty) -> Fraction:
+def _price(books: Books, place: BlockContext, calendar: CalendarRow, penalty: Penalty) -> Fraction:
     """Return the price of one smallest unit on the day of the fail. The same currency at another bank counts at par."""
     if instrument_of(penalty.asset) == instrument_of(penalty.money):
         above, below = (10 ** require_asset(books, each).decimals for each in (penalty.money, penalty.asset))
@@ -244,4 +245,9 @@ def _price(books: Books, calendar: CalendarRow, penalty: Penalty) -> Fraction:
     rules = fail_rules_of(books, calendar.name)
     assert rules is not None, "a penalty in a market without rules"
     told = Published(books=books, publishers=rules.publishers, greatest_age=rules.greatest_age)
-    return Valuation(books, told, penalty.money, penalty.day, is_historic=True).price(penalty.asset)
+
+    def price(fixed: Published) -> Fraction:
+        prices = books, fixed, penalty.money, penalty.day
+        return Valuation(*prices, is_historic=True, rules_version=place.rules_version).price(penalty.asset)
+
+    return told.fix(price, calendar.cut_off_ms(penalty.day) + 1, place.time_ms, partial(after_cut_off_ms, calendar))

@@ -21,6 +21,7 @@ from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, Pen
 from p2pledger.market.features.settlement.former_legs import former_legs
 from p2pledger.market.features.settlement.market_claims import LateLeg
 from p2pledger.market.features.settlement.rows import InstructionRow, Settlement, legs_of
+from p2pledger.primitives.chain.versions import Gate
 from p2pledger.primitives.names import asset_text
 from p2pledger.primitives.text.dates import DAY_MS
 
@@ -60,6 +61,8 @@ def needs_of_penalty(books: Books, place: BlockContext, key: bytes, row: Penalty
     """
     if row.status not in _PRICED:
         yield Need(name_digest(asset_text(row.asset)), row.day)
+        if place.has(Gate.PRICES_HAVE_CURRENCIES):
+            yield Need(name_digest(f"{asset_text(row.asset)}/{asset_text(row.money)}"), row.day)
 
 
 def needs_of_instruction(books: Books, place: BlockContext, key: bytes, row: InstructionRow) -> Iterator[Need]:

@@ -7,6 +7,7 @@ from operator import attrgetter
 
 from p2pledger.engine.ledger.tables import PART_KEY_WIDTH
 from p2pledger.market.conditions.calendars import calendar_key, require_calendar
+from p2pledger.market.conditions.quotes import price_name
 from p2pledger.market.features.settlement.fails.collection import after_cut_off_ms, debts_of
 from p2pledger.market.features.settlement.fails.outages import running_days_after
 from p2pledger.market.features.settlement.fails.penalty_rows import Penalty, PenaltyStatus
@@ -120,16 +121,18 @@ def unpriced_tasks(read: Reading, accounts: set[bytes]) -> Iterator[TaskLine]:
 
 def price_tasks(read: Reading, items: list[DueItem], accounts: set[bytes]) -> Iterator[TaskLine]:
     """Yield one task for each reference price that penalties lack. It names no trade: publishers may not read it."""
-    missing: dict[tuple[bytes, bytes, int], int] = {}
+    missing: dict[tuple[bytes, bytes, bytes, int], int] = {}
     for item in items:
         row = read.books.row(InstructionRow, item.reference)
         rules = None if row is None else fail_rules_of(read.books, row.calendar)
         for publisher in accounts.intersection(rules.publishers if rules else ()):
             for _, penalty in read.books.rows(Penalty, Penalty.prefix(item.reference)):
                 if penalty.status is PenaltyStatus.UNPRICED:
-                    missing.setdefault((publisher, penalty.asset, penalty.day), item.time_ms)
-    for (publisher, asset, day), time_ms in missing.items():
-        what = f"penalties wait for the price of {asset_text(asset)} on {day_text(day)}"
+                    missing.setdefault((publisher, penalty.asset, penalty.money, penalty.day), item.time_ms)
+    for (publisher, asset, money, day), time_ms in missing.items():
+        has_currency = read.place.has(Gate.PRICES_HAVE_CURRENCIES)
+        name = price_name(read.books, asset, money) if has_currency else asset_text(asset)
+        what = f"penalties wait for the price of {name} on {day_text(day)}"
         yield TaskLine("publish_value", asset, publisher, time_ms, what)
 
 
