@@ -102,6 +102,8 @@ class BlockSignal(Protocol):
 
 
 class Gatekeeper(Protocol):
+    """Admits callers. If it also has ``member_of(state, key, name)``, one member's keys share the node's queues."""
+
     def __call__(self, state: Readable, key: bytes, name: str, *, is_client: bool) -> tuple[str, str] | None:
         """Return None if a client or an observer may connect, else the code and the message of the refusal."""
 

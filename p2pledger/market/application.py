@@ -89,7 +89,7 @@ class _Market:
         return min(stops, default=None)
 
     def gatekeeper(self, genesis: Genesis, *, serves_parties: bool) -> Gatekeeper:
-        return Members(genesis, serves_parties=serves_parties).refusal
+        return Members(genesis, serves_parties=serves_parties)
 
     def access_roots(self, state: core.Version) -> tuple[bytes, bytes]:
         members = state.table_root(Table.GOVERNANCE) if state.count(Table.GOVERNANCE) else b""

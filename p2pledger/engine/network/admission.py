@@ -51,6 +51,7 @@ class Admission:
         self._is_validator = is_validator
         self._state = state
         self._gatekeeper = application_or_default(application).gatekeeper(genesis, serves_parties=serves_parties)
+        self._member_of = getattr(self._gatekeeper, "member_of", None)
         self._genesis_keys = {key for member in genesis.members for key, _ in member.policy.keys}
         if genesis.profile == "private":
             self._genesis_keys.update(
@@ -73,6 +74,12 @@ class Admission:
             if len(self._refused) > _MAX_REFUSED_KEYS:
                 del self._refused[next(iter(self._refused))]
         return refusal
+
+    def sender_of(self, identity: Identity) -> bytes:
+        """Return the member that a session belongs to, or else its key."""
+        if self.is_open or self._state is None or self._member_of is None:
+            return identity.node_key
+        return self._member_of(self._state(), identity.node_key, identity.name) or identity.node_key
 
     def has_refused(self, key: bytes) -> bool:
         """Return whether this key was refused recently, for example because its node is not a validator yet."""

@@ -551,7 +551,8 @@ class Peer:
     def _on_client_message(self, session: PeerSession, message: Message, size_bytes: int) -> None:
         match message:
             case Submit(request, transactions):
-                self.apply_effects(self.node.submit(session.number, request, transactions, self.now_ms))
+                session.sender = session.sender or self._admission.sender_of(session.identity)
+                self.apply_effects(self.node.submit(session.number, request, transactions, self.now_ms, session.sender))
             case Follow(wanted):
                 self.node.set_following(session.number, wanted=wanted)
             case Query() if message.kind == LAST_VOTE and self._last_votes is not None and not session.is_client:

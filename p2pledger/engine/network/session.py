@@ -51,6 +51,8 @@ class PeerSession:
     """The lower and upper bounds of the other end's Unix time minus this node's steady clock."""
     is_dialled: bool = False
     """Whether this node opened the connection."""
+    sender: bytes = b""
+    """The member that the session submits for, from its first submission on (``node/fairness.py``)."""
 
     @property
     def key(self) -> bytes:

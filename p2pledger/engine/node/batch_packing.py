@@ -34,7 +34,9 @@ def split_into_batches(
         by_work = bisect_right(sums, sums[start] + limits.work // _MIN_BATCHES_PER_BLOCK)
         end = max(start + 1, min(by_bytes, by_work) - 1)
         inside = [
-            ClientSegment(each.client, max(each.start, start) - start, min(each.end, end) - start)
+            ClientSegment(
+                each.client, max(each.start, start) - start, min(each.end, end) - start, each.sender, each.is_urgent
+            )
             for each in segments
             if each.start < end and each.end > start
         ]

@@ -9,10 +9,10 @@ are read from the archive.
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import field
-from typing import Final
+from typing import Final, TypeAlias
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
@@ -33,6 +33,9 @@ _SIGNATURE_HEAD: Final = b"\xc4\x40"
 _SIGNATURE_TAIL_BYTES: Final = 66
 """A signed batch ends with its signature: 2 bytes of MessagePack head and 64 of signature."""
 
+Sender: TypeAlias = bytes | int
+"""The owner of one fair share of a node's queues: a member with all its sessions, or else a single client."""
+
 
 @dataclass(frozen=True, slots=True)
 class ClientSegment:
@@ -41,6 +44,9 @@ class ClientSegment:
     client: int
     start: int
     end: int
+    sender: Sender = field(default=b"", compare=False)
+    is_urgent: bool = field(default=False, compare=False)
+    """Whether the transactions skipped the mempool. They then fill the whole batch."""
 
 
 @dataclass(slots=True)
@@ -53,6 +59,15 @@ class HeldBatch:
     received_height: int
     segments: tuple[ClientSegment, ...] = ()
     _work: tuple[int, int] = field(default=(0, 0), init=False, repr=False, compare=False)
+    _bytes_by_sender: Counter[Sender] | None = field(default=None, init=False, repr=False, compare=False)
+
+    def bytes_by_sender(self) -> Counter[Sender]:
+        """Return the bytes that each sender has in one of this node's batches. Do not modify the result."""
+        if self._bytes_by_sender is None:
+            self._bytes_by_sender, span = Counter(), self.columns.span
+            for each in self.segments:
+                self._bytes_by_sender[each.sender] += span(each.end - 1)[1] - span(each.start)[0]
+        return self._bytes_by_sender
 
     @property
     def work(self) -> int:

@@ -5,7 +5,7 @@ Both ways end in the pool of held batches, from which blocks are made:
 1. A submission waits until its encoding and signatures are checked, and then in the mempool. One check runs at a time
    and covers all waiting submissions, so its overhead does not grow with load.
 2. The mempool is cut into batches, as late as they can still get into the next block. An own batch is sent off at once,
-   ahead of any ordering, and made durable.
+   ahead of any ordering, and made durable. ``fairness.py`` says who goes first under load.
 3. A batch of another maker is checked whole, held, and made durable. Each maker has a lane; batches beyond it are
    dropped, unless a block needs them.
 
@@ -32,6 +32,7 @@ from p2pledger.engine.node.batches import (
     BatchPool,
     ClientSegment,
     HeldBatch,
+    Sender,
     check_batches,
     limits_of,
     make_batch,
@@ -40,6 +41,7 @@ from p2pledger.engine.node.batches import (
 )
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import Persist, ReportAdmission, Stage, StreamBatch, WantBatches
+from p2pledger.engine.node.fairness import BlockShares, is_light_sender
 from p2pledger.engine.node.family import ConsensusFamily, FamilyHost
 from p2pledger.engine.node.flow_control import Backlog
 from p2pledger.engine.node.mempool import Candidate, CheckedTransactions, check_transactions
@@ -88,8 +90,15 @@ class Intake:
     """Moves one node's batches into the pool, and out of it when they are final or stale."""
 
     def __init__(
-        self, home: FamilyHost, family: ConsensusFamily, recovery: Recovery, urgent: frozenset[int] = frozenset()
+        self,
+        home: FamilyHost,
+        family: ConsensusFamily,
+        recovery: Recovery,
+        urgent: frozenset[int] = frozenset(),
+        block_bytes: Callable[[], int] | None = None,
     ) -> None:
+        """``block_bytes`` returns the size of block that this node can execute in time."""
+        self._block_bytes = block_bytes or (lambda: self._limits.size_bytes)
         self._host = home
         self._family = family
         self._out = home.out
@@ -112,6 +121,9 @@ class Intake:
 
         If the node is no longer a validator, it signs their batches for that epoch, so that they are still valid.
         """
+        self._held_back_since_ms: int | None = None
+        """When a full window first held the mempool back, if it has not been empty since."""
+        self._window_cache: tuple[object, bool] = None, False
         self._last_batch_slot = -1
         """The family's ``batch_slot`` when the last own batch was made."""
         self._unsigned_batches: deque[tuple[list[bytes], tuple[ClientSegment, ...]]] = deque()
@@ -158,7 +170,7 @@ class Intake:
         """Return the deadlines at which the intake may have work."""
         yield self._check_due_ms
         oldest_ms = self.submissions.mempool.oldest_ms
-        if oldest_ms is not None and self._lane_has_room():
+        if oldest_ms is not None and self._lane_has_room() and not self._is_window_full():
             delayed_ms = oldest_ms + self._family.batch_delay_ms(self._parameters)
             yield delayed_ms
             wanted_ms = self._family.batch_due_ms
@@ -213,28 +225,29 @@ class Intake:
 
     # --- 1: from clients into the mempool -------------------------------------------------------------------------
 
-    def submit(self, client: int, request: int, transactions: tuple[bytes, ...]) -> bool:
+    def submit(self, client: int, request: int, transactions: tuple[bytes, ...], sender: Sender = b"") -> bool:
         """Queue a client's submission for checking, or refuse it. Return whether the node has new work or timers."""
         if not self.can_make_batches:
             # Nobody would take this node's batches: what it promised would never be.
             self._out.put(ReportAdmission(client, request, (int(Reason.NOT_READY),) * len(transactions), 0))
             return False
         self._admitted_epoch = self._family.validators.epoch
-        if self._fast_lane.try_admit(client, transactions, self._out.now_ms) and self._submit_urgent(
-            client, request, transactions
+        sender = sender or client
+        if self._fast_lane.try_admit(sender, transactions, self._out.now_ms) and self._submit_urgent(
+            client, sender, request, transactions
         ):
             return True
-        if self._is_overloaded():
+        if self._is_overloaded(sender):
             self._out.put(self.submissions.refuse(client, request, len(transactions), retry_after_ms=_RETRY_MS))
             return False
         # The first that waits sets the timer, and the one that makes them many has them checked.
         was_due_ms = self._check_due_ms
-        self._out.extend(self.submissions.submit(client, request, transactions, self._out.now_ms))
+        self._out.extend(self.submissions.submit(client, request, transactions, self._out.now_ms, sender))
         return self._check_due_ms != was_due_ms
 
-    def _submit_urgent(self, client: int, request: int, transactions: tuple[bytes, ...]) -> bool:
+    def _submit_urgent(self, client: int, sender: Sender, request: int, transactions: tuple[bytes, ...]) -> bool:
         """Check an urgent submission at once and make a batch of it, unless the lane has no room for that."""
-        if not self._has_room_for(transactions):
+        if not self._has_room_for(transactions) or not self._shares.may_skip_queues(self._unordered_batches(), sender):
             return False
         checked = check_transactions(
             transactions, self._network_id, self._parameters, self._rules_version, self._limits.batch_work
@@ -242,14 +255,14 @@ class Intake:
         answers, admitted = self.submissions.admit_urgent(client, request, checked, self._chain.root, self._out.now_ms)
         self._out.extend(answers)
         if admitted:
-            self._make_batches(admitted, (ClientSegment(client, 0, len(admitted)),))
+            self._make_batches(admitted, (ClientSegment(client, 0, len(admitted), sender, is_urgent=True),))
         return True
 
     def _has_room_for(self, transactions: tuple[bytes, ...]) -> bool:
         return self.pool.has_room(self._own_key, BATCH_OVERHEAD_BYTES + sum(map(len, transactions)))
 
-    def _is_overloaded(self) -> bool:
-        """Return whether submissions already wait so long that new ones should be refused.
+    def _is_overloaded(self, sender: Sender) -> bool:
+        """Return whether submissions already wait so long that this sender's new ones should be refused.
 
         In the chain family, ordered transactions no longer count as waiting.
         """
@@ -259,7 +272,14 @@ class Intake:
         own = [held for held in self.pool.open.values() if held.segments and held.digest not in under_way]
         waiting_bytes = self.submissions.size_bytes + sum(held.size_bytes for held in own)
         oldest_ms = own[0].received_ms if own else self._out.now_ms
-        return self._backlog.is_too_long(waiting_bytes, oldest_ms, self._out.now_ms)
+        if self._held_back_since_ms is not None:
+            oldest_ms = min(oldest_ms, self._held_back_since_ms)
+        if not self._backlog.is_too_long(waiting_bytes, oldest_ms, self._out.now_ms):
+            return False
+        by_sender = self.submissions.bytes_by_sender()
+        for held in own:
+            by_sender.update(held.bytes_by_sender())
+        return not is_light_sender(sender, by_sender)
 
     def submit_own(self, own: Candidate) -> None:
         """Queue one of the node's own transactions, which is already checked."""
@@ -344,6 +364,29 @@ class Intake:
     def _lane_has_room(self) -> bool:
         return self.pool.has_room(self._own_key, self._parameters.max_batch_bytes)
 
+    @property
+    def _shares(self) -> BlockShares:
+        return BlockShares(self._limits, self._block_bytes(), self._rules_version)
+
+    def _unordered_batches(self) -> Iterator[HeldBatch]:
+        ordered, ineligible = self._chain.ordered_digests(self._family.tip), self._ineligible_digests()
+        return (held for digest, held in self.pool.open.items() if digest not in ordered and digest not in ineligible)
+
+    def _is_window_full(self) -> bool:
+        """Return whether transactions should stay in the mempool, where other senders can overtake them.
+
+        Only a Simplex validator holds them back: it can order its own batches, even if the others have lost them.
+        """
+        if not self._limits.work and self.pool.open_bytes < self._block_bytes():
+            return False
+        inputs = self._family.tip.id, self._host.final_height, self.pool.open_bytes, self._sequence
+        if self._window_cache[0] != inputs:  # Every step asks.
+            is_validator = self._family.validators.signer_index(self._own_key) is not None
+            has_window = is_validator and self._host.genesis.engine == "simplex"
+            is_full = has_window and self._shares.is_window_full(self._unordered_batches(), self._own_key)
+            self._window_cache = inputs, is_full
+        return self._window_cache[1]
+
     def close_batches(self) -> bool:
         """Cut the mempool into batches. Return whether any was made.
 
@@ -366,9 +409,14 @@ class Intake:
                 self.submissions.is_checking or self._is_too_early_for_batch() or self._is_own_batch_pending()
             ):
                 break
-            self._make_batches(*mempool.take_batch(now_ms))
+            if self._is_window_full():
+                self._held_back_since_ms = self._held_back_since_ms or now_ms
+                break
+            self._make_batches(*mempool.take_batch(now_ms, self._limits.work))
             oldest_ms = mempool.oldest_ms
             closed = True
+        if oldest_ms is None:
+            self._held_back_since_ms = None
         return closed
 
     def _make_batches(self, transactions: list[bytes], segments: tuple[ClientSegment, ...]) -> None:

@@ -1,8 +1,10 @@
 """Transactions that clients gave this node and that are not in a batch yet.
 
-The mempool has a byte limit in total and per client. Beyond it, submissions are refused as *busy* before they are
+The mempool has a byte limit in total and per sender. Beyond it, submissions are refused as *busy* before they are
 admitted. Every transaction in here has been scanned and its signatures checked, because one bad signature would make
 every node refuse the whole batch.
+
+If not everything fits a batch, the senders take turns (``fairness.py``). Each sender's transactions keep their order.
 """
 
 from __future__ import annotations
@@ -11,15 +13,17 @@ from bisect import bisect_left, bisect_right
 from collections import deque
 from collections.abc import Mapping, Sequence
 from dataclasses import field
-from itertools import accumulate
-from typing import Final, NamedTuple, overload
+from itertools import accumulate, chain, groupby, takewhile
+from operator import attrgetter
+from typing import Final, Literal, NamedTuple, overload
 
 from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
-from p2pledger.engine.node.batches import ClientSegment, limits_of
+from p2pledger.engine.node.batches import ClientSegment, Sender, limits_of
 from p2pledger.primitives.chain.activation import NEWEST_RULES
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters
 from p2pledger.primitives.chain.work import cost_tables
+from p2pledger.primitives.codec import U64_MAX
 from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.reasons import Reason
 
@@ -27,7 +31,7 @@ __all__ = ["CAPACITY_BYTES", "Candidate", "Mempool", "check_transactions"]
 
 CAPACITY_BYTES: Final = 16 * 1024 * 1024
 CLIENT_SHARE: Final = 2
-"""One client may fill at most 1 / ``CLIENT_SHARE`` of the mempool."""
+"""One sender may fill at most 1 / ``CLIENT_SHARE`` of the mempool."""
 
 _REASON_BY_CODE: Final = {
     "wrong_network": Reason.WRONG_NETWORK,
@@ -44,6 +48,8 @@ class Candidate:
     id: bytes
     valid_until: int
     signatures: int
+    work: int = field(default=0, compare=False)
+    """0 if blocks have no work limit."""
 
 
 class CheckedTransactions(Sequence[Candidate | Reason]):
@@ -52,14 +58,21 @@ class CheckedTransactions(Sequence[Candidate | Reason]):
     If none is refused (``reasons`` is empty), the ids, heights and signature counts can be read in bulk.
     """
 
-    __slots__ = ("_columns", "_rows", "reasons", "transactions")
+    __slots__ = ("_columns", "_rows", "reasons", "transactions", "works")
 
     def __init__(
-        self, transactions: tuple[bytes, ...], columns: core.Columns, rows: Sequence[int], reasons: Mapping[int, Reason]
+        self,
+        transactions: tuple[bytes, ...],
+        columns: core.Columns,
+        rows: Sequence[int],
+        reasons: Mapping[int, Reason],
+        works: Sequence[int] = (),
     ) -> None:
         """Store a check's result. ``rows`` has the indexes in ``transactions`` of those that ``columns`` describes."""
         self.transactions = transactions
         self.reasons = reasons
+        self.works = works
+        """The work of each of ``rows``; empty if blocks have no work limit."""
         self._columns = columns
         self._rows = rows
 
@@ -82,6 +95,7 @@ class CheckedTransactions(Sequence[Candidate | Reason]):
             columns.ids[32 * row : 32 * row + 32],
             columns.valid_until(row),
             len(columns.signers(row)) // 32,
+            self.works[row] if self.works else 0,
         )
 
     def ids(self) -> list[bytes]:
@@ -122,55 +136,91 @@ def check_transactions(
     if columns.rules_version > rules_version:
         early = [row for row in range(columns.count) if columns.rules_version_of(row) > rules_version]
         reasons.update((rows[row], Reason.NOT_IN_FORCE) for row in early)
-    if most_work and max(works := columns.work(cost_tables(rules_version)), default=0) > most_work:
+    works = columns.work(cost_tables(rules_version)) if most_work else ()
+    if max(works, default=0) > most_work:
         reasons.update((rows[row], Reason.TOO_LARGE) for row, work in enumerate(works) if work > most_work)
     if not verdict.valid:
         bad = [rows[row] for row, flag in enumerate(verdict.flags) if not flag]
         reasons.update((index, Reason.BAD_SIGNATURE) for index in bad if index not in reasons)
-    return CheckedTransactions(transactions, columns, rows, reasons)
+    return CheckedTransactions(transactions, columns, rows, reasons, works)
 
 
 class _ClientGroup(NamedTuple):
-    """Transactions that one client handed in together, and how many signatures each has."""
+    """Transactions that one client handed in together, with the signatures and work of each."""
 
+    arrival: int
     client: int
+    sender: Sender
     transactions: Sequence[bytes]
     signatures: Sequence[int]
+    works: Sequence[int]
+    size_bytes: int
+
+    def split(self, at: int) -> tuple[_ClientGroup, _ClientGroup]:
+        origin, size_bytes = self[:3], sum(map(len, self.transactions[:at]))
+        return (
+            _ClientGroup(*origin, self.transactions[:at], self.signatures[:at], self.works[:at], size_bytes),
+            _ClientGroup(
+                *origin, self.transactions[at:], self.signatures[at:], self.works[at:], self.size_bytes - size_bytes
+            ),
+        )
+
+    def count_within(self, size_bytes: int, signatures: int, work: int) -> int:
+        """Return how many of the first transactions fit these limits."""
+        count = len(list(takewhile(size_bytes.__ge__, accumulate(map(len, self.transactions)))))
+        count = bisect_right(list(accumulate(self.signatures[:count])), signatures)
+        return bisect_right(list(accumulate(self.works[:count])), work) if self.works else count
 
 
 @dataclass(slots=True)
 class Mempool:
-    """A queue of transactions by client, in order of arrival."""
+    """A queue of transactions for each sender. A client without a ``sender`` is its own."""
 
     parameters: Parameters
     size_bytes: int = 0
     oldest_ms: int | None = None
-    _queue: deque[_ClientGroup] = field(default_factory=deque)
-    _by_client: dict[int, int] = field(default_factory=dict)
+    _queues: dict[Sender, deque[_ClientGroup]] = field(default_factory=dict)
+    """In the order of the senders' next turns."""
+    bytes_by_sender: dict[Sender, int] = field(default_factory=dict)
     _count: int = 0
     capacity_bytes: int = 0
     """The size limit; 0 means ``CAPACITY_BYTES``."""
+    _arrivals: int = 0
 
     def __len__(self) -> int:
         return self._count
 
-    def has_room(self, client: int, size_bytes: int) -> bool:
-        share = self._by_client.get(client, 0) + size_bytes
+    def has_room(self, client: Sender, size_bytes: int, others_bytes: int = 0) -> bool:
+        """Return whether a sender may add so many bytes, while other senders are about to add ``others_bytes``."""
+        share = self.bytes_by_sender.get(client, 0) + size_bytes
         most = self.capacity_bytes or CAPACITY_BYTES
-        return self.size_bytes + size_bytes <= most and share * CLIENT_SHARE <= most
+        return self.size_bytes + size_bytes + others_bytes <= most and share * CLIENT_SHARE <= most
 
-    def add(self, client: int, candidate: Candidate, now_ms: int) -> None:
-        self.add_all(client, (candidate.data,), (candidate.signatures,), now_ms)
+    def add(self, client: int, candidate: Candidate, now_ms: int, sender: Sender = b"") -> None:
+        self.add_all(client, (candidate.data,), (candidate.signatures,), now_ms, sender, (candidate.work,))
 
-    def add_all(self, client: int, transactions: Sequence[bytes], signatures: Sequence[int], now_ms: int) -> None:
-        """Add a client's transactions. ``signatures`` has the number of signatures of each."""
+    def add_all(
+        self,
+        client: int,
+        transactions: Sequence[bytes],
+        signatures: Sequence[int],
+        now_ms: int,
+        sender: Sender = b"",
+        works: Sequence[int] = (),
+    ) -> None:
+        """Add a client's transactions. ``signatures`` has the signature count of each, and ``works`` its work."""
         if not transactions:
             return
-        size_bytes = sum(map(len, transactions))
-        self._queue.append(_ClientGroup(client, transactions, signatures))
+        sender, size_bytes = sender or client, sum(map(len, transactions))
+        if sender not in self._queues:
+            self._queues[sender], self.bytes_by_sender[sender] = deque(), 0
+        self._arrivals += 1
+        self._queues[sender].append(
+            _ClientGroup(self._arrivals, client, sender, transactions, signatures, works, size_bytes)
+        )
         self._count += len(transactions)
         self.size_bytes += size_bytes
-        self._by_client[client] = self._by_client.get(client, 0) + size_bytes
+        self.bytes_by_sender[sender] += size_bytes
         if self.oldest_ms is None:
             self.oldest_ms = now_ms
 
@@ -179,48 +229,71 @@ class Mempool:
         """Whether a whole batch is waiting."""
         return self.size_bytes + BATCH_OVERHEAD_BYTES >= self.parameters.max_batch_bytes
 
-    def take_batch(self, now_ms: int) -> tuple[list[bytes], tuple[ClientSegment, ...]]:
-        """Remove and return the transactions for the next batch, within its limits, and each client's range of them."""
-        room = self.parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
-        signatures_left = self.parameters.max_batch_signatures
+    def take_batch(self, now_ms: int, max_work: int = 0) -> tuple[list[bytes], tuple[ClientSegment, ...]]:
+        """Remove and return the next batch's transactions, in order of arrival, and each client's range of them.
+
+        Only a single transaction may exceed ``max_work``; 0 means no limit.
+        """
         transactions: list[bytes] = []
         segments: list[ClientSegment] = []
-        is_full = False
-        while self._queue and not is_full:
-            group = self._queue.popleft()
-            size_bytes, signatures = sum(map(len, group.transactions)), sum(group.signatures)
-            if size_bytes > room or signatures > signatures_left:
-                group, rest = _split_group(group, room, signatures_left)
-                self._queue.appendleft(rest)
-                size_bytes, is_full = sum(map(len, group.transactions)), True
-            room -= size_bytes
-            signatures_left -= signatures
-            self._release_capacity(group.client, len(group.transactions), size_bytes)
+        groups = sorted(self._take_in_turns(max_work or U64_MAX), key=attrgetter("arrival"))
+        for (client, sender), adjacent in groupby(groups, attrgetter("client", "sender")):
             start = len(transactions)
-            transactions += group.transactions
-            if segments and segments[-1].client == group.client:
-                segments[-1] = ClientSegment(group.client, segments[-1].start, len(transactions))
-            elif group.transactions:
-                segments.append(ClientSegment(group.client, start, len(transactions)))
-        self.oldest_ms = now_ms if self._queue else None
+            for group in adjacent:
+                transactions += group.transactions
+            segments.append(ClientSegment(client, start, len(transactions), sender))
+        self._count -= len(transactions)
+        self.oldest_ms = now_ms if self._queues else None
         return transactions, tuple(segments)
 
-    def _release_capacity(self, client: int, count: int, size_bytes: int) -> None:
-        self._count -= count
-        self.size_bytes -= size_bytes
-        self._by_client[client] -= size_bytes
-        if not self._by_client[client]:
-            del self._by_client[client]
+    def _take_in_turns(self, max_work: int) -> list[_ClientGroup]:
+        """Fill a batch by round robin. A turn takes an equal share of the batch, and at least one transaction."""
+        room = [self.parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES, self.parameters.max_batch_signatures, max_work]
+        if self.size_bytes <= room[0]:
+            groups = list(chain.from_iterable(self._queues.values()))
+            if _total(groups, "signatures") <= room[1] and _total(groups, "works") <= max_work:
+                self._queues, self.bytes_by_sender, self.size_bytes = {}, {}, 0
+                return groups
+        whole = room
+        taken: list[_ClientGroup] = []
+        while self._queues:
+            sender, queue = next(iter(self._queues.items()))
+            first = len(queue[0].transactions[0]), queue[0].signatures[0], sum(queue[0].works[:1])
+            turn = [max(limit // len(self._queues), least) for limit, least in zip(whole, first, strict=True)]
+            allowed = list(map(min, turn, room)) if taken else turn
+            groups = _pop_within(queue, *allowed)
+            size_bytes = sum(group.size_bytes for group in groups)
+            room = [room[0] - size_bytes, room[1] - _total(groups, "signatures"), room[2] - _total(groups, "works")]
+            taken += groups
+            self.size_bytes -= size_bytes
+            self.bytes_by_sender[sender] -= size_bytes
+            if not queue:
+                del self._queues[sender], self.bytes_by_sender[sender]
+            elif allowed == turn:
+                self._queues[sender] = self._queues.pop(sender)
+            else:
+                break  # The batch is full, and the sender keeps its turn.
+        return taken
 
 
-def _split_group(group: _ClientGroup, room: int, signatures_left: int) -> tuple[_ClientGroup, _ClientGroup]:
-    """Split an oversized group into a prefix within these limits of bytes and signatures, and the rest."""
-    by_bytes = bisect_right(list(accumulate(map(len, group.transactions))), room)
-    at = min(by_bytes, bisect_right(list(accumulate(group.signatures)), signatures_left))
-    return (
-        _ClientGroup(group.client, group.transactions[:at], group.signatures[:at]),
-        _ClientGroup(group.client, group.transactions[at:], group.signatures[at:]),
-    )
+def _total(groups: Sequence[_ClientGroup], cost: Literal["signatures", "works"]) -> int:
+    return sum(chain.from_iterable(map(attrgetter(cost), groups)))
+
+
+def _pop_within(queue: deque[_ClientGroup], size_bytes: int, signatures: int, work: int) -> list[_ClientGroup]:
+    """Remove and return the first transactions of a queue that fit these limits."""
+    groups = []
+    while queue:
+        group = queue[0]
+        left = size_bytes - group.size_bytes, signatures - sum(group.signatures), work - sum(group.works)
+        if min(left) < 0:
+            if count := group.count_within(size_bytes, signatures, work):
+                part, queue[0] = group.split(count)
+                groups.append(part)
+            break
+        size_bytes, signatures, work = left
+        groups.append(queue.popleft())
+    return groups
 
 
 add_released_names(__name__)

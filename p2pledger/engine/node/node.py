@@ -138,11 +138,11 @@ class Node:
         )
         self._validator_proofs = ValidatorProofRecorder(archive, self._family)
         urgent = self.application.urgent_operations
-        self._intake = Intake(self, self._family, recovery, urgent)
+        self._intake = Intake(self, self._family, recovery, urgent, lambda: self._proposals.size_limit.size_bytes)
         self.pool = self._intake.pool
         self._progress_reporter = ProgressReporter(self.parameters, self._intake.submissions, self.pool, self.chain)
         builders = self._family.descendant_producers
-        self._proposals = Proposals(
+        self._proposals: Proposals = Proposals(
             genesis, keypair.public_key, self.chain, self.pool, archive, self.rules, builders, urgent, self.clock
         )
         self.proposal_counts = ProposalCounts(
@@ -443,15 +443,17 @@ class Node:
             # The engine stores what comes to it; these may be final before it has seen them.
             self.out.put(Persist(tuple(records)))
 
-    def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[NodeEffect]:
-        """Accept signed transactions from a client.
+    def submit(
+        self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int, sender: bytes = b""
+    ) -> list[NodeEffect]:
+        """Accept signed transactions from a client. Clients with the same ``sender`` have one share of the queues.
 
         The effect ``ReportAdmission`` answers once they have been checked.
         """
         self.out.now_ms = now_ms
         if self.is_read_only:
             return [ReportAdmission(client, request, (int(Reason.NOT_READY),) * len(transactions), 0)]
-        self.is_dirty |= self._intake.submit(client, request, transactions)
+        self.is_dirty |= self._intake.submit(client, request, transactions, sender)
         return self.out.drain()
 
     def receive_batch(

@@ -15,14 +15,15 @@ from typing import Final
 
 from p2pledger import core
 from p2pledger.engine.ledger.capacity import BlockLimits
-from p2pledger.engine.node.batches import HeldBatch
+from p2pledger.engine.node.batches import HeldBatch, Sender
+from p2pledger.engine.node.fairness import BlockShares
 from p2pledger.primitives.chain.parameters import BATCH_OVERHEAD_BYTES, Parameters, limits_of
 from p2pledger.primitives.chain.transactions import CORE_OPERATIONS
 
 _ENGINE_URGENT_OPERATIONS: Final = frozenset({0, *(kind.code for kind in CORE_OPERATIONS if kind.is_urgent)})
 _MAX_TRANSACTIONS: Final = 4
 _MAX_SUBMISSIONS_PER_S: Final = 64
-"""The most submissions per second that may skip a node's queues. One client may use half of them."""
+"""The most submissions per second that may skip a node's queues. One sender may use half of them."""
 
 
 def is_urgent(columns: core.Columns, urgent: frozenset[int]) -> bool:
@@ -47,9 +48,9 @@ class FastLane:
         self._network_id, self._limits = network_id, limits_of(parameters)
         self._max_bytes = parameters.max_batch_bytes - BATCH_OVERHEAD_BYTES
         self._current_second = 0
-        self._admitted_by_client = Counter[int]()
+        self._admitted_by_client = Counter[Sender]()
 
-    def try_admit(self, client: int, transactions: Sequence[bytes], now_ms: int) -> bool:
+    def try_admit(self, client: Sender, transactions: Sequence[bytes], now_ms: int) -> bool:
         """Return whether a submission may skip, and count it if so. Its signatures are not checked yet."""
         if len(transactions) > _MAX_TRANSACTIONS:
             return False
@@ -70,12 +71,17 @@ class FastLane:
 
 
 def choose_batches(
-    waiting: Sequence[HeldBatch], limits: BlockLimits, size_bytes: int, rules_version: int, urgent: frozenset[int]
+    waiting: Sequence[HeldBatch],
+    limits: BlockLimits,
+    size_bytes: int,
+    rules_version: int,
+    urgent: frozenset[int],
+    turn: int = 0,
 ) -> list[bytes]:
     """Return the digests for a block of at most ``size_bytes``, from batches in their order of arrival.
 
-    If not all fit, the oldest comes first, so the line moves with every block. Urgent batches follow, in up to a
-    quarter of the bytes and batches, and half of the work because a proposal is expensive. The rest is oldest first.
+    If not all fit, the makers take turns to begin, so every line moves. Urgent batches follow, in up to a quarter of
+    the bytes and batches, and half of the work because a proposal is expensive. The makers share the rest equally.
     """
 
     def fill_block(batches: Iterable[HeldBatch]) -> list[bytes]:
@@ -92,7 +98,7 @@ def choose_batches(
     oldest = fill_block(waiting)
     if len(oldest) in (0, len(waiting)):
         return oldest
-    first, *others = waiting
+    first, *others = BlockShares(limits, size_bytes, rules_version).interleave(waiting, turn)
     room = min(size_bytes // 4, size_bytes - first.size_bytes)
     work_left = min(limits.work // 2, limits.work - first.work_for_version(rules_version)) if limits.work else 0
     ahead: list[HeldBatch] = []
@@ -107,4 +113,5 @@ def choose_batches(
                 continue
             passed_over.add(held.columns.maker)
         rest.append(held)
-    return fill_block([first, *ahead, *rest])
+    chosen, early = set(fill_block([first, *ahead, *rest])), {held.digest for held in (first, *ahead)}
+    return sorted((held.digest for held in waiting if held.digest in chosen), key=lambda digest: digest not in early)

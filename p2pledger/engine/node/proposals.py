@@ -287,7 +287,7 @@ class Proposals:
             for digest, held in self._pool.open.items()
             if digest not in ordered and digest not in self._pool.doubtful and held.columns.rules_version <= version
         ]
-        return choose_batches(waiting, limits, self.size_limit.size_bytes, version, self._urgent)
+        return choose_batches(waiting, limits, self.size_limit.size_bytes, version, self._urgent, parent.block.height)
 
 
 add_released_names(__name__)

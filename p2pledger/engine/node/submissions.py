@@ -11,9 +11,10 @@ twice, clients get the first outcome.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Mapping, Sequence, Set
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from itertools import chain
 from types import MappingProxyType
 from typing import Final
@@ -22,7 +23,7 @@ from p2pledger import core
 from p2pledger._compat.aliases import add_released_names
 from p2pledger.engine.ledger.tables import ReplayRow, Table, replay_key
 from p2pledger.engine.node.archive import Archive, Damaged
-from p2pledger.engine.node.batches import ClientSegment, HeldBatch
+from p2pledger.engine.node.batches import ClientSegment, HeldBatch, Sender
 from p2pledger.engine.node.chain import Entry
 from p2pledger.engine.node.effects import ReportAdmission, ReportFinal
 from p2pledger.engine.node.mempool import Candidate, CheckedTransactions, Mempool
@@ -53,6 +54,8 @@ class SubmissionGroup:
 
     submissions: tuple[tuple[int, int, int], ...]
     transactions: tuple[bytes, ...]
+    senders: Mapping[int, Sender] = field(default_factory=dict)
+    """The sender of each client."""
 
 
 class SubmissionTracker:
@@ -65,6 +68,9 @@ class SubmissionTracker:
         self._waiting: list[tuple[int, int, tuple[bytes, ...]]] = []
         self._waiting_bytes = self._waiting_count = 0
         self._checking_bytes = 0
+        self._waiting_senders: dict[int, Sender] = {}
+        self._waiting_by_sender: dict[Sender, int] = {}
+        self._checking_by_sender: dict[Sender, int] = {}
         self._waiting_since_ms = 0
         self.is_checking = False
         """Whether a check is running."""
@@ -84,13 +90,18 @@ class SubmissionTracker:
         """How many transactions wait to be checked."""
         return self._waiting_count
 
-    def submit(self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int) -> list[ReportAdmission]:
+    def submit(
+        self, client: int, request: int, transactions: tuple[bytes, ...], now_ms: int, sender: Sender = b""
+    ) -> list[ReportAdmission]:
         """Queue a submission for checking, or refuse it as *busy* at once."""
         size_bytes = _SUBMISSION_OVERHEAD_BYTES * (1 + len(transactions)) + sum(map(len, transactions))
-        if not self.mempool.has_room(client, size_bytes + self._waiting_bytes):
+        sender = sender or client
+        own_bytes = self._waiting_by_sender.get(sender, 0)
+        if not self.mempool.has_room(sender, own_bytes + size_bytes, self._waiting_bytes - own_bytes):
             return [self.refuse(client, request, len(transactions))]
         if not self._waiting:
             self._waiting_since_ms = now_ms
+        self._waiting_senders[client], self._waiting_by_sender[sender] = sender, own_bytes + size_bytes
         self._waiting_bytes += size_bytes
         self._waiting_count += len(transactions)
         self._waiting.append((client, request, transactions))
@@ -117,17 +128,28 @@ class SubmissionTracker:
         """The bytes of all submitted transactions that are not in a batch yet."""
         return self._waiting_bytes + self._checking_bytes + self.mempool.size_bytes
 
+    def bytes_by_sender(self) -> Counter[Sender]:
+        """Return each sender's part of ``size_bytes``."""
+        sizes = Counter(self.mempool.bytes_by_sender)
+        sizes.update(self._waiting_by_sender)
+        if self.is_checking:
+            sizes.update(self._checking_by_sender)
+        return sizes
+
     def take_unchecked(self) -> SubmissionGroup | None:
         """Remove and return all submissions that wait for a check, unless one is running."""
         if self.is_checking or not self._waiting:
             return None
         waiting, self._waiting = self._waiting, []
+        senders, self._waiting_senders = self._waiting_senders, {}
+        self._checking_by_sender, self._waiting_by_sender = self._waiting_by_sender, {}
         self._checking_bytes = self._waiting_bytes
         self._waiting_bytes = self._waiting_count = 0
         self.is_checking = True
         return SubmissionGroup(
             tuple([(client, request, len(transactions)) for client, request, transactions in waiting]),
             tuple(chain.from_iterable([transactions for _, _, transactions in waiting])),
+            senders,
         )
 
     def admit(
@@ -140,14 +162,14 @@ class SubmissionTracker:
         signatures = results.signature_counts() if self._are_all_new(results, root) else None
         at = 0
         for client, request, count in handed_in.submissions:
-            end = at + count
+            end, sender = at + count, handed_in.senders.get(client, client)
             transactions = results.transactions[at:end]
-            if signatures is not None and self.mempool.has_room(client, sum(map(len, transactions))):
-                self.mempool.add_all(client, transactions, signatures[at:end], now_ms)
+            if signatures is not None and self.mempool.has_room(sender, sum(map(len, transactions))):
+                self.mempool.add_all(client, transactions, signatures[at:end], now_ms, sender, results.works[at:end])
                 self._pending.update(transactions)
                 answers.append(ReportAdmission(client, request, (0,) * count, 0))
             else:
-                answers += self._admit_each(client, request, results[at:end], root, now_ms)
+                answers += self._admit_each(client, sender, request, results[at:end], root, now_ms)
             at = end
         return answers
 
@@ -163,22 +185,26 @@ class SubmissionTracker:
         return not root.outcome.version.has_any(Table.REPLAY, checked.replay_keys())
 
     def _admit_each(
-        self, client: int, request: int, results: Sequence[Candidate | Reason], root: Entry, now_ms: int
+        self, client: int, sender: Sender, request: int, results: Sequence[Candidate | Reason], root: Entry, now_ms: int
     ) -> list[ReportAdmission | ReportFinal]:
         """Admit or refuse the transactions of one submission individually."""
         codes: list[int] = []
         executed: list[ReportFinal] = []
         for result in results:
-            reason = result if isinstance(result, Reason) else self._admission_code(client, result, root, executed)
+            reason = (
+                result if isinstance(result, Reason) else self._admission_code(client, sender, result, root, executed)
+            )
             if reason is Reason.OK:
                 assert isinstance(result, Candidate)
-                self.mempool.add(client, result, now_ms)
+                self.mempool.add(client, result, now_ms, sender)
                 self._pending.add(result.data)
             codes.append(int(reason))
         retry_after_ms = self._retry_after_ms if Reason.BUSY in codes else 0
         return [ReportAdmission(client, request, tuple(codes), retry_after_ms), *executed]
 
-    def _admission_code(self, client: int, candidate: Candidate, root: Entry, executed: list[ReportFinal]) -> Reason:
+    def _admission_code(
+        self, client: int, sender: Sender, candidate: Candidate, root: Entry, executed: list[ReportFinal]
+    ) -> Reason:
         """Return the admission code of a checked transaction."""
         if candidate.data in self._pending:
             watchers = self._watchers.setdefault(candidate.data, [])
@@ -194,7 +220,7 @@ class SubmissionTracker:
         if row is not None:
             executed.append(self._report_earlier_outcome(client, candidate.id, row, root))
             return Reason.DUPLICATE
-        return Reason.OK if self.mempool.has_room(client, len(candidate.data)) else Reason.BUSY
+        return Reason.OK if self.mempool.has_room(sender, len(candidate.data)) else Reason.BUSY
 
     def _max_valid_until(self, height: int) -> int:
         """Return the greatest acceptable ``valid_until``. It allows one extra height, since this node may lag."""

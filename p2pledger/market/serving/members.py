@@ -48,9 +48,22 @@ class Members:
             if is_client or not is_expelled(books, member):
                 return None
             refusal = "expelled", "an expelled member may not run a node; it may connect as a client"
-        if self._serves_parties and is_client and _is_party_key(books, key, name):
+        if self._serves_parties and is_client and _named_account(books, key, name):
             return None
         return refusal
+
+    __call__ = refusal
+
+    def member_of(self, state: Readable, key: bytes, name: str) -> bytes | None:
+        """Return the member that a caller connects for, if any.
+
+        The session's name comes first, because a member can add another member's key to its own policy.
+        """
+        books = Books(state)
+        if (named := _named_account(books, key, name)) is not None:
+            if named in self._founders.values() or books.row(MemberRow, MemberRow.key(named)) is not None:
+                return named
+        return next(self._members_with(books, key, name), None)
 
     def _members_with(self, books: Books, key: bytes, name: str) -> Iterator[bytes]:
         """Yield the accounts of the members that this key may connect for, the likeliest first."""
@@ -66,11 +79,11 @@ class Members:
                 yield member
 
 
-def _is_party_key(books: Books, key: bytes, name: str) -> bool:
-    """Return whether a key signs for the account that a session is named after.
+def _named_account(books: Books, key: bytes, name: str) -> bytes | None:
+    """Return the account that a session is named after, if the key signs for it.
 
     The name is a party's name, or an account in hexadecimal.
     """
     named = bytes.fromhex(name) if re.fullmatch("[0-9a-f]{64}", name) else owner_of(books, NameKind.PARTY, name)
     account = None if named is None else books.account(named)
-    return account is not None and any(key == held for held, _ in account.policy.keys)
+    return named if account is not None and any(key == held for held, _ in account.policy.keys) else None

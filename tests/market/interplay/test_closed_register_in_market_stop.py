@@ -3,6 +3,7 @@
 import pytest
 
 from p2pledger.primitives.market.contracts import Eligible
+from p2pledger.primitives.market.credit import LimitKind, SetLimit
 from p2pledger.primitives.market.orders import Power
 from p2pledger.primitives.market.repos import AgreeRepoTerms, EndRepo, OpenRepo, RepoKind
 from p2pledger.primitives.text.rates import NO_RATE
@@ -17,6 +18,7 @@ ALICE, BOB = account("alice"), account("bob")
 REPO = OpenRepo(ALICE, BOB, salt(), RepoKind.TITLE_TRANSFER, SHARE, 100, CASH)
 STEPS = {
     "notice on an open repo": (EndRepo(REPO.id, by=BOB), "bob"),
+    "lower limit": (SetLimit(BOB, ALICE, LimitKind.COUNTERPARTY, SHARE, 0), "bob"),
     "freeze": (by_authority(power=Power.FREEZE, account=ALICE, asset=SHARE), "regulator", "court"),
 }
 
