@@ -5,7 +5,8 @@ from dataclasses import replace
 
 import pytest
 
-from p2pledger.primitives.chain.transactions import Transfer
+from p2pledger.primitives.chain.idempotency import Once, key_digest
+from p2pledger.primitives.chain.transactions import SignedTransaction, Transfer
 from p2pledger.primitives.market.channels import OpenChannel
 from p2pledger.primitives.market.confidential import ReplacePoolKey
 from p2pledger.primitives.market.credit import CommitUnits, EndLimit, LimitKind, ReleaseUnits, ReserveUnits, SetLimit
@@ -32,6 +33,7 @@ from tests.market.features.repo.repos import world
 from tests.market.features.restrictions import company
 from tests.market.features.settlement import fails
 from tests.market.market_world import BOND, CASH, HOUR_MS, account, founded
+from tests.market.small_market import key
 from tests.market.trading import TODAY, at, calendar, lock, state
 
 __all__ = ["short", "world"]
@@ -102,6 +104,18 @@ def test_separate_signers_cancel_by_a_draft_which_carries_no_business():
         world.do(SignDraft(draft.id, SSE), "sse")
         assert world.judged([ExecuteDraft(draft.id, BOB), *operations], "bob")[0] == reason
         assert state(world, trade.id).is_open == (reason != "ok")
+
+
+def test_an_idempotency_key_changes_nothing_about_what_runs():
+    world, trade = wrong_trade(True)
+
+    def keyed(on):
+        body = SignedTransaction.decode(world.signed(SetHold(trade.id, BOB, on), "bob")).transaction
+        return replace(body, once=Once(*[key_digest(str(on))] * 3)).sign([key("bob")])
+
+    receipts = world.block(keyed(True), keyed(True), keyed(False))
+    assert [each.reason.title for each in receipts] == ["ok", "already_done", "market_stopped"]
+    assert world.block(keyed(False), at_ms=at(TODAY, 15, 1))[0].succeeded
 
 
 def test_switches_move_only_to_the_safe_side():
