@@ -12,7 +12,8 @@ PUBLIC_METHODS = {
             read_barrier readers reconnect record_proof recovery reorganisation repo repos restrictions row rows
             rulebook sale sales settled settlements shortages signers simulate standing status storage submit
             submit_and_wait subscriptions supply tasks traders trading_order trading_orders transact transactions turns
-            unfinished venue_report venue_standing view vote votes voting_rights wait_closed wait_settled""",
+            unfinished use_strict_once
+            venue_report venue_standing view vote votes voting_rights wait_closed wait_settled""",
     },
     "cluster": {
         "Cluster": """add address advance ahead_ms bandwidth client connect consortium cut delay fast_forward faults
@@ -41,7 +42,8 @@ PUBLIC_METHODS = {
     "ledger": {
         "Ledger": """aclose all_of ballots board book books buy call_program campaign cancel_trading_order
             cancel_trading_orders cap_table certificate_chain check_draw clock_ms decline deploy_program depth do draft
-            draft_of draft_program_call drafts each_of enter_pool events executions holdings leave_pool lodge_tickets
+            draft_of draft_program_call drafts each_of enter_pool events executions find_outcome holdings
+            leave_pool lodge_tickets
             market names negotiations offering offerings operation outturns post posted program program_events
             program_runs programs publish_price read_barrier read_program record_proof recovery reorganisation
             replace_trading_order restrictions sale sales sell sign sign_posted signing submit subscriptions

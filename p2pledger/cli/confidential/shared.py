@@ -34,8 +34,6 @@ def is_confidential(confidential: bool, once: str, simulate: bool, max_fee: int 
 
     if confidential and (simulate or max_fee is not None or draft is not None):
         raise InvalidInput("--simulate, --max-fee and --draft cannot be used with --confidential", code="usage")
-    if once and not confidential:
-        raise InvalidInput("--once needs --confidential", code="usage")
     return confidential
 
 

@@ -24,7 +24,7 @@ from p2pledger.cli.programs.shared import (
 )
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import known_names
-from p2pledger.cli.shared.sending import Sending, TimeoutOption, finish, refuse_simulated_draft
+from p2pledger.cli.shared.sending import Sending, TimeoutOption, find_repeated, finish, refuse_simulated_draft, with_key
 from p2pledger.cli.shared.views import read_view
 from p2pledger.cli.trading.book_sending import sends
 from p2pledger.cli.trading.market import send_operation
@@ -41,18 +41,27 @@ if TYPE_CHECKING:
 _Source = Annotated[Path, typer.Argument(metavar="FILE", help="The Vyper source.")]
 
 
-def _send(who: str, sending: Sending, prepare: Callable[[Client, Names], Awaitable[PreparedCall]]) -> None:
+def _send(
+    who: str, sending: Sending, prepare: Callable[[Client, Names], Awaitable[PreparedCall]], **written: object
+) -> None:
     import trio
 
     from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.idempotency import request_digest
     from p2pledger.client.api.program_calls import simulate_with_details
 
     refuse_simulated_draft(sending.simulate, sending.draft)
-    remote = RemoteNetwork(sending.directory)
+    remote, request = RemoteNetwork(sending.directory), request_digest([("program", {"by": who, **written})])
 
     async def run() -> Callable[[], None]:
         async with remote.connect(remote.member_if_local(who), sending.node) as client:
-            prepared = await prepare(client, await known_names(client, remote))
+            try:
+                prepared = await prepare(client, await known_names(client, remote))
+            except InvalidInput:
+                if not (repeat := await find_repeated(client, remote, sending.once, request, who)):
+                    raise
+                values = {**repeat.values, "is_result_omitted": True}
+                return lambda: emit("p2pledger.program_call/1", values) if sending.as_json else repeat.tell()
             if prepared.warning:
                 say(f"Warning: {prepared.warning}")
             if sending.simulate:
@@ -60,7 +69,7 @@ def _send(who: str, sending: Sending, prepare: Callable[[Client, Names], Awaitab
                 return lambda: tell_simulation(found, as_json=sending.as_json)
             if sending.draft is not None:
                 return await _drafted(sending, client, prepared, sending.draft)
-            return await _sent(sending, client, prepared, remote)
+            return await _sent(sending, client, prepared, remote, request)
 
     trio.run(run)()
 
@@ -73,7 +82,9 @@ async def _drafted(sending: Sending, client: Client, prepared: PreparedCall, pat
     return lambda: tell_draft(draft, path, as_json=sending.as_json)
 
 
-async def _sent(sending: Sending, client: Client, prepared: PreparedCall, remote: RemoteNetwork) -> Callable[[], None]:
+async def _sent(
+    sending: Sending, client: Client, prepared: PreparedCall, remote: RemoteNetwork, request: bytes
+) -> Callable[[], None]:
     from p2pledger.client.api.drafts import allowances_text
     from p2pledger.client.api.ledger import find_payer_and_keys
     from p2pledger.client.api.outcomes import Outcome
@@ -86,11 +97,12 @@ async def _sent(sending: Sending, client: Client, prepared: PreparedCall, remote
     payer, keys = await find_payer_and_keys(client, [operation], remote.consortium.member_keys.values(), names)
     expected, transaction = (
         await forecast_run(client, prepared),
-        await client.draft(first, payer, max_fee=sending.max_fee),
+        await with_key(client, await client.draft(first, payer, max_fee=sending.max_fee), sending.once, request),
     )
     ending = await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)
-    for files in () if ending.code else later:
+    for number, files in enumerate(() if ending.code else later):
         transaction = await client.draft(files, payer, max_fee=sending.max_fee)
+        transaction = await with_key(client, transaction, sending.once and f"{sending.once} file {number}")
         if (await finish(client, transaction, keys, simulate=False, timeout_s=sending.timeout)).code:
             say("The files were refused. Publish them with 'p2pledger program publish'")
     plain = Outcome(ending.id, ending.height, 0, ending.code, ending.operation, ending.rule)
@@ -131,18 +143,17 @@ def deploy(
     Example: p2pledger program deploy broker-1 escrow.vy seller=broker-2 arbiter=CCDC money=CNY@ICBC \\
                  amount=250 deadline=14d --allow '250 CNY@ICBC'
     """
-    from p2pledger.client.api.program_calls import prepare_deployment
+    from p2pledger.client.api.program_calls import deployment_salt, prepare_deployment
     from p2pledger.client.programs.compiler import compile_file
 
     compiled = compile_file(file)
     arguments = arguments_of(compiled.interface.constructor, values or ())
+    terms: dict[str, Any] = {"name": name or compiled.name, "slots": slots, "salt": deployment_salt(sending.once)}
 
     async def prepare(_: Client, names: Names) -> PreparedCall:
-        return prepare_deployment(
-            names, now_ms(sending.directory), who, compiled, arguments, allow or (), name=name, slots=slots
-        )
+        return prepare_deployment(names, now_ms(sending.directory), who, compiled, arguments, allow or (), **terms)
 
-    _send(who, sending, prepare)
+    _send(who, sending, prepare, source=compiled.source, values=values, allow=allow, **terms)
 
 
 @command
@@ -167,7 +178,7 @@ def call(
         terms = program, function, values or (), allow or (), gas
         return await prepare_call(client, names, now_ms(sending.directory), who, *terms, arrange=arguments_of)
 
-    _send(who, sending, prepare)
+    _send(who, sending, prepare, program=program, function=function, values=values, allow=allow)
 
 
 @command
@@ -178,7 +189,7 @@ def wake(who: SignerArgument, program: ProgramArgument, sending: Sending) -> Non
     async def prepare(client: Client, names: Names) -> PreparedCall:
         return await prepare_call(client, names, now_ms(sending.directory), who, program, None, ())
 
-    _send(who, sending, prepare)
+    _send(who, sending, prepare, program=program)
 
 
 @command

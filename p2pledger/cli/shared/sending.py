@@ -14,6 +14,7 @@ from p2pledger.cli.shared.names import known_names
 from p2pledger.cli.shared.views import plain_of
 from p2pledger.cli.shared.waiting import print_waits, waits_for
 from p2pledger.primitives.deferred import dataclass
+from p2pledger.primitives.errors import InvalidInput
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -41,6 +42,9 @@ MaxFeeOption = Annotated[
     ),
 ]
 TimeoutOption = Annotated[float, typer.Option("--timeout", min=0.1, help="Seconds to wait for finality.")]
+KeyOption = Annotated[
+    str, typer.Option("--once", metavar="KEY", help="An idempotency key: repeating the command has no second effect.")
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +56,11 @@ class Sending(Target):
     max_fee: MaxFeeOption = None
     as_json: JsonOption = False
     draft: DraftOption = None
+    once: KeyOption = ""
+
+    def __post_init__(self) -> None:
+        if self.once and self.draft is not None:
+            raise InvalidInput("--once cannot be used with a draft", hint="A draft settles at most once", code="usage")
 
     def send(
         self,
@@ -60,9 +69,9 @@ class Sending(Target):
         assets: Sequence[bytes],
         operations: Callable[[dict[bytes, int]], Sequence[Operation]],
         **more: str,
-    ) -> None:
+    ) -> Ending | None:
         """Call ``send`` with these options."""
-        send(
+        return send(
             remote,
             signers,
             assets,
@@ -73,6 +82,7 @@ class Sending(Target):
             self.max_fee,
             self.as_json,
             self.draft,
+            self.once,
             **more,
         )
 
@@ -103,6 +113,12 @@ class Ending:
     """The shortfalls, if the transaction was refused for insufficient balances."""
     waits_for: tuple[str, ...] = ()
     """The parties or steps for which the effect of the final transaction still waits."""
+    first: Outcome | None = None
+    """The earlier outcome, if the command was a repeat. ``valid_until`` is then unknown, and 0."""
+
+    @classmethod
+    def of_repeat(cls, first: Outcome) -> Ending:
+        return cls(first.id, 0, first.height, first.code, first.operation, first.rule, first=first)
 
     @property
     def values(self) -> dict[str, Any]:
@@ -121,6 +137,7 @@ class Ending:
             "seconds": round(self.seconds, 4),
             "short": plain_of(self.short),
             "waits_for": list(self.waits_for),
+            "is_repeat": self.first is not None,
         }
 
     @property
@@ -137,7 +154,9 @@ class Ending:
         from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason
 
         good, bad = ("would succeed", "would be refused") if self.is_simulated else ("final", "refused")
-        told = f"{self.id.hex()}  valid until height {self.valid_until}"
+        told = f"{self.id.hex()}  " + (
+            "(a repeat: nothing new was done)" if self.first else f"valid until height {self.valid_until}"
+        )
         if self.code == 0:
             print(f"{good} at height {self.height}  {told}")
             if made:
@@ -149,6 +168,35 @@ class Ending:
             which = "" if operation or self.operation == WHOLE_TRANSACTION else f" (operation {self.operation + 1})"
             print(f"{bad}: {Reason(self.code).title}{which}  {told}")
             say_refusal(self.code, self.rule, operation, map(lacks_text, self.short))
+
+
+async def with_key(
+    client: Client, transaction: Transaction, once: str, request: bytes = b"", content: bytes = b""
+) -> Transaction:
+    """Return the transaction with the key of ``--once``, if that is given. Raises InvalidInput under older rules."""
+    from p2pledger.client.api.idempotency import are_keys_enforced, attach_key
+    from p2pledger.client.api.outbox import digest_of
+
+    if not once:
+        return transaction
+    if not await are_keys_enforced(client):
+        raise InvalidInput("--once needs rules version 7", hint="See 'p2pledger docs upgrading'", code="not_in_force")
+    call, limits = (once, request, content or digest_of(transaction.operations)), client.genesis.parameters
+    return attach_key(
+        transaction, *call, is_strict=True, signers=limits.max_signatures, max_bytes=limits.max_transaction_bytes
+    )
+
+
+async def find_repeated(client: Client, remote: RemoteNetwork, once: str, request: bytes, by: str) -> Ending | None:
+    """Return the first outcome of a command that cannot be built any more. ``by`` names its fee payer, if known."""
+    from p2pledger.client.api.idempotency import find_first_of_call
+
+    if not once:
+        return None
+    keys = [each.public_key for each in remote.consortium.member_keys.values()]
+    account = remote.names.find_account(by) if by else None
+    first = await find_first_of_call(client, once, request, account or b"", keys)
+    return Ending.of_repeat(first) if first else None
 
 
 async def finish(
@@ -164,6 +212,8 @@ async def ended(
     """Send or simulate ``data``, a transaction that others have signed, and return its outcome as ``finish`` does."""
     import time
 
+    from p2pledger.client.api.idempotency import find_first_of_refused
+    from p2pledger.engine.rpc.failover import read_with_retry
     from p2pledger.primitives.errors import P2PLedgerError
     from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, refusing_rule_name
     from p2pledger.primitives.schema.forms import operation_name
@@ -175,6 +225,10 @@ async def ended(
             found = await client.simulate(data)
         else:
             [found] = await client.submit_and_wait([data], timeout_s=timeout_s)
+            if transaction.once and found.code:
+                sent = [(data, found)]
+                if firsts := await read_with_retry([client], lambda: find_first_of_refused(client, sent), timeout_s):
+                    return Ending.of_repeat(firsts[found.id])
     except P2PLedgerError as error:
         # Whoever does not know how it ended must at least know what to look for.
         error.where = ", ".join(filter(None, (f"transaction {transaction.id.hex()}", error.where)))
@@ -183,6 +237,8 @@ async def ended(
                 f"It may still become final. Check with: p2pledger tx show {transaction.id.hex()} --valid-until "
                 f"{transaction.valid_until}"
             )
+            if transaction.once:
+                error.hint = "It may still become final. Repeat the command with the same --once"
         raise
     seconds = 0.0 if simulate else time.monotonic() - begun
     at = found.operation
@@ -207,8 +263,6 @@ async def _short_of(client: Client, transaction: Transaction) -> tuple[ShortLine
 
 
 def refuse_simulated_draft(simulate: bool, draft: Path | None) -> None:
-    from p2pledger.primitives.errors import InvalidInput
-
     if simulate and draft is not None:
         raise InvalidInput("--simulate and --draft exclude each other", hint="Leave one out", code="usage")
 
@@ -224,8 +278,9 @@ def send(
     max_fee: int | None,
     as_json: bool,
     draft: Path | None = None,
+    once: str = "",
     **more: str,
-) -> None:
+) -> Ending | None:
     """Build one transaction, sign it for these members, send it and print its outcome. The first member pays the fee.
 
     ``operations`` gets the decimals of ``assets``; ``more`` goes into the JSON object. Exit code 1 if it is refused.
@@ -234,6 +289,7 @@ def send(
     import trio
 
     from p2pledger.client.access.remote import decimals_of
+    from p2pledger.client.api.outcomes import created_record_id
 
     refuse_simulated_draft(simulate, draft)
     if draft is not None:
@@ -245,14 +301,18 @@ def send(
                 return await write_draft(client, todo, names, path, payer, max_fee)
 
         tell_draft(trio.run(leave, draft), draft, as_json=as_json)
-        return
+        return None
 
     async def run() -> Ending:
         async with remote.connect(remote.member_if_local(signers[0]), node) as client:
             keypairs = await remote.keypairs(client, signers)
             todo = operations(await decimals_of(client, assets))
             transaction = await client.draft(todo, remote.consortium.account(signers[0]), max_fee=max_fee)
-            return await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout_s)
+            transaction = await with_key(client, transaction, once)
+            ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout_s)
+            if ending.first and (unmade := created_record_id(todo[0])):
+                more.update({name: ending.first.made for name, value in more.items() if value == unmade})
+            return ending
 
     ending = trio.run(run)
     if as_json:
@@ -261,3 +321,4 @@ def send(
         ending.tell()
     if ending.code != 0:
         raise SystemExit(1)
+    return ending

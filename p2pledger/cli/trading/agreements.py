@@ -82,7 +82,9 @@ def agree(
     one, two, *believed = (remote.consortium.account(name) for name in (by, other, *(publishers or ())))
     operation = AgreeContract(one, two, os.urandom(16), terms.encode(), tuple(believed), greatest_age)
     identifier = operation.id.hex()
-    sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)  # fmt: skip
+    ending = sending.send(remote, [by, other], [], lambda decimals: [operation], contract=identifier)
+    if ending and ending.first:
+        identifier = ending.first.made
     say(f"contract {identifier}, terms {terms.hash.hex()}")
 
 

@@ -26,7 +26,7 @@ from p2pledger.cli.output import command, emit, say
 from p2pledger.cli.shared.draft_output import tell_draft, write_draft
 from p2pledger.cli.shared.names import account_named_by, known_names
 from p2pledger.cli.shared.risks import confirm, warn
-from p2pledger.cli.shared.sending import Sending, finish
+from p2pledger.cli.shared.sending import Sending, find_repeated, finish, with_key
 from p2pledger.client.api.amendments import AMENDING_OPERATIONS, note_on_omitted_terms, with_current_terms
 from p2pledger.client.api.references import INSTRUCTION_KIND, expand_references, record_kinds
 from p2pledger.primitives.deferred import dataclass
@@ -242,6 +242,7 @@ def send_operation(
     draft: Path | None,
     *,
     whole_units: bool = False,
+    once: str = "",
 ) -> None:
     """Build, sign and send an operation and print its outcome, or write it to a draft."""
     import time
@@ -254,6 +255,7 @@ def send_operation(
     from p2pledger.client.access.directory import ClusterState
     from p2pledger.client.access.remote import RemoteNetwork
     from p2pledger.client.api.expiry import with_expiry
+    from p2pledger.client.api.idempotency import content_digest, request_digest
     from p2pledger.client.api.outcomes import created_record_id
     from p2pledger.client.api.upgrade_risks import upgrade_risks
     from p2pledger.client.api.zones import with_offsets
@@ -262,6 +264,7 @@ def send_operation(
 
     cluster = ClusterState.load(directory)
     now_ms = time.time_ns() // 1_000_000 + (cluster.ahead_ms if cluster else 0)
+    written, request = texts, request_digest([(name, {**texts, "whole_units": whole_units or None})])
     texts, zone = with_offsets(name, with_expiry(texts, now_ms), now_ms)
     if zone:
         say(zone)
@@ -289,23 +292,32 @@ def send_operation(
         tell_draft(trio.run(leave, draft), draft, as_json=as_json)
         return
 
-    async def run() -> tuple[Operation, Ending, str, TradingOrderLine | None]:
+    async def run() -> tuple[str, Ending, str, TradingOrderLine | None]:
         async with remote.connect(asker, node) as client:
-            operation, names = await asked_for(client)
-            override = "write a --draft and send it with 'draft send --accept-risk'"
-            confirm(await upgrade_risks(client, [operation], warn), is_accepted=simulate, override=override)
-            payer, keypairs = await _signing(client, remote, operation, names, sign)
+            try:
+                operation, names = await asked_for(client)
+                override = "write a --draft and send it with 'draft send --accept-risk'"
+                confirm(await upgrade_risks(client, [operation], warn), is_accepted=simulate, override=override)
+                payer, keypairs = await _signing(client, remote, operation, names, sign)
+            except InvalidInput:
+                if repeat := await find_repeated(
+                    client, remote, once, request, sign[0] if sign else texts.get("by", "")
+                ):
+                    return "", repeat, "", None
+                raise
             transaction = await client.draft((operation,), payer, max_fee=max_fee)
+            if once:
+                transaction = await with_key(client, transaction, once, request, content_digest([operation], [written]))
             ending = await finish(client, transaction, keypairs, simulate=simulate, timeout_s=timeout)
             return (
-                operation,
+                "" if ending.code else created_record_id(operation),
                 ending,
                 await _break_after(client, operation, ending),
                 await _order_after(client, operation, ending),
             )
 
-    operation, ending, found, order = trio.run(run)
-    called, made = name.replace("-", "_"), "" if ending.code else created_record_id(operation)
+    made, ending, found, order = trio.run(run)
+    called, made = name.replace("-", "_"), ending.first.made if ending.first else made
     if as_json:
         more = {"order": plain_of(order)} if order else {}
         emit("p2pledger.market/1", {"operation": called, "object": made, **ending.values, **more})
@@ -337,7 +349,9 @@ async def _order_after(client: Client, operation: Operation, ending: Ending) -> 
 
     if not isinstance(operation, EnterTradingOrder | CancelTradingOrder) or ending.code or ending.is_simulated:
         return None
-    return await try_fetch_order(client, operation.id if isinstance(operation, EnterTradingOrder) else operation.order)
+    if isinstance(operation, CancelTradingOrder):
+        return await try_fetch_order(client, operation.order)
+    return await try_fetch_order(client, bytes.fromhex(ending.first.made) if ending.first else operation.id)
 
 
 async def _signing(

@@ -4,14 +4,15 @@ from __future__ import annotations
 
 import re
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
-from p2pledger.cli.confidential.shared import ConfidentialOption, OnceOption, is_confidential, settle
-from p2pledger.cli.options import Common
+from p2pledger.cli.confidential.shared import ConfidentialOption, is_confidential, settle
+from p2pledger.cli.options import Common, Only
 from p2pledger.cli.output import command, emit, say
-from p2pledger.cli.shared.sending import Ending, Sending
+from p2pledger.cli.shared.sending import Ending, KeyOption, Sending
 from p2pledger.cli.usage import AmountCommand, native_money
 from p2pledger.primitives.text.amounts import parse_amount
 
@@ -19,6 +20,7 @@ if TYPE_CHECKING:
     from p2pledger.primitives.chain.transactions import Operation
 
 app = typer.Typer(help="Send transactions.", no_args_is_help=True)
+_Paying = Annotated[Sending, Only("directory", "node", "simulate", "timeout", "max_fee", "as_json", "draft")]
 
 
 @app.command(cls=AmountCommand)
@@ -28,9 +30,9 @@ def transfer(
     target: Annotated[str, typer.Argument(metavar="TO", help="The receiver.")],
     asset: Annotated[str, typer.Argument(help="The asset, such as CNE100000007@CSDC or CNY@ICBC.")],
     amount: Annotated[str, typer.Argument(help="The amount in units, with decimals if the asset has them.")],
-    sending: Sending,
+    sending: _Paying,
     confidential: ConfidentialOption = False,
-    once: OnceOption = "",
+    once: KeyOption = "",
 ) -> None:
     """Transfer units of an asset. It is signed with the sender's key from the cluster's directory.
 
@@ -59,7 +61,7 @@ def transfer(
     def operations(decimals: dict[bytes, int]) -> Sequence[Operation]:
         return [Transfer(giver, receiver, named, parse_amount(amount, decimals[named], asset))]
 
-    sending.send(remote, [source], [named], operations)
+    replace(sending, once=once).send(remote, [source], [named], operations)
 
 
 @app.command(cls=AmountCommand)
@@ -71,9 +73,9 @@ def trade(
     quantity: Annotated[str, typer.Argument(help="The quantity of the security.")],
     money: Annotated[str, typer.Argument(help="The cash asset, such as CNY@ICBC.")],
     price: Annotated[str, typer.Argument(help="The total settlement amount, such as 1050.25.")],
-    sending: Sending,
+    sending: _Paying,
     confidential: ConfidentialOption = False,
-    once: OnceOption = "",
+    once: KeyOption = "",
 ) -> None:
     """Settle a trade by delivery versus payment.
 
@@ -115,7 +117,7 @@ def trade(
             price=parse_amount(price, decimals[paid], money),
         )
 
-    sending.send(remote, [seller, buyer], [delivered, paid], operations)
+    replace(sending, once=once).send(remote, [seller, buyer], [delivered, paid], operations)
 
 
 @app.command()
@@ -176,6 +178,43 @@ def finality(
     first = issuer or keeper
     signers = [remote.signer_for(first) or remote.signer_for(keeper) or remote.names.name_of(first) or first.hex()]
     sending.send(remote, signers, [named], lambda decimals: [operation])
+
+
+@app.command()
+@command
+def find(
+    who: Annotated[str, typer.Argument(metavar="ACCOUNT", help="The fee payer, which is the first signer.")],
+    key: Annotated[str, typer.Argument(help="The idempotency key, as given to --once.")],
+    *,
+    common: Common,
+) -> None:
+    """Look up a success by its idempotency key. Exit code 1 if it is unknown, which does not mean unpaid.
+
+    \b
+    Example: p2pledger tx find broker-1 INV-1
+    """
+    import trio
+
+    from p2pledger.client.access.remote import RemoteNetwork
+    from p2pledger.client.api.idempotency import find_outcomes
+    from p2pledger.client.api.outcomes import Outcome
+
+    remote = RemoteNetwork(common.directory)
+    account, reader = remote.consortium.account(who), remote.member_if_local(who)
+
+    async def run() -> list[Outcome]:
+        async with remote.connect(reader, common.node) as client:
+            return await find_outcomes(client, account, key)
+
+    found = trio.run(run)
+    if common.as_json:
+        lines = [{"id": x.id.hex(), "height": x.height, "time_ms": x.time_ms, "objects": x.objects} for x in found]
+        emit("p2pledger.tx_find/1", {"outcomes": lines})
+    else:
+        texts = [f"final at height {x.height}  {x.id.hex()}" + (x.made and f"\nmade  {x.made}") for x in found]
+        print("\n".join(texts) or "unknown: it may be pending, refused, never sent, or older than a day")
+    if not found:
+        raise SystemExit(1)
 
 
 @app.command()

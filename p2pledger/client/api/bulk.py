@@ -100,10 +100,7 @@ class BulkCalls(LedgerBase):
         if failure := await _run_concurrently(submit_group, range(0, len(intents), _GROUP_SIZE), _GROUPS_IN_FLIGHT):
             outcomes = [intent.outcome for intent in intents]
             what = f"{outcomes.count(None):,} of {len(outcomes):,} items have no outcome"
-            hint = (
-                "Some may still settle. Repeat only items that have 'once', through this Ledger object or with the "
-                "same outbox"
-            )
+            hint = "Some may still settle. Repeat only items that have 'once'. See 'p2pledger docs idempotency'"
             why = str(failure)
             if isinstance(failure, NotFinalInTime):  # Its own count is that of one group.
                 why = " | ".join(filter(None, (f"some were not final within {timeout_s:g} s", failure.why)))

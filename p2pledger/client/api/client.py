@@ -10,7 +10,7 @@
 
 If the session is lost, ``transact`` and ``submit_and_wait`` resubmit the same bytes to another node, so nothing is paid
 twice. Transactions without a known outcome are in ``client.unfinished``, and ``await client.finish()`` waits for them.
-A transaction with an idempotency key (``once``) is signed only once. With an outbox, that holds across crashes:
+A transaction with an idempotency key (``once``) takes effect once, whichever process repeats it:
 
     client.keep_outbox("orders.outbox")
     outcome = await client.transact([Transfer(alice, bob, asset, 5)], alice, [keypair], once="T-17")

@@ -7,8 +7,8 @@ not current or has lost its seat (``failover.py``).
 
 The ledger forgets a transaction after its last valid height. The client then looks for it in the blocks.
 
-With an idempotency key, ``once="T-17"``, a caller can repeat a call safely and gets the same outcome. With an outbox,
-that also holds after a crash.
+With an idempotency key, ``once="T-17"``, a caller can repeat a call safely and gets the same outcome. From rules
+version 7 on the ledger enforces the key (``idempotency.py``). Before that, only this connection and its outbox know it.
 
 Concurrent calls share submissions (``engine/rpc/batching.py``), and each follows its own transaction from there.
 When the node is busy, or blocks are full, they wait in line behind a window (``engine/rpc/send_window.py``).
@@ -16,8 +16,10 @@ When the node is busy, or blocks are full, they wait in line behind a window (``
 
 from __future__ import annotations
 
+import logging
 import os
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 from itertools import islice
 from math import inf
@@ -28,6 +30,7 @@ from typing import Final
 import trio
 
 from p2pledger._compat.aliases import add_released_names
+from p2pledger.client.api.idempotency import are_keys_enforced, attach_key, find_first_of_refused
 from p2pledger.client.api.outbox import Outbox, OutboxEntry, digest_of
 from p2pledger.client.api.outcomes import Outcome
 from p2pledger.client.api.submissions import Submission, Submissions, split_into_messages
@@ -114,6 +117,12 @@ class TransactionIntent:
     """The maximum age of a cached fee for this transaction. Using the cache saves a round trip."""
     item: int | None = None
     """The index among the items of a bulk call."""
+    content: bytes = b""
+    """The ``content_digest``, if it may differ from ``digest``."""
+    is_repeat: bool = False
+
+    def set_outcome(self, outcome: Outcome | None) -> None:
+        self.outcome = replace(outcome, is_repeat=True) if outcome and self.is_repeat else outcome
 
 
 @dataclass(slots=True)
@@ -149,6 +158,8 @@ class ReliableSubmitter(Submissions):
         """
         self._last_fee = 0, -inf
         """The fee that was last read, and the Trio time of that read."""
+        self._are_keys_enforced = self._has_warned_of_local_keys = self._is_once_strict = False
+        self._session_without_keys: Session | None = None
         self.submit_batch_size = 64
         """The maximum number of transactions that ``submit_and_wait`` sends in one message.
 
@@ -164,6 +175,29 @@ class ReliableSubmitter(Submissions):
             )
         self._outbox.close()
         self._outbox = Outbox(Path(path))
+
+    def use_strict_once(self) -> None:
+        """Make the ledger refuse later calls whose idempotency key another connection has used for other arguments."""
+        self._is_once_strict = True
+
+    async def _check_key_enforcement(self) -> bool:
+        """Return whether the ledger enforces idempotency keys, which an upgrade may change. If not, warn once."""
+        while not self._are_keys_enforced and (session := self._session) is not self._session_without_keys:
+            try:
+                with allow_stale_while_preparing():
+                    is_enforced = await are_keys_enforced(self)
+            except ConnectionLost:
+                await self.reconnect()
+            else:
+                self._are_keys_enforced |= bool(is_enforced)
+                self._session_without_keys = session if is_enforced is None else None
+                break
+        if not (self._are_keys_enforced or self._has_warned_of_local_keys):
+            self._has_warned_of_local_keys = True
+            logging.getLogger("p2pledger").warning(
+                "'once' is local to this connection and its outbox: the ledger enforces it from rules version 7 on"
+            )
+        return self._are_keys_enforced
 
     @property
     def has_outbox_file(self) -> bool:
@@ -190,6 +224,7 @@ class ReliableSubmitter(Submissions):
     async def roll_back(self, height: int) -> None:
         await super().roll_back(height)
         self._outcome_search.reset()
+        self._are_keys_enforced = False
         await self._outbox.roll_back(height, height + self._validity_blocks)
 
     @property
@@ -266,7 +301,7 @@ class ReliableSubmitter(Submissions):
         """Sign and submit one atomic transaction, and return its final outcome.
 
         ``keypairs`` must sign for ``payer``, who pays the fee, and for the accounts that ``signers`` returns. ``once``
-        is an idempotency key such as "T-17": repeating the call returns the same outcome. Errors are those of
+        is an idempotency key such as "T-17": repeating the call returns the first success. Errors are those of
         ``submit_and_wait``.
         """
         self.check_loop()
@@ -297,12 +332,13 @@ class ReliableSubmitter(Submissions):
                     del self._claimed_idempotency_keys[key]
                 released.set()
                 for at, kept in signed.items():
-                    intents[at].outcome = intents[at].outcome or kept.outcome
+                    intents[at].set_outcome(intents[at].outcome or kept.outcome)
                     self._sent_once.discard(kept.id)
         for at, intent in enumerate(intents):
             if at not in signed and self.has_signed(intent.once) and (named := self._outbox.find_by_key(intent.once)):
                 self.require_unused_key(intent.once, intent.digest, intent.request)
-                signed[at], intent.outcome = named, named.outcome  # Another call has signed it.
+                signed[at], intent.is_repeat = named, True  # Another call has signed it.
+                intent.set_outcome(named.outcome)
         if unfinished := {kept.id: kept.signed for kept in signed.values() if kept.outcome is None}:
             late = self._timeout_error(unfinished, len(intents), timeout_s)
             late.where = (
@@ -323,6 +359,8 @@ class ReliableSubmitter(Submissions):
         found = await self._deliver(list(signed.values()))
         for at, kept in signed.items():
             intents[at].outcome = found[kept.id]
+            if kept.is_enforced and intents[at].item is None and found[kept.id].code == Reason.KEY_REUSED:
+                raise idempotency_conflict_error(kept.name)
 
     async def _sign(self, intents: Sequence[TransactionIntent], signed: dict[int, OutboxEntry]) -> None:
         """Sign and store each intent, unless it already has a transaction that may settle."""
@@ -330,12 +368,17 @@ class ReliableSubmitter(Submissions):
         found: dict[int, OutboxEntry] = {}
         new: list[OutboxEntry] = []
         fee: int | None = None
+        is_enforced: bool | None = None
         for at, intent in enumerate(intents):
             once = intent.once
+            if intent.outcome is not None and not intent.operations:  # The ledger had its first outcome.
+                continue
             self.require_unused_key(once, intent.digest, intent.request)
             is_repeat = self.has_signed(once) or not intent.operations  # It shares the outcome, even an expiry.
             if kept := named.get(once) or (self._outbox.find_by_key(once) if is_repeat else None):
-                found[at] = kept
+                if not kept.is_of_call(intent.digest, intent.request):
+                    raise idempotency_conflict_error(once)
+                found[at], intent.is_repeat = kept, True
                 continue
             if not intent.keypairs:
                 hint = "Pass the keys of the required signers"
@@ -349,13 +392,23 @@ class ReliableSubmitter(Submissions):
                         fee = await self.least_fee()  # The answer also updates the height.
                 except ConnectionLost:
                     await self.reconnect()
+            if once and is_enforced is None:
+                is_enforced = await self._check_key_enforcement()
             operations, valid_until = tuple(intent.operations), self.seen_height + self._validity_blocks
             max_fee = fee * len(operations)
             body = Transaction(self._genesis.network_id, valid_until, os.urandom(16), intent.payer, operations, max_fee)
+            if once and is_enforced:
+                call, limit = (
+                    (once, intent.request, intent.content or intent.digest),
+                    self._genesis.parameters.max_transaction_bytes,
+                )
+                body = attach_key(
+                    body, *call, is_strict=self._is_once_strict, signers=len(intent.keypairs), max_bytes=limit
+                )
             found[at] = OutboxEntry.from_decoded(
                 body.id, await _sign_body(body, intent.keypairs), operations, once, intent.digest
             )
-            found[at].request = intent.request
+            found[at].request, found[at].is_enforced = intent.request, body.once is not None
             new.append(found[at])
             if once:
                 named[once] = found[at]
@@ -371,7 +424,9 @@ class ReliableSubmitter(Submissions):
     def require_unused_key(self, once: str, digest: bytes, request: bytes = b"") -> None:
         """Raise InvalidInput ``name_reused`` if this idempotency key was signed for other operations."""
         kept = self._outbox.find_by_key(once) if once else None
-        if kept is not None and kept.digest != digest and not (request and kept.request == request):
+        if kept is None or kept.is_of_call(digest, request):
+            return
+        if not kept.has_left_key_unused or (kept.outcome and kept.outcome.open_until):
             raise idempotency_conflict_error(once)
 
     def has_signed(self, once: str, request: bytes = b"") -> bool:
@@ -380,7 +435,7 @@ class ReliableSubmitter(Submissions):
         With ``request``, it must also have been signed for a call with this digest.
         """
         kept = self._outbox.find_by_key(once) if once else None
-        if kept is None or request not in (b"", kept.request):
+        if kept is None or kept.has_left_key_unused or request not in (b"", kept.request):
             return False
         return kept.outcome is None or kept.outcome.reason is not Reason.EXPIRED
 
@@ -433,6 +488,7 @@ class ReliableSubmitter(Submissions):
         transactions = {kept.id: kept.signed for kept in given if kept.outcome is None}
         found.update({kept.id: kept.outcome for kept in given if kept.outcome is not None})
         is_first, is_deferred, is_urgent = True, False, all(kept.is_urgent for kept in given)
+        keyed = [*filter(self._outbox.is_enforced, transactions)]
         try:
             while left := {key: data for key, data in transactions.items() if key not in found}:
                 if is_deferred:
@@ -448,9 +504,26 @@ class ReliableSubmitter(Submissions):
                     await self.reconnect()
                 self._sent_once.difference_update(left)
                 is_first = False
+            if refused := [(transactions[key], found[key]) for key in keyed if not found[key].ok]:
+                found.update(await self._resolve_repeats(refused))
+            keyed = []
         finally:
+            for key in keyed:  # A refusal is no outcome until it is known not to be a repeat.
+                if key in found and not found[key].ok:
+                    del found[key]
             await self._outbox.record_outcomes(found.values())
         return {kept.id: kept.outcome or kept.add_created_ids(found[kept.id]) for kept in given}
+
+    async def _resolve_repeats(self, refused: Sequence[tuple[bytes, Outcome]]) -> dict[bytes, Outcome]:
+        """Find, store and return the first outcomes of the repeats among refused transactions, by id."""
+        while True:
+            try:
+                firsts = await find_first_of_refused(self, refused)
+            except ConnectionLost:
+                await self.reconnect()
+            else:
+                await self._outbox.record_repeats(firsts)
+                return firsts
 
     def _require_unrestored(self, times_restored: int) -> None:
         if self.times_restored != times_restored:

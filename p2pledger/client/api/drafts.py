@@ -163,6 +163,8 @@ class Draft:
         body = self.transaction
         rows = [("transaction", self.id.hex()), ("valid until", f"height {body.valid_until:,}")]
         rows.append(("fee", f"at most {body.max_fee:,}, paid by {self._account_name(body.fee_payer)}"))
+        if body.once:
+            rows.append(("once", f"uses up the fee payer's idempotency key {body.once.key.hex()}"))
         rows += operation_rows(body.operations, self.names)
         for identifier, post, operations in posted_drafts_signed_by(self):
             if post is None:

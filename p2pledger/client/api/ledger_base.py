@@ -6,6 +6,7 @@ import logging
 import os
 import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import replace
 from decimal import Decimal
 from functools import cache, partial
@@ -17,6 +18,7 @@ from p2pledger.client.api.client import Client, Outcome
 from p2pledger.client.api.deliveries import FEE_QUERY, TransactionIntent
 from p2pledger.client.api.expiry import FIELDS_WITH_DURATIONS, with_expiry
 from p2pledger.client.api.fast_path import FastPath, PlainCall, PreparedCall, is_eligible, named_signers
+from p2pledger.client.api.idempotency import content_digest, find_first_of_call, find_outcomes, request_digest
 from p2pledger.client.api.market import Market
 from p2pledger.client.api.names import accounts_shadowed_by_names, all_decimals, fetch_node_names
 from p2pledger.client.api.outbox import digest_of
@@ -240,21 +242,50 @@ class LedgerBase:
         """
         operations = list(operations or ())
         plain = () if prepared else self._normalise_operations(operations)
-        request = _digest_as_written(operations) if once else b""
+        request = request_digest(operations) if once else b""
+        if once and (kept := self.client._outbox.find_by_key(once)) and kept.request == _digest_as_written(operations):
+            request = kept.request
         if once and self.client.has_signed(once, request):
             return TransactionIntent((), bytes(32), (), once, b"", request)
         if prepared is None:
             prepare = partial(self._prepare_plain, plain, once, known_keys, guesses)
-            prepared = await read_with_retry([self.client], prepare, timeout_s)
+            try:
+                prepared = await read_with_retry([self.client], prepare, timeout_s)
+            except InvalidInput:
+                by = plain[0][1].get("source" if plain[0][0] == "transfer" else "by", "")
+                if first := await self._find_first(once, request, by, timeout_s):
+                    return TransactionIntent((), bytes(32), (), once, request, request, first)
+                raise
         for note in prepared.notes:
             self._log_units_warning(note)
         digest = digest_of(prepared.operations) if once else b""
         if not prepared.signers or (once and self.client.has_signed(once)):
             return TransactionIntent((), bytes(32), (), once, digest, request)
-        payer = prepared.signers[0]
+        made, payer = prepared.operations, prepared.signers[0]
+        content = content_digest(made, [fields for _, fields in _expand_trades(operations)], digest) if once else b""
         return TransactionIntent(
-            prepared.operations, payer, prepared.keypairs, once, digest, request, fee_age_s=prepared.fee_age_s
+            made, payer, prepared.keypairs, once, digest, request, fee_age_s=prepared.fee_age_s, content=content
         )
+
+    async def _find_first(self, once: str, request: bytes, by: object, timeout_s: float) -> Outcome | None:
+        """Return the first outcome of a call that cannot be built any more. ``by`` names its signer, if known."""
+
+        async def find() -> Outcome | None:
+            account = b""
+            with suppress(InvalidInput):
+                account = await self._resolve_party(by) if by and isinstance(by, str) else b""
+            return await find_first_of_call(self.client, once, request, account, self._resolver.keypairs)
+
+        return await self._read_with_retry(find, timeout_s) if once else None
+
+    @checks_arguments
+    async def find_outcome(self, who: str, once: str) -> Outcome | None:
+        """Return the first recent success with an idempotency key. ``who`` is its fee payer: the first signer.
+
+        None means unknown, never unpaid: the transaction may be pending, or its key may have expired.
+        """
+        account = await self._resolve_party(who)
+        return next(iter(await self._read_with_retry(partial(find_outcomes, self.client, account, once))), None)
 
     async def _prepare_plain(
         self,
@@ -302,10 +333,7 @@ class LedgerBase:
             raise InvalidInput(
                 "the transaction has no operation", hint="Name one, such as ('transfer', {...})", code="usage"
             )
-        spoken: list[tuple[str, Mapping[str, FieldInput]]] = []
-        for name, fields in operations:
-            spoken += _trade_legs(fields) if name == _TRADE_OPERATION else [(name, fields)]
-        return [(name, self._normalise_fields(name, fields)) for name, fields in spoken]
+        return [(name, self._normalise_fields(name, fields)) for name, fields in _expand_trades(operations)]
 
     def _normalise_fields(self, name: str, fields: Mapping[str, FieldInput]) -> Mapping[str, Any]:
         plain: Mapping[str, Any] = {
@@ -475,7 +503,7 @@ class LedgerBase:
 
 
 def _digest_as_written(operations: Sequence[tuple[str, Mapping[str, FieldInput]]]) -> bytes:
-    """Return a digest of the call as written. Durations stay unconverted, so a repeated call has the same digest."""
+    """Return the digest by which an outbox of release 0.4.0 knows a call."""
     written = [
         (name, {field: normalise_value(field, value) for field, value in fields.items() if value is not None})
         for name, fields in operations
@@ -496,6 +524,15 @@ def _account_texts(plain: Sequence[tuple[str, Mapping[str, Any]]], *, first_only
 @cache
 def _account_fields(operation: str) -> list[str]:
     return [field.name for field in operation_kind(operation).form if isinstance(field, Account)]
+
+
+def _expand_trades(
+    operations: Sequence[tuple[str, Mapping[str, FieldInput]]],
+) -> list[tuple[str, Mapping[str, FieldInput]]]:
+    expanded: list[tuple[str, Mapping[str, FieldInput]]] = []
+    for name, fields in operations:
+        expanded += _trade_legs(fields) if name == _TRADE_OPERATION else [(name, fields)]
+    return expanded
 
 
 def _trade_legs(fields: Mapping[str, FieldInput]) -> list[tuple[str, Mapping[str, FieldInput]]]:

@@ -9,8 +9,9 @@ The file is a sequence of entries, each its length in 4 bytes (big-endian) and t
     [1, name or "", request, signed transaction]                                      it is going to be sent
     [2, id, height, time_ms, code, operation, rule, open_until]                       its outcome is known
     [3, height, valid_until]           the network was put back to this height: see ``roll_back``
+    [4, id, first id, height, time_ms, objects joined by commas]                      it repeated an earlier success
 
-where *request* is a digest of the call as the caller wrote it. Earlier releases stored another digest, and read none.
+where *request* is a digest of the call as the caller wrote it. Earlier releases stored other digests.
 An entry that a crash has truncated was never sent.
 """
 
@@ -36,6 +37,7 @@ from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import Fields, Value, decode, encode
 from p2pledger.primitives.errors import BadConfiguration, InvalidInput, P2PLedgerError, PeerFault
 from p2pledger.primitives.frozen_records import replace
+from p2pledger.primitives.reasons import Reason
 from p2pledger.primitives.schema.forms import Salt
 
 __all__ = ["Outbox", "digest_of"]
@@ -43,7 +45,8 @@ __all__ = ["Outbox", "digest_of"]
 _TRANSACTION_ENTRY: Final = 1
 _OUTCOME_ENTRY: Final = 2
 _ROLLBACK_ENTRY: Final = 3
-_FIELD_COUNTS: Final = {4: 4, 3: 3}
+_REPEAT_ENTRY: Final = 4
+_FIELD_COUNTS: Final = {4: 4, 3: 3, 6: 6}
 """Maps the length of a file entry to its expected number of fields. Any other entry must be an outcome, with 8."""
 _HEADER_BYTES: Final = 4
 _ENTRY_LIMIT_BYTES: Final = 1_048_576
@@ -73,6 +76,19 @@ class OutboxEntry:
     """
     is_sent: bool = True
     """False only if this client has signed the transaction and never submitted it."""
+    is_enforced: bool = False
+    """Whether the transaction carries its idempotency key, so that the ledger refuses a repeat."""
+
+    @property
+    def has_left_key_unused(self) -> bool:
+        """Whether the transaction was refused, and the ledger makes it safe to sign the call again."""
+        return (
+            self.is_enforced and self.outcome is not None and self.outcome.code not in (Reason.OK, Reason.ALREADY_DONE)
+        )
+
+    def is_of_call(self, digest: bytes, request: bytes) -> bool:
+        """Return whether the transaction was signed for these operations, or for this request."""
+        return self.digest == digest or self.request == request != b""
 
     @classmethod
     def from_signed(cls, signed: bytes, name: str = "") -> OutboxEntry:
@@ -80,7 +96,9 @@ class OutboxEntry:
         known = SignedTransaction.decode(signed, limit_bytes=len(signed))
         operations = known.transaction.operations
         digest = digest_of(operations) if name else b""
-        return cls.from_decoded(known.id, signed, operations, name, digest)
+        entry = cls.from_decoded(known.id, signed, operations, name, digest)
+        entry.is_enforced = bool(name and known.transaction.once)
+        return entry
 
     @classmethod
     def from_decoded(
@@ -92,7 +110,9 @@ class OutboxEntry:
 
     def add_created_ids(self, outcome: Outcome) -> Outcome:
         """Add the created identifiers, which a node does not report, to a successful outcome."""
-        return replace(outcome, objects=self.objects) if self.objects and outcome.ok else outcome
+        return (
+            replace(outcome, objects=self.objects) if self.objects and outcome.ok and not outcome.is_repeat else outcome
+        )
 
 
 @dataclass(slots=True)
@@ -178,12 +198,18 @@ class Outbox:
     def _replay_entry(self, entry: Value) -> None:
         count = len(entry) if type(entry) is tuple else 0
         fields = Fields(entry, what="entry", count=_FIELD_COUNTS.get(count, 8))
-        kind = fields.integer("kind", least=_TRANSACTION_ENTRY, most=_ROLLBACK_ENTRY)
+        kind = fields.integer("kind", least=_TRANSACTION_ENTRY, most=_REPEAT_ENTRY)
         if kind == _ROLLBACK_ENTRY:
             self._roll_back(fields.integer("height"), fields.integer("valid_until"))
         elif kind == _TRANSACTION_ENTRY:
             name, request, signed = fields.text("name"), fields.binary("request"), fields.binary("signed")
             self._add(replace(OutboxEntry.from_signed(signed, name), request=request))
+        elif kind == _REPEAT_ENTRY:
+            identifier, first = fields.binary("id", 32), fields.binary("first", 32)
+            height, time_ms, objects = fields.integer("height"), fields.integer("time_ms"), fields.text("objects")
+            self._record_outcome(
+                Outcome(first, height, time_ms, 0, 0, objects=tuple(objects.split(",")), is_repeat=True), identifier
+            )
         else:
             identifier, height, time_ms = fields.binary("id", 32), fields.integer("height"), fields.integer("time_ms")
             code, operation, rule = fields.integer("code"), fields.integer("operation"), fields.text("rule")
@@ -196,8 +222,8 @@ class Outbox:
         if kept.name:
             self._by_idempotency_key[kept.name] = kept
 
-    def _record_outcome(self, outcome: Outcome) -> None:
-        kept = self._by_id.pop(outcome.id, None)
+    def _record_outcome(self, outcome: Outcome, identifier: bytes = b"") -> None:
+        kept = self._by_id.pop(identifier or outcome.id, None)
         if kept is not None:
             kept.outcome, kept.signed = kept.add_created_ids(outcome), b""
 
@@ -209,6 +235,20 @@ class Outbox:
     def find_by_key(self, name: str) -> OutboxEntry | None:
         """Return the transaction with this idempotency key."""
         return self._by_idempotency_key.get(name)
+
+    def is_enforced(self, identifier: bytes) -> bool:
+        """Return whether a pending transaction carries the idempotency key of its call."""
+        return identifier in self._by_id and self._by_id[identifier].is_enforced
+
+    async def record_repeats(self, firsts: Mapping[bytes, Outcome]) -> None:
+        """Like ``record_outcomes``, for the first outcomes of repeats, by the ids of the repeats."""
+        for identifier, first in firsts.items():
+            self._record_outcome(first, identifier)
+        with suppress(P2PLedgerError):
+            await self._write(
+                [(_REPEAT_ENTRY, key, x.id, x.height, x.time_ms, ",".join(x.objects)) for key, x in firsts.items()],
+                durable=False,
+            )
 
     async def store(self, transactions: Iterable[OutboxEntry]) -> None:
         """Store transactions before they are sent. With a file, they are durable when this returns."""

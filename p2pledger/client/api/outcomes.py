@@ -49,6 +49,8 @@ class Outcome:
 
     ``objects`` has, for each operation of a successful transaction, the hexadecimal identifier of the record that it
     created, or "". ``Client.wait_settled`` and the streams know only transaction ids, and leave it empty.
+
+    ``is_repeat`` means that this is the outcome of an earlier call with the same idempotency key.
     """
 
     id: bytes
@@ -59,6 +61,7 @@ class Outcome:
     rule: str = ""
     open_until: int = 0
     objects: tuple[str, ...] = field(default=(), compare=False)
+    is_repeat: bool = field(default=False, compare=False, kw_only=True)
 
     @property
     def made(self) -> str:

@@ -147,6 +147,8 @@ class PostedDrafts:
         """Post a draft's operations, or return this account's earlier posting if it is open or executed."""
         body = draft.check(self.client.genesis.network_id).transaction
         operations = encode_operations(body.operations)
+        if body.once:
+            raise InvalidInput("a draft with an idempotency key cannot be posted", code="usage")
         if draft.signatures:
             why = "it could settle twice, from the file and from the ledger"
             raise InvalidInput("a signed draft cannot be posted", why=why, hint="Make a new one", code="signed_draft")

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
-from dataclasses import astuple, dataclass, replace
+from dataclasses import asdict, dataclass, replace
 from functools import partial
 from hashlib import sha256
 from typing import Any, Final, TypeAlias
@@ -143,6 +143,11 @@ class PreparedCall:
 
 async def ensure_compiled(source: Source) -> CompiledProgram:
     return source if isinstance(source, CompiledProgram) else await trio.to_thread.run_sync(compile_file, source)
+
+
+def deployment_salt(once: str) -> bytes:
+    """Return a deployment's salt. It follows from an idempotency key, since a repeat must name the same program."""
+    return sha256(once.encode(errors="surrogatepass")).digest()[:16] if once else os.urandom(16)
 
 
 def prepare_deployment(
@@ -352,10 +357,10 @@ async def outcome_of(
     client: Queries, prepared: PreparedCall, outcome: Outcome, expected: ProgramRun | None
 ) -> ProgramOutcome:
     """Return the outcome with the details of the run's receipt, which the state keeps until the transaction expires."""
-    plain = replace(ProgramOutcome(*astuple(outcome)), warnings=(prepared.warning,) if prepared.warning else ())
+    plain = replace(ProgramOutcome(**asdict(outcome)), warnings=(prepared.warning,) if prepared.warning else ())
     lines = (await client.identifiers("transaction", outcome.id.hex())).statement.lines if outcome.height else ()
     if not lines:
-        return replace(plain, events=None if outcome.ok else ())
+        return replace(plain, events=None if outcome.ok else (), is_result_omitted=outcome.ok)
     for run in (await client.view(ProgramReceipt, "program_receipt", lines[0].number, outcome.id)).statement.runs:
         plain, has_returned = replace(plain, gas_used=run.gas_used), run.status == "returned"
         if has_returned and not outcome.ok:

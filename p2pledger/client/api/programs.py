@@ -5,19 +5,22 @@ from __future__ import annotations
 import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from dataclasses import asdict
 from decimal import Decimal
 from functools import partial
-from hashlib import sha256
 from typing import Any, TypeVar
 
 from p2pledger.client.api import program_calls, program_history
 from p2pledger.client.api.client import Outcome
+from p2pledger.client.api.deliveries import TransactionIntent
 from p2pledger.client.api.drafts import Draft
+from p2pledger.client.api.idempotency import request_digest
 from p2pledger.client.api.ledger_base import (
     LedgerBase,
     build_ledger_draft,
     normalise_value,
 )
+from p2pledger.client.api.outbox import digest_of
 from p2pledger.client.api.party_cache import run_with_display
 from p2pledger.client.api.program_files import OpenedProgram, fetch_programs, open_program, resolve_program
 from p2pledger.client.api.program_results import Program, ProgramOutcome, Run, Simulation, Verification
@@ -26,8 +29,10 @@ from p2pledger.client.programs.values import Event as ProgramEvent
 from p2pledger.engine.rpc.arguments import checks_arguments
 from p2pledger.engine.rpc.failover import read_with_retry
 from p2pledger.engine.rpc.staleness import allow_stale_while_preparing
+from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.market.programs import DEFAULT_GAS, MAX_GAS
 from p2pledger.primitives.notation.values import Names
+from p2pledger.primitives.responses.programs import ProgramRun
 from p2pledger.primitives.text.dates import DAY_MS, day_text
 from p2pledger.primitives.text.typed_text import normalise_number
 
@@ -54,14 +59,21 @@ class ProgramCalls(LedgerBase):
         file's. Raises InvalidInput ``compile_error``, ``missing_extra`` or ``missing_feature``.
         """
         compiled = await program_calls.ensure_compiled(source)
-        # A repeated deployment must name the same program.
-        salt = sha256(once.encode()).digest()[:16] if once else os.urandom(16)
-        terms: dict[str, Any] = {"name": name, "slots": slots, "salt": salt}
+        terms: dict[str, Any] = {"name": name, "slots": slots, "salt": program_calls.deployment_salt(once)}
 
         async def prepare(names: Names) -> program_calls.PreparedCall:
             return program_calls.prepare_deployment(names, self._now_ms, who, compiled, arguments, allow, **terms)
 
-        return await self._run(await self._read_with_names(prepare, who, fresh=True), once, timeout_s)
+        written = {
+            "by": who,
+            "source": compiled.source,
+            "arguments": arguments,
+            "allow": allow,
+            **terms,
+            "name": name or compiled.name,
+        }
+        request = request_digest([("deploy_program", written)]) if once else b""
+        return await self._run(await self._read_with_names(prepare, who, fresh=True), once, request, timeout_s)
 
     @checks_arguments
     async def call_program(
@@ -80,8 +92,18 @@ class ProgramCalls(LedgerBase):
 
         ``arguments`` are a dict or a list of names, decimal amounts and the like (docs/reference/programs.md).
         """
-        prepared = await self._prepare_call(who, program, function, arguments, allow, gas, self.client.has_signed(once))
-        return await self._run(prepared, once, timeout_s)
+        written = {"by": who, "program": program, "function": function, "arguments": arguments, "allow": allow}
+        request = request_digest([("call_program", written)]) if once else b""
+        prepare = partial(self._prepare_call, who, program, function, arguments, allow, gas)
+        try:
+            prepared = await prepare(self.client.has_signed(once))
+        except InvalidInput:
+            if not (first := await self._find_first(once, request, who, timeout_s)):
+                raise
+            with suppress(InvalidInput):  # The first call may have finished the program, which may have retired since.
+                return await self._with_run(await prepare(True), first, None)
+            return ProgramOutcome(**asdict(first), events=None, is_result_omitted=True)
+        return await self._run(prepared, once, request, timeout_s)
 
     @checks_arguments
     async def draft_program_call(
@@ -208,15 +230,25 @@ class ProgramCalls(LedgerBase):
 
         return await self._read_with_names(prepare, who)
 
-    async def _run(self, prepared: program_calls.PreparedCall, once: str, timeout_s: float) -> ProgramOutcome:
+    async def _run(
+        self, prepared: program_calls.PreparedCall, once: str, request: bytes, timeout_s: float
+    ) -> ProgramOutcome:
         first, *later = prepared.transactions(self.client.genesis.parameters.max_transaction_bytes)
         with allow_stale_while_preparing():
             payer, keys = await self.signing(first[:1])
             expected = await self._read_with_retry(lambda: program_calls.forecast_run(self.client, prepared))
-        outcome = await self.client.transact(first, payer, keys, timeout_s=timeout_s, once=once)
+        intent = TransactionIntent(first, payer, keys, once, digest_of(first) if once else b"", request)
+        await self.client.execute_intents([intent], timeout_s)
+        outcome = intent.outcome
+        assert outcome is not None
         for number, files in enumerate(later if outcome.ok else ()):
             key = once and f"{once} file {number}"
             (await self.client.transact(files, payer, keys, timeout_s=timeout_s, once=key)).check()
+        return await self._with_run(prepared, outcome, expected)
+
+    async def _with_run(
+        self, prepared: program_calls.PreparedCall, outcome: Outcome, expected: ProgramRun | None
+    ) -> ProgramOutcome:
         details = partial(program_calls.outcome_of, self.client, prepared, outcome, expected)
         return await read_with_retry(
             [self.client], partial(run_with_display, self.client, prepared.coder.names, details), has_sent=True

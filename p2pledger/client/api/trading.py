@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Mapping
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from dataclasses import field, fields
 from decimal import Decimal
 from operator import attrgetter
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
     from p2pledger.client.api.bulk import BulkCalls
 
 _T = TypeVar("_T")
-_outcome_values: Final = attrgetter(*[each.name for each in fields(Outcome)])
+_outcome_values: Final = attrgetter(*[each.name for each in fields(Outcome) if not each.kw_only])
 _MAX_PASSES: Final = 8
 """The maximum passes of a mass cancel, in case orders are replaced faster than they are cancelled."""
 
@@ -379,9 +379,13 @@ class TradingCalls(LedgerBase):
                 self.client, names, order, await self._resolve_account(by, names) if by else b""
             )
 
-        identifier = await self._read_with_retry(lambda: self._resolver.run(resolve_order), timeout_s)
-        fields: dict[str, FieldInput] = {"order": identifier.hex(), **({"by": by} if by else {})}
-        outcome = await self.all_of([("cancel_trading_order", fields)], once=once, timeout_s=timeout_s)
+        identifier = b""
+        with suppress(InvalidInput) if once else nullcontext():  # The first call may have ended the order.
+            identifier = await self._read_with_retry(lambda: self._resolver.run(resolve_order), timeout_s)
+        name = (order if isinstance(order, str) else order.hex()) if once else identifier.hex()
+        outcome = await self._execute([("cancel_trading_order", {"order": name, "by": by or None})], once, timeout_s)
+        if outcome.is_repeat and not identifier.hex().startswith(name.lower()):
+            identifier = b""  # The reference may name a later order now.
         return await self._with_order(outcome, identifier)
 
     @checks_arguments
@@ -420,11 +424,12 @@ class TradingCalls(LedgerBase):
         return await self._with_order(outcome, bytes.fromhex(outcome.made))
 
     async def _with_order(self, outcome: Outcome, identifier: bytes) -> OrderOutcome:
-        line = await try_fetch_order(self.client, identifier) if outcome.ok else None
+        line = await try_fetch_order(self.client, identifier) if outcome.ok and identifier else None
         if line is None:
-            return OrderOutcome(*_outcome_values(outcome))
+            return OrderOutcome(*_outcome_values(outcome), is_repeat=outcome.is_repeat)
         accounts = line.account, line.venue
         if (names := self._resolver.all_names or self._resolver.founder_names(accounts)) is None:
             with trio.move_on_after(SILENCE_TIMEOUT_S), suppress(P2PLedgerError):
                 names = await self._resolver.names_of(accounts)
-        return OrderOutcome(*(*_outcome_values(outcome), to_trading_order(line, names or Names())))
+        values = *_outcome_values(outcome), to_trading_order(line, names or Names())
+        return OrderOutcome(*values, is_repeat=outcome.is_repeat)

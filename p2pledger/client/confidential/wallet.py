@@ -18,7 +18,7 @@ from __future__ import annotations
 import secrets
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import AsyncExitStack, aclosing, asynccontextmanager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, TypeVar
 
@@ -211,7 +211,7 @@ class Wallet:
         async def attempt() -> Outcome:
             async with self._begin_attempt(deal.security if sells else deal.money, once, terms, signed) as own:
                 return (
-                    own.position.settled.outcome
+                    replace(own.position.settled.outcome, is_repeat=not own.signed)
                     if own.position.settled
                     else await self._settle_trade_side(own, deal, terms)
                 )
@@ -351,7 +351,9 @@ class Wallet:
         async def attempt() -> Outcome:
             async with self._begin_attempt(asset, once, (*terms, amount), signed) as own:
                 return (
-                    own.position.settled.outcome if own.position.settled else await self._settle(own, await make(own))
+                    replace(own.position.settled.outcome, is_repeat=not own.signed)
+                    if own.position.settled
+                    else await self._settle(own, await make(own))
                 )
 
         return await self._retry_transient(attempt, timeout_s, once)
@@ -462,7 +464,7 @@ class Wallet:
                 # An earlier attempt may have settled meanwhile, or another payment spent the notes.
                 own.position = await own.channel.send_request(messages.Begin(own.pool.asset, own.marker, ()), Position)
                 if own.position.settled:
-                    return own.position.settled.outcome
+                    return replace(own.position.settled.outcome, is_repeat=not own.signed)
                 await self._select_inputs(own, given)
             receiver = await self._verify_ticket(own, other, deal.buyer if sells else deal.seller)
             operation = await self._transfer(own, receiver, given)

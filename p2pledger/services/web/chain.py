@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 
 from p2pledger import core
 from p2pledger.market.serving.contents import concerns
+from p2pledger.primitives.chain.idempotency import key_digest
 from p2pledger.primitives.chain.parameters import limits_of
 from p2pledger.primitives.chain.transactions import Operation, SignedTransaction
 from p2pledger.primitives.codec import encode
@@ -17,7 +18,8 @@ from p2pledger.primitives.deferred import dataclass
 from p2pledger.primitives.errors import InvalidInput
 from p2pledger.primitives.notation.operations import Names, format_operation_fields
 from p2pledger.primitives.reasons import WHOLE_TRANSACTION, Reason, reason_message
-from p2pledger.primitives.schema.field_types import Digest
+from p2pledger.primitives.responses.idempotency import KeyUses
+from p2pledger.primitives.schema.field_types import Account, Digest
 from p2pledger.primitives.schema.forms import operation_name, within
 from p2pledger.services.web.read_context import ReadContext
 from p2pledger.services.web.resources import Limit, Resource, read
@@ -224,6 +226,12 @@ def operation_lines(operations: Iterable[Operation], names: Names) -> tuple[Oper
     return tuple([OperationLine(operation_name(type(one)), format_operation_fields(one, names)) for one in operations])
 
 
+def once(look: ReadContext, account: Account, key: Annotated[str, within(1, 1_024)]) -> KeyUses:
+    """The recent successes of a fee payer with an idempotency key. No line means unknown, never unpaid."""
+    found: KeyUses = look.view("key_uses", account, key_digest(key), b"", b"", b"")
+    return found
+
+
 def transaction(look: ReadContext, id: Digest) -> TransactionAnswer:
     """The outcome of a transaction, and the time of each step."""
     [outcome] = look.past.index.outcomes([id])
@@ -264,4 +272,5 @@ RESOURCES: Final[tuple[Resource, ...]] = (
     read("/blocks/{block}", block, _TAG),
     read("/blocks/{block}/transactions", transactions, _TAG),
     read("/transactions/{id}", transaction, _TAG),
+    read("/once", once, _TAG),
 )

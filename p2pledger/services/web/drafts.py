@@ -36,7 +36,7 @@ from p2pledger.services.web.submitting import OutcomeAnswer, Seconds, delivered
 __all__ = ["RESOURCES"]
 
 _MOST_OPERATIONS: Final = 256
-_FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures")
+_FILE_TERMS: Final = ("fee_payer", "max_fee", "valid_until", "salt", "signatures", "once")
 """The terms that only a draft file can set, not a JSON body."""
 _TOKEN: Final = "a signer's token: p2pledger node web token --as NAME"
 
