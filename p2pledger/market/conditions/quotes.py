@@ -67,7 +67,7 @@ def list_pair(books: Books, publisher: bytes, asset: bytes, money: bytes) -> Non
 def implied_currency(books: Books, asset: bytes, assumed: str = "") -> str:
     """Return the currency of a price whose name is only an asset's; "" if that is ambiguous.
 
-    It is a security's described currency, else ``assumed``, else the only currency of the ledger's other monies.
+    It is a security's described currency, else ``assumed``, else the ledger's only currency.
     """
     if not currency_of(asset) and (described := instrument_of(books, asset)) is not None:
         return described.currency
@@ -77,13 +77,12 @@ def implied_currency(books: Books, asset: bytes, assumed: str = "") -> str:
     for _ in range(_MAX_SEEKS):
         if (first := next(books.rows(Asset, after=after), None)) is None:
             return found
-        after = first[0]
-        if after != asset:
-            if (currency := currency_of(after)) and found:
-                break
-            found = found or currency
-            # A money sorts before the ISINs that begin with its code, and no code ends in a digit.
-            after = after[:2] + max(after[2:3], b"9") + b"\xff" * 13
+        key = first[0]
+        if (currency := currency_of(key)) and found:
+            break
+        found = found or currency
+        # A money sorts before the ISINs that begin with its code, and no code ends in a digit.
+        after = key[:2] + max(key[2:3], b"9") + b"\xff" * 13
     return ""
 
 
@@ -176,7 +175,8 @@ class Quotes:
                 return Quote(value, sources)
             return Quote(1 / value, sources) if len(assets) == 2 and value > 0 else None
         rates = () if quoted_in == self.money else self.of(quoted_in)
-        rate = next((each for each in rates if each.value > 0), PAR if is_same_currency else None)
+        pairs = (each for each in rates if each.value > 0 and "/" in each.sources[0].row.name)
+        rate = next(pairs, PAR if is_same_currency else None)
         return None if rate is None else Quote(value * rate.value, sources + rate.sources)
 
 

@@ -77,38 +77,6 @@ class ProgramPayment(NamedTuple):
     program: bytes
 
 
-@dataclass(frozen=True, slots=True)
-class _Metered(Published):
-    """Published values that charge gas for each series that is searched."""
-
-    charge: Callable[[PublishedValue | None], None] = lambda found: None
-
-    def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
-        found = Published.fresh(self, publisher, name, day)
-        self.charge(found)
-        return found
-
-
-@dataclass(frozen=True, slots=True)
-class _Uncorrected(Published):
-    """Values as first published. Deployed programs take any change in a price that they have read for a split."""
-
-    def fresh(self, publisher: bytes, name: str, day: int) -> PublishedValue | None:
-        found = Published.fresh(self, publisher, name, day)
-        return replace(found, value=found.superseded[0].value) if found and found.superseded else found
-
-
-def _series_value(published: Published, found: PublishedValue | None, day: int) -> bytes:
-    """Encode a row's value for today's units, and its day; zeros if it is missing or void."""
-    if found is None:
-        return ZERO + ZERO
-    try:
-        value = published.adjust(found, assets_named(found.name), day, "a program", 0)
-    except InvalidInput:
-        return ZERO + ZERO
-    return _word(int(value * _PRICE_ONE / ONE)) + _word(found.day * DAY_MS // 1_000)
-
-
 class HostError(Exception):
     """Carries an error past the EVM. An error that passed through a core would stop the node (``containment.py``)."""
 

@@ -71,6 +71,7 @@ def debts(world):
         pytest.param([(NAME, "8", 0), ("CNY@CMBC/USD@PBOC", "0.25", 0)], 200, id="rate at other banks"),
         pytest.param([(NAME, "8", 0), (RATE, "4", 6)], None, id="stale rate"),
         pytest.param([(NAME, "8", 0), (RATE, "0", 0)], None, id="rate of zero"),
+        pytest.param([(NAME, "8", 0), ("CNY@ICBC", "1", 0)], None, id="a rate names both monies"),
         pytest.param([(f"{NAME}/EUR@ICBC", "2", 0), ("EUR@ICBC/USD@ICBC", "1.5", 0)], 300, id="third currency"),
         pytest.param([(f"{NAME}/USD@CMBC", "3", 0)], 300, id="same currency at another bank"),
         pytest.param([(NAME, "8", 0), (RATE, "4", 0), (f"{NAME}/USD@ICBC", "3", 0)], 300, id="direct wins"),
